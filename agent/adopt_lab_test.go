@@ -18,7 +18,7 @@ func TestLockedOutAgentRegainsAccessThroughGuestAgent(t *testing.T) {
 	l := newLab(t, 1)
 	svc, want := l.agents[0], l.guest(1)
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
 
 	run := func(script string) string {

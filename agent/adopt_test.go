@@ -38,7 +38,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	}
 
 	const machineID = "0123456789abcdef0123456789abcdef"
-	deaf := false // whether its SSH server looks elsewhere for keys
+	ignoresKey := false // whether its SSH server looks elsewhere for keys
 	var scripts []string
 	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		script := req.GetArgv()[2]
@@ -47,7 +47,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 		case strings.HasPrefix(script, "cat /etc/machine-id"):
 			return &driverv1.ExecResponse{Stdout: []byte(machineID + "\n" + key.Public + " root@it\n-----BEGIN OPENSSH PRIVATE KEY-----\n")}, nil
 		case script == w.svc.guests.Keys.AuthorizeScript("ubuntu"):
-			if !deaf {
+			if !ignoresKey {
 				srv.Lock()
 				srv.Authorized, srv.Drops = mine, 1 // the failed login has earned a penalty
 				srv.Unlock()
@@ -60,7 +60,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	req := w.request(adoptStep)
 	req.Want.Identity.Generation = 0
 	req.Want.Identity.Mark = "hl1:home:k3s-1:0:abcd"
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("adopt: %v", err)
 	}
@@ -95,7 +95,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 		t.Errorf("first script = %q, want one that only reads", scripts[0])
 	}
 
-	s, err = w.do(req)
+	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
@@ -103,10 +103,10 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	expect.Contains(t, s.result.GetText(), "the host agent can log in over SSH")
 
 	srv.Lock()
-	srv.Authorized = []ssh.PublicKey{guesttest.Parse(t, key.Private).PublicKey()}
-	deaf = true
+	srv.Authorized = []ssh.PublicKey{guesttest.ParseKey(t, key.Private).PublicKey()}
+	ignoresKey = true
 	srv.Unlock()
-	s, err = w.do(req)
+	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("its SSH server looks elsewhere: %v", err)
 	}
@@ -115,14 +115,14 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	w.hyp.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm guest exec: Agent error: Command guest-exec has been disabled: the command is not allowed")
 	}
-	s, err = w.do(req)
+	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("its guest agent runs no commands: %v", err)
 	}
 	expect.Contains(t, s.result.GetText(), "guest-exec is blocked")
 
 	vm.GuestAgent = fact.No("no answer")
-	s, err = w.do(req)
+	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("its agent mute: %v", err)
 	}
@@ -133,7 +133,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	expect.Contains(t, s.result.GetText(), "so the SSH host keys are unknown")
 
 	req.Want.Identity.Mark = "hl1:home:k3s-1:0:ffff"
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another mark: got %v, want ErrRefused", err)
 	}

@@ -115,7 +115,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	base, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	g.Go(func() error { return proc.Run(base) })
-	g.Go(func() error { defer end(); return service.Work(ctx) })
+	g.Go(func() error { defer end(); return service.RunSteps(ctx) })
 	g.Go(func() error {
 		// Wait for the driver before serving, or an early call would report the host as broken.
 		launch, cancel := context.WithTimeout(ctx, time.Second)
@@ -129,7 +129,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	g.Go(func() error { return scrapes.Run(base) })
 	g.Go(func() error { return trust.watchGossip(base, peers) })
 	g.Go(func() error { return trust.poll(base) })
-	renewal := &rpc.Renewal{Credentials: creds, Renew: trust.renew, Wake: trust.roots, Log: a.log}
+	renewal := &rpc.Renewal{Credentials: creds, Renew: trust.renew, Wake: trust.rootsChanged, Log: a.log}
 	g.Go(func() error { return renewal.Run(base) })
 	g.Go(func() error {
 		if awaitDriver(ctx, proc) {

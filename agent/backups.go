@@ -26,7 +26,7 @@ const maxCredentials = 64 << 10
 
 // openBackupDestination opens an off-site destination, or the agent's own folder if p is nil. It returns ErrRefused if this
 // host is not set up for the destination.
-func (s *Service) openBackupPlace(p *homelabv1.BackupPlace) (backup.Place, error) {
+func (s *Service) openBackupDestination(p *homelabv1.BackupPlace) (backup.Destination, error) {
 	switch {
 	case p == nil:
 		return s.backups, nil
@@ -43,7 +43,7 @@ func (s *Service) openBackupPlace(p *homelabv1.BackupPlace) (backup.Place, error
 	marker := filepath.Join(p.GetFolder(), folderMarker)
 	_, err := stall.Call(filepath.Dir(marker), stall.LongTimeout, func() (os.FileInfo, error) { return os.Lstat(marker) })
 	if os.IsNotExist(err) {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "the folder is not mounted, or not marked for backups; to mark it: touch %s", sh.Typed([]string{marker}))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the folder is not mounted, or not marked for backups; to mark it: touch %s", sh.ReadableLine([]string{marker}))
 	}
 	return backup.Share(filepath.Dir(marker)), err
 }
@@ -75,12 +75,12 @@ func (s *Service) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error
 		return err
 	}
 
-	place, err := s.openBackupPlace(head.GetPlace())
+	place, err := s.openBackupDestination(head.GetPlace())
 	if err != nil {
 		return err
 	}
 	if head.GetPlace() == nil {
-		if err := s.cluster.CheckRoom(); err != nil {
+		if err := s.cluster.CheckFreeSpace(); err != nil {
 			return err
 		}
 		if err := os.MkdirAll(string(s.backups), 0o700); err != nil {
@@ -89,7 +89,7 @@ func (s *Service) KeepBackup(stream agentv1.AgentService_KeepBackupServer) error
 	}
 
 	content := rpc.ReadChunks(stream.Recv, nil)
-	if err := backup.Keep(stream.Context(), place, backup.FileOf(head.GetFile()), content, int(head.GetKeep())); err != nil {
+	if err := backup.Store(stream.Context(), place, backup.FileOf(head.GetFile()), content, int(head.GetKeep())); err != nil {
 		return err
 	}
 	return stream.SendAndClose(&agentv1.KeepBackupResponse{})
@@ -101,7 +101,7 @@ func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsReque
 		return nil, err
 	}
 
-	place, err := s.openBackupPlace(req.GetPlace())
+	place, err := s.openBackupDestination(req.GetPlace())
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (s *Service) GetBackup(req *agentv1.GetBackupRequest, stream agentv1.AgentS
 	if err := checkFields(req); err != nil {
 		return err
 	}
-	place, err := s.openBackupPlace(req.GetPlace())
+	place, err := s.openBackupDestination(req.GetPlace())
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *Service) PutSnapshot(stream agentv1.AgentService_PutSnapshotServer) err
 	if err := checkFields(head); err != nil {
 		return err
 	}
-	if err := s.cluster.CheckRoom(); err != nil {
+	if err := s.cluster.CheckFreeSpace(); err != nil {
 		return err
 	}
 	if err := s.cluster.Snapshots.Add(head.GetSnapshot(), rpc.ReadChunks(stream.Recv, nil), k3s.TokensIn(head)); err != nil {

@@ -38,7 +38,7 @@ func TestBackupRejectsSnapshotWithoutToken(t *testing.T) {
 	req.Want = nil
 	req.Step.Guest = ""
 	req.Step.Through = "k3s-1"
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,12 +71,12 @@ func TestBackupsAreStoredOnlyWhereHostAllows(t *testing.T) {
 	}
 	own := backup.Agent{Client: agentv1.NewAgentServiceClient(conn)}
 	for minute := range 3 {
-		if err := own.Keep(ctx, file(minute), bytes.NewReader(data), 2); err != nil {
+		if err := own.Store(ctx, file(minute), bytes.NewReader(data), 2); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	if err := own.Keep(ctx, file(3), bytes.NewReader(data[:999]), 1); err == nil {
+	if err := own.Store(ctx, file(3), bytes.NewReader(data[:999]), 1); err == nil {
 		t.Error("a part of a backup was kept")
 	}
 	files, err := own.List(ctx)
@@ -105,7 +105,7 @@ func TestBackupsAreStoredOnlyWhereHostAllows(t *testing.T) {
 
 	dir := t.TempDir()
 	keep := func(place *homelabv1.BackupPlace) error {
-		return backup.Agent{Client: own.Client, Place: place}.Keep(ctx, file(0), bytes.NewReader(data), 1)
+		return backup.Agent{Client: own.Client, Destination: place}.Store(ctx, file(0), bytes.NewReader(data), 1)
 	}
 	err = keep(&homelabv1.BackupPlace{Folder: dir})
 	expect.ErrorOf(t, "a folder without the marker", err, errdefs.ErrRefused, "touch "+dir)

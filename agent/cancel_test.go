@@ -57,7 +57,7 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 					t.Fatalf("still in flight: %v", w.svc.running.list())
 				}
 			}
-			if _, err := w.do(w.request(startStep)); errors.Is(err, errdefs.ErrBusy) {
+			if _, err := w.runStep(w.request(startStep)); errors.Is(err, errdefs.ErrBusy) {
 				t.Errorf("the next step: %v", err)
 			}
 		})

@@ -18,7 +18,7 @@ import (
 func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	free := "9000000"
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script != k3s.DiskSpaceScript("") {
@@ -34,7 +34,7 @@ func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 	req := func() *agentv1.RunRequest { return w.joinRequest(homelabv1.Action_ACTION_CHECK) }
 	lacks := func(name string, r *agentv1.RunRequest, want ...string) {
 		t.Helper()
-		s, err := w.do(r)
+		s, err := w.runStep(r)
 		if len(want) == 0 && err != nil {
 			t.Errorf("%s: got %v, want no error", name, err)
 		}

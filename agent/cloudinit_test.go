@@ -14,13 +14,13 @@ func TestUserDataIncludesCustomCloudInit(t *testing.T) {
 	w.mustRun(fetchStep)
 	req := w.request(createStep)
 	req.Want.CloudInit = "ssh_keys: {ed25519_private: mine}\n"
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	expect.ErrorOf(t, "a host key of somebody's own", err, errdefs.ErrInvalid, "cloudInit: ssh_keys: homelab generates the SSH host key")
 	expect.None(t, "a host key of somebody's own: calls", s.calls())
 
 	req = w.request(createStep)
 	req.Want.CloudInit = "packages: [git]\nusers: [{name: ubuntu, groups: docker}]\n"
-	if _, err := w.do(req); err != nil {
+	if _, err := w.runStep(req); err != nil {
 		t.Fatal(err)
 	}
 

@@ -54,15 +54,15 @@ func LoadConfig(file string) (Config, error) {
 	}
 
 	c.Check(f)
-	f.Paths(&c.Root, &c.Proc, &c.PluginDir, &c.PauseFile, &c.Clock)
+	f.ResolvePaths(&c.Root, &c.Proc, &c.PluginDir, &c.PauseFile, &c.Clock)
 	for i := range c.FileRoots {
-		f.Paths(&c.FileRoots[i])
+		f.ResolvePaths(&c.FileRoots[i])
 	}
 	if c.PauseFile == "" {
 		c.PauseFile = filepath.Join(c.Root, "etc/homelab/pause")
 	}
 
-	f.Port("sshPort", c.SSHPort)
+	f.CheckPort("sshPort", c.SSHPort)
 	if !driverName.MatchString(c.Driver) {
 		f.Errorf("driver", "%q is not the name of a driver", c.Driver)
 	}

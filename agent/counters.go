@@ -34,7 +34,7 @@ func attachCounters(cfg config.Metrics, s *Service) []prometheus.Collector {
 		c.images.WithLabelValues(source)
 	}
 
-	s.running.called = c.countCall
+	s.running.onCall = c.countCall
 	s.images.Store.Received = c.countReceivedBytes
 	return []prometheus.Collector{c.calls, c.images}
 }

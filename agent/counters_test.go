@@ -22,7 +22,7 @@ func TestCallsAndImagesAreCountedIfMetricsAreEnabled(t *testing.T) {
 	if list != nil {
 		t.Errorf("without an address: collectors = %v, want none", list)
 	}
-	if off.running.called != nil {
+	if off.running.onCall != nil {
 		t.Error("without an address: calls are counted, want no counter")
 	}
 	if off.images.Store.Received != nil {
@@ -36,7 +36,7 @@ func TestCallsAndImagesAreCountedIfMetricsAreEnabled(t *testing.T) {
 		{Program: "qm"}, {Program: "qm"}, {Program: "qm", Exit: 255}, {Program: "guest", Error: "timeout"},
 		{Program: "a driver of others may name anything"},
 	} {
-		s.running.called(c)
+		s.running.onCall(c)
 	}
 	s.images.Store.Received(100, true)
 	s.images.Store.Received(20, false)

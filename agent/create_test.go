@@ -94,7 +94,7 @@ func TestFetchCreateAndStartAreIdempotent(t *testing.T) {
 	again := w.request(createStep)
 	again.Want.AuthorizedKeys = append(again.Want.AuthorizedKeys, "ssh-ed25519 BBBB new")
 	for _, req := range []*agentv1.RunRequest{w.request(fetchStep), again, w.request(startStep)} {
-		s, err := w.do(req)
+		s, err := w.runStep(req)
 		if err != nil {
 			t.Fatalf("%s again: %v", req.GetStep().GetId(), err)
 		}
@@ -134,7 +134,7 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 		{"half-built", "VM 201 is incomplete", func(w *world, _ *homelabv1.GuestWant) {
 			w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Readable: fact.Yes("")}
 		}},
-		{"VMs that cannot be listed", "cannot be listed", func(w *world, _ *homelabv1.GuestWant) { w.hyp.unseen = true }},
+		{"VMs that cannot be listed", "cannot be listed", func(w *world, _ *homelabv1.GuestWant) { w.hyp.listFails = true }},
 		{"no quorum", "no quorum", func(w *world, _ *homelabv1.GuestWant) {
 			w.writeFile("etc/pve/.members", `{"nodename":"pve1","cluster":{"name":"home","quorate":0},"nodelist":{}}`)
 		}},
@@ -145,7 +145,7 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 			req := w.request(createStep)
 			tc.turn(w, req.GetWant())
 
-			s, err := w.do(req)
+			s, err := w.runStep(req)
 			expect.ErrorText(t, "create", err, tc.want)
 			if k := errdefs.KindOf(err); k != errdefs.ErrRefused && k != errdefs.ErrUnavailable {
 				t.Errorf("kind %q", k)
@@ -174,7 +174,7 @@ func TestInterruptedCreateConverges(t *testing.T) {
 			w := newWorld(t)
 			w.hyp.volumes[201] = []string{foreign}
 			w.mustRun(fetchStep)
-			w.hyp.at = func(at string) error {
+			w.hyp.atBoundary = func(at string) error {
 				if at == where {
 					return errKilled
 				}
@@ -182,7 +182,7 @@ func TestInterruptedCreateConverges(t *testing.T) {
 			}
 
 			// A half-built VM must be rolled back before the create is retried.
-			_, err := w.do(w.request(createStep))
+			_, err := w.runStep(w.request(createStep))
 			if !wasKilled(err) {
 				t.Fatalf("create: got %v, want the kill", err)
 			}
@@ -190,7 +190,7 @@ func TestInterruptedCreateConverges(t *testing.T) {
 				t.Fatalf("create: got %v, want ErrUnavailable if and only if the VM is not half-built", err)
 			}
 
-			w.hyp.at = func(string) error { return nil }
+			w.hyp.atBoundary = func(string) error { return nil }
 			w.relaunch()
 			w.run++
 			open := w.svc.intents.List()
@@ -240,7 +240,7 @@ func TestInterruptedCreateConverges(t *testing.T) {
 func TestRollbackNeedsAnIntent(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Lock: "create", Readable: fact.Yes("")}
-	s, err := w.do(w.request(rollbackStep))
+	s, err := w.runStep(w.request(rollbackStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("rollback: got %v, want ErrRefused", err)
 	}
@@ -253,14 +253,14 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: &homelabv1.Identity{Fleet: "home", Guest: "k3s-9", Vmid: 201}}); err != nil {
 		t.Fatal(err)
 	}
-	_, err = w.do(w.request(rollbackStep))
+	_, err = w.runStep(w.request(rollbackStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("rollback: got %v, want ErrRefused", err)
 	}
 	if w.hyp.vms[201] == nil {
 		t.Error("VM 201 is missing")
 	}
-	if _, err := w.do(w.request(createStep)); !errors.Is(err, errdefs.ErrRefused) {
+	if _, err := w.runStep(w.request(createStep)); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("create: got %v, want ErrRefused", err)
 	}
 }
@@ -268,11 +268,11 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 func TestRefusedCreateLeavesNothingBehind(t *testing.T) {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
-	w.hyp.at = func(string) error {
+	w.hyp.atBoundary = func(string) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "storage local: 10 GiB needed, 1 GiB available")
 	}
 
-	_, err := w.do(w.request(createStep))
+	_, err := w.runStep(w.request(createStep))
 	expect.ErrorOf(t, "create", err, errdefs.ErrRefused, "storage local: 10 GiB needed")
 	if left, _ := os.ReadDir(filepath.Join(w.root, "var/lib/vz/snippets")); len(left) != 0 {
 		t.Errorf("snippets: left = %v, want none", left)
@@ -293,7 +293,7 @@ func TestDamagedIntentPreventsAgentStart(t *testing.T) {
 
 // A user has removed the half-built VM and reused the VMID. The present volumes are not ours, although they did not exist when
 // the create began.
-func TestRollbackFreesOnlyWhatItSawHalfBuilt(t *testing.T) {
+func TestRollbackFreesOnlyVolumesOfHalfBuiltVM(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-0.raw"
 	w := newWorld(t)
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1"}); err != nil {
@@ -322,13 +322,13 @@ func TestInterruptedRollbackResumes(t *testing.T) {
 	w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 	w.hyp.volumes[201] = []string{"before", "local:201/vm-201-disk-0.raw"}
 
-	w.hyp.at = func(at string) error {
+	w.hyp.atBoundary = func(at string) error {
 		if at == "destroyed" {
 			return errKilled
 		}
 		return nil
 	}
-	_, err := w.do(w.request(rollbackStep))
+	_, err := w.runStep(w.request(rollbackStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Fatalf("rollback: got %v, want ErrUnavailable", err)
 	}
@@ -336,7 +336,7 @@ func TestInterruptedRollbackResumes(t *testing.T) {
 		t.Fatalf("VM 201 = %v, want none", w.hyp.vms[201])
 	}
 
-	w.hyp.at = func(string) error { return nil }
+	w.hyp.atBoundary = func(string) error { return nil }
 	w.relaunch()
 	w.mustRun(rollbackStep)
 	if want := []string{"before"}; !slices.Equal(w.hyp.volumes[201], want) {

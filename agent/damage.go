@@ -35,8 +35,8 @@ const (
 	damagedDir      = "damaged" // receives the files that cannot be read
 )
 
-// dispensable lists the state files without which the agent is still safe, and what follows from their loss.
-var dispensable = []struct {
+// dispensableFiles lists the state files without which the agent is still safe, and what follows from their loss.
+var dispensableFiles = []struct {
 	pattern string
 	check   func(name string, data []byte) error
 	then    string
@@ -61,7 +61,7 @@ func checkSSHKey(_ string, data []byte) error {
 
 // setAsideDamagedFiles sets aside the damaged files that the agent can do without, and logs each one.
 func setAsideDamagedFiles(state string, log *slog.Logger) error {
-	for _, kind := range dispensable {
+	for _, kind := range dispensableFiles {
 		names, _ := fs.Glob(os.DirFS(state), kind.pattern) // the patterns are valid
 		for _, name := range names {
 			file := filepath.Join(state, name)
@@ -82,7 +82,7 @@ func setAsideDamagedFiles(state string, log *slog.Logger) error {
 		}
 	}
 
-	return (&cluster.Snapshots{Dir: filepath.Join(state, "snapshots")}).Heal(log)
+	return (&cluster.Snapshots{Dir: filepath.Join(state, "snapshots")}).RepairDescriptions(log)
 }
 
 // openState checks the agent's files, heals what it can, and loads the trust. Only an enrolment can replace a file

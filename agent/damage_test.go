@@ -21,7 +21,7 @@ import (
 // Each damaged file of the agent heals with one line in the log, or gives one message with a command that repairs it.
 func TestDamagedFileHealsOrNamesItsFix(t *testing.T) {
 	p := newFleet(t)
-	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
+	at := p.serveEnrolment(&enroller{issueAs: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
 	const heals, reenrol, newSnapshot = "", "hlctl hosts add root@127.0.0.1 --replace", "hlctl k3s snapshot"
 	files := map[string]string{
 		"fence.json": heals, "controllers.json": heals, "ssh_key": heals, "hostkeys/home_k3s-1_1": heals, "intents/201.json": heals,
@@ -39,7 +39,7 @@ func TestDamagedFileHealsOrNamesItsFix(t *testing.T) {
 		for how, damage := range damages {
 			t.Run(name+" "+how, func(t *testing.T) {
 				t.Parallel()
-				a := newEnrolled(t, at, p.token(pki.RoleAgent))
+				a := newEnrolledAgent(t, at, p.token(pki.RoleAgent))
 				file := filepath.Join(a.cfg.State, name)
 				data, err := os.ReadFile(file)
 				if err != nil {
@@ -90,8 +90,8 @@ func TestDamagedFileHealsOrNamesItsFix(t *testing.T) {
 	}
 }
 
-// enrolled is an agent that has one state file of each kind.
-type enrolled struct {
+// enrolledAgent is an agent that has one state file of each kind.
+type enrolledAgent struct {
 	t       *testing.T
 	request enrol.Request
 	cfg     Config
@@ -99,10 +99,10 @@ type enrolled struct {
 	service *Service
 }
 
-func newEnrolled(t *testing.T, controller, token string) *enrolled {
+func newEnrolledAgent(t *testing.T, controller, token string) *enrolledAgent {
 	t.Helper()
 	dir := t.TempDir()
-	a := &enrolled{t: t, request: enrol.Request{
+	a := &enrolledAgent{t: t, request: enrol.Request{
 		Controller: controller, Token: token, Config: filepath.Join(dir, "agent.yaml"), State: filepath.Join(dir, "state"), Advertise: "127.0.0.1", Out: new(bytes.Buffer),
 	}}
 	a.enrol()
@@ -134,14 +134,14 @@ func newEnrolled(t *testing.T, controller, token string) *enrolled {
 	return a
 }
 
-func (a *enrolled) enrol() {
+func (a *enrolledAgent) enrol() {
 	a.t.Helper()
 	if err := Enrol(a.t.Context(), a.request); err != nil {
 		a.t.Fatal(err)
 	}
 }
 
-func (a *enrolled) writeStateFile(name, text string) {
+func (a *enrolledAgent) writeStateFile(name, text string) {
 	a.t.Helper()
 	file := filepath.Join(a.cfg.State, name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(text), 0o600)); err != nil {
@@ -150,7 +150,7 @@ func (a *enrolled) writeStateFile(name, text string) {
 }
 
 // start reads the state as Agent.Run does, and returns the warnings in the log.
-func (a *enrolled) start() (said string, err error) {
+func (a *enrolledAgent) start() (said string, err error) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	if a.trust, err = openState(a.t.Context(), a.cfg, log); err == nil {

@@ -48,7 +48,7 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 	}
 
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a, func(r *agentv1.RunRequest) {
+		l.mustRun(1, a, func(r *agentv1.RunRequest) {
 			if a == createStep {
 				r.Want.Hardware.DataDisks = disks
 				r.Want.CloudInit = cloudInit
@@ -62,7 +62,7 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = f.WriteString(precious)
+	_, err = f.WriteString(diskContent)
 	if err != nil {
 		t.Fatalf("WriteString: %v", err)
 	}
@@ -76,13 +76,13 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer f.Close()
-		text := make([]byte, len(precious))
+		text := make([]byte, len(diskContent))
 		_, err = io.ReadFull(f, text)
 		if err != nil {
 			t.Fatalf("VM %d: %v", vmid, err)
 		}
-		if string(text) != precious {
-			t.Errorf("VM %d: text = %q, want %q", vmid, string(text), precious)
+		if string(text) != diskContent {
+			t.Errorf("VM %d: text = %q, want %q", vmid, string(text), diskContent)
 		}
 	}
 
@@ -101,20 +101,20 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 		}
 	}
 
-	s := l.do(1, saveStep, next)
+	s := l.mustRun(1, saveStep, next)
 	expect.Contains(t, string(s.result.GetLearned().GetConfig()), "scsi1: ")
-	l.do(1, stopStep, next)
-	_, err = l.try(1, destroyStep, next)
+	l.mustRun(1, stopStep, next)
+	_, err = l.runStep(1, destroyStep, next)
 	expect.ErrorText(t, "destroy with its data", err, "is still in VM 201")
 
-	l.do(1, detachStep, next)
+	l.mustRun(1, detachStep, next)
 	there(290)
 	for _, a := range []homelabv1.Action{destroyStep, createStep, attachStep, startStep, bootStep} {
-		l.do(1, a, next)
+		l.mustRun(1, a, next)
 	}
 	there(201)
 	boots(id + "-1\n" + id + "-2\n")
-	vm, _, err := l.agents[0].guests.At(t.Context(), 290)
+	vm, _, err := l.agents[0].guests.FindAnyVM(t.Context(), 290)
 	if err != nil {
 		t.Fatalf("At: %v", err)
 	}
@@ -122,7 +122,7 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 		t.Errorf("placeholder VM = %v, want none", vm)
 	}
 
-	if s := l.do(1, resetStep, next, func(r *agentv1.RunRequest) {
+	if s := l.mustRun(1, resetStep, next, func(r *agentv1.RunRequest) {
 		r.Want.Identity.Generation = 2
 		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	}); !s.result.GetChanged() {

@@ -22,7 +22,7 @@ import (
 // removeDataDisk removes the data disk from guest k3s-1's VM, as a detach does.
 func (w *world) removeDataDisk() {
 	vm := w.hyp.vms[201]
-	w.hyp.release(201, vm.GetVolumes()[1].GetVolid())
+	w.hyp.freeVolume(201, vm.GetVolumes()[1].GetVolid())
 	vm.Volumes = slices.Delete(vm.GetVolumes(), 1, 2)
 }
 
@@ -73,7 +73,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 		},
 		{
 			name: "VMs that cannot be listed", want: "cannot be listed", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.unseen = true },
+			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.listFails = true },
 		},
 		{
 			name: "no image", want: "image other is not on storage local", purge: false,
@@ -118,7 +118,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 				vm := proto.CloneOf(w.hyp.vms[201])
 				volumes := slices.Clone(w.hyp.volumes[201])
 
-				s, err := w.do(req)
+				s, err := w.runStep(req)
 				if purge && !tc.purge {
 					if err != nil {
 						t.Fatalf("one that goes for good: %v", err)
@@ -146,10 +146,10 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 func TestMemoryOfDestroyedVMIsAvailableToReplacement(t *testing.T) {
 	w := newDataWorld(t)
 	w.removeDataDisk()
-	w.hyp.guests = 12 << 30
+	w.hyp.otherGuestsMemory = 12 << 30
 	w.hyp.vms[201].Onboot = true
 	w.hyp.vms[201].MemoryBytes = 4 << 30
-	if _, err := w.do(w.recreateRequest(destroyStep)); err != nil {
+	if _, err := w.runStep(w.recreateRequest(destroyStep)); err != nil {
 		t.Error(err)
 	}
 }
@@ -160,13 +160,13 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-1.yaml", "host key")
 	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-2.yaml", "the next one's")
 
-	w.hyp.at = func(where string) error {
+	w.hyp.atBoundary = func(where string) error {
 		if where == "destroying" {
 			return errKilled
 		}
 		return nil
 	}
-	_, err := w.do(w.recreateRequest(destroyStep))
+	_, err := w.runStep(w.recreateRequest(destroyStep))
 	if !errors.Is(err, errKilled) {
 		t.Fatalf("destroy: got %v, want errKilled", err)
 	}
@@ -177,7 +177,7 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 		t.Fatalf("volumes of VM 201 = %v, want 2 of them", w.hyp.volumes[201])
 	}
 
-	w.hyp.at = func(string) error { return nil }
+	w.hyp.atBoundary = func(string) error { return nil }
 	w.relaunch()
 	open := w.svc.intents.List()
 	if len(open) != 1 {
@@ -189,11 +189,11 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	if got, want := open[0].GetVolumesBefore(), []string{foreignVolume}; !slices.Equal(got, want) {
 		t.Fatalf("open[0] volumes before = %q, want %q", got, want)
 	}
-	_, err = w.do(w.recreateRequest(createStep))
+	_, err = w.runStep(w.recreateRequest(createStep))
 	expect.ErrorOf(t, "a create over what is left", err, errdefs.ErrRefused, "leftovers of the interrupted deletion")
 
 	// Repeating the step finishes the work, as a rollback would.
-	s, err := w.do(w.recreateRequest(destroyStep))
+	s, err := w.runStep(w.recreateRequest(destroyStep))
 	if err != nil {
 		t.Fatalf("destroy: %v", err)
 	}
@@ -225,19 +225,19 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 
 	w := begun(t)
 	volumes := slices.Clone(w.hyp.volumes[201])
-	_, err := w.do(w.recreateRequest(rollbackStep))
+	_, err := w.runStep(w.recreateRequest(rollbackStep))
 	expect.ErrorOf(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
 
 	// Once the VM runs again, the intent is obsolete, and would mislead a later step.
 	start := w.recreateRequest(startStep)
 	start.Want.Identity = w.want().GetIdentity()
-	_, err = w.do(start)
+	_, err = w.runStep(start)
 	if err != nil {
 		t.Fatalf("after a start: %v", err)
 	}
 	expect.None(t, "after a start: intents", w.svc.intents.List())
 
-	for name, turn := range map[string]func(*world){
+	for name, modify := range map[string]func(*world){
 		"a container": func(w *world) {
 			delete(w.hyp.vms, 201)
 			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve1"}}
@@ -252,8 +252,8 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 		},
 	} {
 		w := begun(t)
-		turn(w)
-		s, err := w.do(w.recreateRequest(rollbackStep))
+		modify(w)
+		s, err := w.runStep(w.recreateRequest(rollbackStep))
 		if err != nil {
 			t.Fatalf("%s: rollback: %v", name, err)
 		}
@@ -274,8 +274,8 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 	// Nothing is decided while the state is unknown.
 	w = begun(t)
 	delete(w.hyp.vms, 201)
-	w.hyp.unseen = true
-	_, err = w.do(w.recreateRequest(rollbackStep))
+	w.hyp.listFails = true
+	_, err = w.runStep(w.recreateRequest(rollbackStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("unseen: got %v, want ErrUnavailable", err)
 	}
@@ -289,7 +289,7 @@ func TestDestroyRefusesVMThatMovedAway(t *testing.T) {
 		w := newDataWorld(t)
 		delete(w.hyp.vms, 201)
 		w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2"}}
-		_, err := w.do(w.recreateRequest(a))
+		_, err := w.runStep(w.recreateRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "in use on host pve2")
 	}
 }
@@ -298,7 +298,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 	placeholderVM := func(w *world, slots ...string) *homelabv1.VirtualMachine {
 		h := &homelabv1.VirtualMachine{Vmid: 290, Name: "hl-holder-k3s-1", Uuid: w.placeholder().GetUuid(), Mark: w.placeholder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 		for _, slot := range slots {
-			h.Volumes = append(h.Volumes, &homelabv1.Volume{Volid: w.hyp.allocate(290), Slot: slot})
+			h.Volumes = append(h.Volumes, &homelabv1.Volume{Volid: w.hyp.allocateVolume(290), Slot: slot})
 		}
 		w.hyp.vms[290] = h
 		return h
@@ -332,7 +332,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 			w := newDataWorld(t)
 			req := w.recreateRequest(detachStep)
 			tc.turn(w, req)
-			s, err := w.do(req)
+			s, err := w.runStep(req)
 			expect.ErrorText(t, "detach", err, tc.want)
 			expect.None(t, "driver's calls", w.hyp.calls)
 			expect.None(t, "calls", s.calls())
@@ -345,7 +345,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 		w.removeDataDisk()
 		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w, "scsi1", "unused0")
-		s, err := w.do(w.recreateRequest(attachStep))
+		s, err := w.runStep(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
@@ -365,8 +365,8 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 		w := newDataWorld(t)
 		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w)
-		w.hyp.allocate(290)
-		_, err := w.do(w.recreateRequest(attachStep))
+		w.hyp.allocateVolume(290)
+		_, err := w.runStep(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
@@ -380,7 +380,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 		w.removeDataDisk()
 		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
 		placeholderVM(w)
-		_, err := w.do(w.recreateRequest(attachStep))
+		_, err := w.runStep(w.recreateRequest(attachStep))
 		if !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("attach: got %v, want ErrRefused", err)
 		}
@@ -449,7 +449,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 		t.Errorf("ours: guest = %q, want k3s-1", got)
 	}
 
-	w.hyp.unseen = true
+	w.hyp.listFails = true
 	if o := look()["local:302/vm-302-disk-0.raw"]; !fact.IsUnknown(o.GetOurs()) {
 		t.Errorf("unseen: ours = %v, want unknown", o.GetOurs())
 	}
@@ -469,7 +469,7 @@ func TestNamedLeftoversAreFreed(t *testing.T) {
 	w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}
 	req := w.request(rollbackStep)
 	req.Named = true
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("a container has the VMID: got %v, want ErrRefused", err)
 	}
@@ -478,7 +478,7 @@ func TestNamedLeftoversAreFreed(t *testing.T) {
 	}
 
 	w.hyp.cluster = nil
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("rollback: %v", err)
 	}
@@ -503,12 +503,12 @@ func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
 			w.hyp.vms[290] = vm
 		}
 
-		_, err := w.do(w.recreateRequest(detachStep))
+		_, err := w.runStep(w.recreateRequest(detachStep))
 		if err != nil {
 			t.Fatalf("detach: %v", err)
 		}
-		if got := w.hyp.data[volumeInSlot(w.hyp.vms[290], "scsi1")]; got != precious {
-			t.Errorf("content of the data disk = %v, want %v", got, precious)
+		if got := w.hyp.data[volumeInSlot(w.hyp.vms[290], "scsi1")]; got != diskContent {
+			t.Errorf("content of the data disk = %v, want %v", got, diskContent)
 		}
 		expect.None(t, "intents", w.svc.intents.List())
 	}

@@ -39,7 +39,7 @@ func TestDrainBeforeDiskLossIsRefusedIfPodsRemainOnLiveNode(t *testing.T) {
 		req.Step.IgnoresBudgets = tc.ignores
 		req.DrainTimeout = durationpb.New(time.Nanosecond)
 
-		s, err := w.do(req)
+		s, err := w.runStep(req)
 		if !errors.Is(err, tc.want) {
 			t.Fatalf("%s: got %v, want %v", tc.name, err, tc.want)
 		}
@@ -73,7 +73,7 @@ func TestUncordonLiftsOnlyOurOwnCordon(t *testing.T) {
 		c.cordonedBy = tc.by
 		req := w.requestThroughServer(homelabv1.Action_ACTION_UNCORDON, 2, c)
 		req.OwnCordonOnly = tc.ownOnly
-		_, err := w.do(req)
+		_, err := w.runStep(req)
 		if err != nil {
 			t.Fatalf("%+v: uncordon: %v", tc, err)
 		}

@@ -26,11 +26,11 @@ type enroller struct {
 	trustv1.UnimplementedEnrolServiceServer
 	p *fleetCA
 	// issueAs is the identity in the issued certificate, regardless of the request.
-	as    pki.Identity
-	life  time.Duration
-	roots []byte
-	list  []byte
-	creds *rpc.Credentials
+	issueAs pki.Identity
+	life    time.Duration
+	roots   []byte
+	list    []byte
+	creds   *rpc.Credentials
 	// issuing signs renewed certificates. If it is nil, the fleet's root does.
 	issuing *pki.CA
 }
@@ -40,7 +40,7 @@ func (e *enroller) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1
 	if err != nil {
 		return nil, err
 	}
-	cert, err := e.p.ca.Sign(key, e.as, nil, e.life, time.Now())
+	cert, err := e.p.ca.Sign(key, e.issueAs, nil, e.life, time.Now())
 	return &trustv1.EnrolResponse{Certificate: cert, Trust: e.trust(), Seeds: []string{"127.0.0.1:7946"}}, err
 }
 
@@ -68,7 +68,7 @@ func (p *fleetCA) serveEnrolment(e *enroller, as ...func() *rpc.Credentials) str
 	for _, creds := range as {
 		e.creds = creds()
 	}
-	e.as.Fleet = "home"
+	e.issueAs.Fleet = "home"
 	if e.roots == nil {
 		e.roots = p.ca.Cert()
 	}
@@ -115,15 +115,15 @@ func TestEnrolRejectsWrongTokensAndCertificates(t *testing.T) {
 	}{
 		{
 			name: "another's certificate", token: p.token(pki.RoleAgent),
-			e: &enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve2"}}, kind: errdefs.ErrRefused,
+			e: &enroller{issueAs: pki.Identity{Role: pki.RoleAgent, Name: "pve2"}}, kind: errdefs.ErrRefused,
 		},
 		{
 			name: "roots without the token's", token: p.token(pki.RoleAgent),
-			e: &enroller{as: good, roots: stranger.ca.Cert()}, kind: errdefs.ErrRefused,
+			e: &enroller{issueAs: good, roots: stranger.ca.Cert()}, kind: errdefs.ErrRefused,
 		},
-		{name: "a token for a controller", token: p.token(pki.RoleController), e: &enroller{as: good}, kind: errdefs.ErrInvalid},
-		{name: "no token", token: "x", e: &enroller{as: good}, kind: errdefs.ErrInvalid},
-		{name: "a token of strangers", token: stranger.token(pki.RoleAgent), e: &enroller{as: good}, kind: errdefs.ErrDenied},
+		{name: "a token for a controller", token: p.token(pki.RoleController), e: &enroller{issueAs: good}, kind: errdefs.ErrInvalid},
+		{name: "no token", token: "x", e: &enroller{issueAs: good}, kind: errdefs.ErrInvalid},
+		{name: "a token of strangers", token: stranger.token(pki.RoleAgent), e: &enroller{issueAs: good}, kind: errdefs.ErrDenied},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -142,7 +142,7 @@ func TestEnrolRejectsWrongTokensAndCertificates(t *testing.T) {
 
 func TestEnrolKeepsExistingConfigAndKey(t *testing.T) {
 	p := newFleet(t)
-	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
+	at := p.serveEnrolment(&enroller{issueAs: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
 	_, dir, err := loadConfigText(t, goodConfig)
 	if err != nil {
 		t.Fatal(err)
@@ -200,7 +200,7 @@ func TestEnrolKeepsExistingConfigAndKey(t *testing.T) {
 // The package installs a configuration file that has only comments.
 func TestEnrolFillsInPackagedConfig(t *testing.T) {
 	p := newFleet(t)
-	at := p.serveEnrolment(&enroller{as: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
+	at := p.serveEnrolment(&enroller{issueAs: pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, list: p.revocationList(5, "abc")})
 	packaged, err := os.ReadFile("../deploy/packages/agent.yaml")
 	if err != nil {
 		t.Fatal(err)

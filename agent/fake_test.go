@@ -28,16 +28,16 @@ import (
 
 // hypervisor is an in-memory driver. It compares identities, and an interrupted create leaves the same remains as a real one.
 type hypervisor struct {
-	mu      sync.Mutex
-	vms     map[int32]*homelabv1.VirtualMachine
-	volumes map[int32][]string
-	cluster []*homelabv1.ClusterVmid
-	guests  int64 // memory of other guests in bytes
-	unseen  bool  // the VMs cannot be listed
+	mu                sync.Mutex
+	vms               map[int32]*homelabv1.VirtualMachine
+	volumes           map[int32][]string
+	cluster           []*homelabv1.ClusterVmid
+	otherGuestsMemory int64 // memory of other guests in bytes
+	listFails         bool  // the VMs cannot be listed
 	// atBoundary is called at each boundary of a mutating call. An error aborts the call there, like a crash of the plugin.
-	at    func(where string) error
-	calls []string
-	exec  func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error)
+	atBoundary func(where string) error
+	calls      []string
+	exec       func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error)
 	// data is the content of the data disks, by volume. It is deleted with the volume.
 	data map[string]string
 	// hangs makes guests ignore a shutdown request.
@@ -49,8 +49,8 @@ type hypervisor struct {
 	// unlisted are storages that cannot be listed, with the reason.
 	unlisted map[string]string
 	// destroyErr is the result of CheckDestroy, and checked is its last request.
-	forbids error
-	checked *driverv1.CheckDestroyRequest
+	destroyErr error
+	checked    *driverv1.CheckDestroyRequest
 }
 
 var _ driver.Full = (*hypervisor)(nil)
@@ -58,15 +58,15 @@ var _ driver.Full = (*hypervisor)(nil)
 func newHypervisor() *hypervisor {
 	return &hypervisor{
 		vms: map[int32]*homelabv1.VirtualMachine{}, volumes: map[int32][]string{},
-		at: func(string) error { return nil }, data: map[string]string{},
+		atBoundary: func(string) error { return nil }, data: map[string]string{},
 	}
 }
 
 func (h *hypervisor) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	r := &driverv1.ObserveResponse{VmsKnown: fact.Yes(""), ClusterVmidsKnown: fact.Yes(""), GuestsMemoryBytes: h.guests}
-	if h.unseen {
+	r := &driverv1.ObserveResponse{VmsKnown: fact.Yes(""), ClusterVmidsKnown: fact.Yes(""), GuestsMemoryBytes: h.otherGuestsMemory}
+	if h.listFails {
 		r.VmsKnown = fact.Unknown("pmxcfs is gone")
 		r.ClusterVmidsKnown = fact.Unknown("pmxcfs is gone")
 		return r, nil
@@ -110,7 +110,7 @@ func (h *hypervisor) recordCall(report driver.Report, args ...string) {
 
 func (h *hypervisor) Create(_ context.Context, req *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
-	if err := h.at("before create"); err != nil {
+	if err := h.atBoundary("before create"); err != nil {
 		return nil, err
 	}
 
@@ -128,7 +128,7 @@ func (h *hypervisor) Create(_ context.Context, req *driverv1.CreateRequest, repo
 	h.vms[id.GetVmid()] = &homelabv1.VirtualMachine{Vmid: id.GetVmid(), Lock: "create", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 	h.volumes[id.GetVmid()] = append(h.volumes[id.GetVmid()], volume)
 	h.mu.Unlock()
-	if err := h.at("half-built"); err != nil {
+	if err := h.atBoundary("half-built"); err != nil {
 		return nil, err
 	}
 
@@ -141,11 +141,11 @@ func (h *hypervisor) Create(_ context.Context, req *driverv1.CreateRequest, repo
 		vm.Macs = append(vm.Macs, n.GetMac())
 	}
 	for _, d := range req.GetHardware().GetDataDisks() {
-		vm.Volumes = append(vm.Volumes, &homelabv1.Volume{Volid: h.allocate(id.GetVmid()), Slot: d.GetSlot()})
+		vm.Volumes = append(vm.Volumes, &homelabv1.Volume{Volid: h.allocateVolume(id.GetVmid()), Slot: d.GetSlot()})
 	}
 	h.vms[id.GetVmid()] = vm
 	h.mu.Unlock()
-	if err := h.at("created"); err != nil {
+	if err := h.atBoundary("created"); err != nil {
 		return nil, err
 	}
 	return proto.CloneOf(vm), nil
@@ -164,14 +164,14 @@ func (h *hypervisor) Exec(_ context.Context, req *driverv1.ExecRequest) (*driver
 
 // world is an agent's service on a host laid out in a folder.
 type world struct {
-	t    *testing.T
-	root string
-	cfg  Config
-	hyp  *hypervisor
-	svc  *Service
-	stop context.CancelFunc // stops the agent
-	over chan struct{}
-	run  int64
+	t       *testing.T
+	root    string
+	cfg     Config
+	hyp     *hypervisor
+	svc     *Service
+	stop    context.CancelFunc // stops the agent
+	stopped chan struct{}
+	run     int64
 }
 
 func newWorld(t *testing.T) *world {
@@ -233,10 +233,10 @@ func (w *world) launch() {
 	over := make(chan struct{})
 	go func() {
 		defer close(over)
-		_ = svc.Work(ctx)
+		_ = svc.RunSteps(ctx)
 	}()
 	w.svc = svc
-	w.over = over
+	w.stopped = over
 	w.stop = func() { cancel(); <-over }
 	w.t.Cleanup(w.stop)
 }
@@ -313,7 +313,7 @@ func (s *stream) calls() []string {
 	return out
 }
 
-func (w *world) do(req *agentv1.RunRequest) (*stream, error) {
+func (w *world) runStep(req *agentv1.RunRequest) (*stream, error) {
 	w.t.Helper()
 	s := &stream{ctx: w.t.Context()}
 	return s, w.svc.Run(req, s)
@@ -322,7 +322,7 @@ func (w *world) do(req *agentv1.RunRequest) (*stream, error) {
 // mustRun runs a step that must succeed.
 func (w *world) mustRun(action homelabv1.Action) *stream {
 	w.t.Helper()
-	s, err := w.do(w.request(action))
+	s, err := w.runStep(w.request(action))
 	if err != nil {
 		w.t.Fatalf("%s: step: %v", action, err)
 	}
@@ -336,10 +336,10 @@ func (w *world) startGuestSSH(run func(sshtest.Command) int) *sshtest.Server {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	s := sshtest.Start(w.t, guesttest.Parse(w.t, key.Private))
+	s := sshtest.Start(w.t, guesttest.ParseKey(w.t, key.Private))
 	s.Lock()
 	defer s.Unlock()
-	s.User, s.Authorized, s.Run = "ubuntu", []ssh.PublicKey{w.svc.guests.Keys.Agent().PublicKey()}, guesttest.Keeping(run)
+	s.User, s.Authorized, s.Run = "ubuntu", []ssh.PublicKey{w.svc.guests.Keys.Agent().PublicKey()}, guesttest.WithCachedShells(run)
 	w.svc.guests.SSHPort = s.Port()
 	return s
 }

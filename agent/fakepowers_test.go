@@ -26,7 +26,7 @@ func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 }
 
 // allocateVolume creates a volume for a VMID. h.mu must be held.
-func (h *hypervisor) allocate(vmid int32) string {
+func (h *hypervisor) allocateVolume(vmid int32) string {
 	for n := 0; ; n++ {
 		volid := fmt.Sprintf("local:%d/vm-%d-disk-%d.raw", vmid, vmid, n)
 		if !slices.Contains(h.volumes[vmid], volid) {
@@ -37,7 +37,7 @@ func (h *hypervisor) allocate(vmid int32) string {
 }
 
 // freeVolume frees a volume and its data. h.mu must be held.
-func (h *hypervisor) release(vmid int32, volid string) {
+func (h *hypervisor) freeVolume(vmid int32, volid string) {
 	h.volumes[vmid] = slices.DeleteFunc(h.volumes[vmid], func(v string) bool { return v == volid })
 	delete(h.data, volid)
 }
@@ -80,7 +80,7 @@ func (h *hypervisor) Stop(_ context.Context, req *driverv1.StopRequest, report d
 	if err != nil {
 		return nil, err
 	}
-	if err := h.at("before stop"); err != nil {
+	if err := h.atBoundary("before stop"); err != nil {
 		return nil, err
 	}
 
@@ -94,7 +94,7 @@ func (h *hypervisor) Stop(_ context.Context, req *driverv1.StopRequest, report d
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still runs", vm.GetVmid())
 	}
 	vm.Power = homelabv1.Power_POWER_STOPPED
-	if err := h.at("stopped"); err != nil {
+	if err := h.atBoundary("stopped"); err != nil {
 		return nil, err
 	}
 	return proto.CloneOf(vm), nil
@@ -115,14 +115,14 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 			}
 			h.recordCall(report, "destroy", fmt.Sprint(vmid))
 			delete(h.vms, vmid)
-			if err := h.at("destroyed"); err != nil {
+			if err := h.atBoundary("destroyed"); err != nil {
 				return nil, err
 			}
 		}
 		for _, v := range slices.Clone(h.volumes[vmid]) {
 			if !slices.Contains(req.GetVolumesBefore(), v) {
 				h.recordCall(report, "free", v)
-				h.release(vmid, v)
+				h.freeVolume(vmid, v)
 			}
 		}
 		return gone, nil
@@ -145,25 +145,25 @@ func (h *hypervisor) Destroy(_ context.Context, req *driverv1.DestroyRequest, re
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d has a disk to keep", vmid)
 	}
 
-	if err := h.at("before destroy"); err != nil {
+	if err := h.atBoundary("before destroy"); err != nil {
 		return nil, err
 	}
 	h.recordCall(report, "destroy", fmt.Sprint(vmid))
-	if err := h.at("destroying"); err != nil {
+	if err := h.atBoundary("destroying"); err != nil {
 		delete(h.vms, vmid) // the configuration is gone, the volumes are not
 		return nil, err
 	}
 
 	for _, v := range vm.GetVolumes() {
-		h.release(vmid, v.GetVolid())
+		h.freeVolume(vmid, v.GetVolid())
 	}
-	if err := h.at("volumes gone"); err != nil {
+	if err := h.atBoundary("volumes gone"); err != nil {
 		// The configuration is removed last, and is emptied before that.
 		h.vms[vmid] = &homelabv1.VirtualMachine{Vmid: vmid, Lock: "destroyed", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
 		return nil, err
 	}
 	delete(h.vms, vmid)
-	if err := h.at("destroyed"); err != nil {
+	if err := h.atBoundary("destroyed"); err != nil {
 		return nil, err
 	}
 	return gone, nil
@@ -213,12 +213,12 @@ func (h *hypervisor) CreateHolder(_ context.Context, req *driverv1.CreateHolderR
 		return proto.CloneOf(vm), err
 	}
 
-	if err := h.at("before holder"); err != nil {
+	if err := h.atBoundary("before holder"); err != nil {
 		return nil, err
 	}
 	h.recordCall(report, "create", fmt.Sprint(id.GetVmid()))
 	h.vms[id.GetVmid()] = &homelabv1.VirtualMachine{Vmid: id.GetVmid(), Lock: "create", HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
-	if err := h.at("holder half-built"); err != nil {
+	if err := h.atBoundary("holder half-built"); err != nil {
 		return nil, err
 	}
 
@@ -226,7 +226,7 @@ func (h *hypervisor) CreateHolder(_ context.Context, req *driverv1.CreateHolderR
 		Vmid: id.GetVmid(), Name: req.GetName(), Uuid: id.GetUuid(), Mark: id.GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes(""),
 	}
 	h.vms[id.GetVmid()] = vm
-	if err := h.at("holder made"); err != nil {
+	if err := h.atBoundary("holder made"); err != nil {
 		return nil, err
 	}
 	return proto.CloneOf(vm), nil
@@ -259,19 +259,19 @@ func (h *hypervisor) MoveDisk(_ context.Context, req *driverv1.MoveDiskRequest, 
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "one of them is not stopped")
 	}
 
-	if err := h.at("before move"); err != nil {
+	if err := h.atBoundary("before move"); err != nil {
 		return nil, err
 	}
 	h.recordCall(report, "disk", "move", fmt.Sprint(from.GetVmid()), req.GetSlot())
 	old := from.GetVolumes()[i].GetVolid()
-	volid := h.allocate(to.GetVmid())
+	volid := h.allocateVolume(to.GetVmid())
 	if content, ok := h.data[old]; ok {
 		h.data[volid] = content
 	}
 	from.Volumes = slices.Delete(from.GetVolumes(), i, i+1)
-	h.release(from.GetVmid(), old)
+	h.freeVolume(from.GetVmid(), old)
 	to.Volumes = append(to.Volumes, &homelabv1.Volume{Volid: volid, Slot: req.GetSlot()})
-	if err := h.at("moved"); err != nil {
+	if err := h.atBoundary("moved"); err != nil {
 		return nil, err
 	}
 	return proto.CloneOf(to), nil
@@ -317,5 +317,5 @@ func (h *hypervisor) CheckDestroy(_ context.Context, req *driverv1.CheckDestroyR
 	if _, err := h.findOwnVM(req.GetIdentity()); err != nil {
 		return err
 	}
-	return h.forbids
+	return h.destroyErr
 }

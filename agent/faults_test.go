@@ -47,8 +47,8 @@ const (
 	wholeGuest = "guest"
 )
 
-// point is one fault at one call. A call is known by its content and by the change before it, so polls are one call.
-type point struct {
+// faultPoint is one fault at one call. A call is known by its content and by the change before it, so polls are one call.
+type faultPoint struct {
 	fault fault
 	call  string
 }
@@ -56,7 +56,7 @@ type point struct {
 // injector is a guest.Interceptor that lists the points of a step, and injects the fault of one. Its delays are virtual:
 // a call times out at once if its deadline comes before its answer.
 type injector struct {
-	chosen point
+	chosen faultPoint
 	// after, if set, is the change before which no points are listed.
 	after string
 	// latency delays every status call to these etcd members; see nodeName.
@@ -64,7 +64,7 @@ type injector struct {
 
 	mu            sync.Mutex
 	phase, change string // the step's latest
-	seen          []point
+	seen          []faultPoint
 	injected      bool
 	stalled       string // a callee
 	stallEnd      time.Time
@@ -72,7 +72,7 @@ type injector struct {
 }
 
 // trackProgress records how far the step has come.
-func (in *injector) follow(e *homelabv1.Event) {
+func (in *injector) trackProgress(e *homelabv1.Event) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -90,13 +90,13 @@ func (in *injector) follow(e *homelabv1.Event) {
 	}
 }
 
-// begin lists a call with its possible faults, and returns the one to inject, if any.
-func (in *injector) begin(callee, content string, possible ...fault) (inject fault) {
+// beginCall lists a call with its possible faults, and returns the one to inject, if any.
+func (in *injector) beginCall(callee, content string, possible ...fault) (inject fault) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
 	for _, f := range possible {
-		p := point{f, fmt.Sprintf("%s (%safter %q)", content, in.phase, in.change)}
+		p := faultPoint{f, fmt.Sprintf("%s (%safter %q)", content, in.phase, in.change)}
 		if !slices.Contains(in.seen, p) {
 			in.seen = append(in.seen, p)
 		}
@@ -113,8 +113,8 @@ func (in *injector) begin(callee, content string, possible ...fault) (inject fau
 	return inject
 }
 
-// await skips the time until callee answers or ctx expires.
-func (in *injector) await(ctx context.Context, callee string) (delay time.Duration, timedOut bool) {
+// awaitAnswer skips the time until callee answers or ctx expires.
+func (in *injector) awaitAnswer(ctx context.Context, callee string) (delay time.Duration, timedOut bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -138,10 +138,10 @@ func (in *injector) leftNoNewState() bool {
 }
 
 func (in *injector) Dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if in.begin(wholeGuest, "dial", stalledCall, failedCall) == failedCall {
+	if in.beginCall(wholeGuest, "dial", stalledCall, failedCall) == failedCall {
 		return nil, syscall.ECONNRESET
 	}
-	if _, timedOut := in.await(ctx, wholeGuest); timedOut {
+	if _, timedOut := in.awaitAnswer(ctx, wholeGuest); timedOut {
 		return nil, context.DeadlineExceeded
 	}
 	return new(net.Dialer).DialContext(ctx, network, address)
@@ -152,12 +152,12 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 	if c.Stdin != nil {
 		possible[0] = cutInput
 	}
-	if deadline, _ := ctx.Deadline(); time.Until(deadline) > 2*stallTime && outlastsSilence(c, stallTime) {
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) > 2*stallTime && survivesStall(c, stallTime) {
 		possible[2] = absorbedStall
 	}
 
-	inject := in.begin(wholeGuest, commandName(c.Line), possible...)
-	silence, timedOut := in.await(ctx, wholeGuest)
+	inject := in.beginCall(wholeGuest, commandName(c.Line), possible...)
+	stallDuration, timedOut := in.awaitAnswer(ctx, wholeGuest)
 
 	switch {
 	case inject == failedCall:
@@ -168,7 +168,7 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 		input, _ := io.ReadAll(c.Stdin)
 		half := append(input[:len(input)/2], "\n"+cutMark+"\n"...)
 		_, _ = sshexec.Run(ctx, client, sshexec.Command{Line: c.Line, Stdin: bytes.NewReader(half)}, say)
-	case !timedOut && outlastsSilence(c, silence):
+	case !timedOut && survivesStall(c, stallDuration):
 		return sshexec.Run(ctx, client, c, say)
 	}
 
@@ -178,8 +178,8 @@ func (in *injector) Run(ctx context.Context, client *ssh.Client, c sshexec.Comma
 }
 
 // survivesStall reports whether a command keeps its connection while the guest does not answer.
-func outlastsSilence(c sshexec.Command, silence time.Duration) bool {
-	return silence == 0 || (c.OnSilence != nil && c.OnSilence(silence) == nil)
+func survivesStall(c sshexec.Command, stallDuration time.Duration) bool {
+	return stallDuration == 0 || (c.OnUnreachable != nil && c.OnUnreachable(stallDuration) == nil)
 }
 
 var (
@@ -211,14 +211,14 @@ func (in *injector) callEtcd(ctx context.Context, method string, req, reply any,
 		content += ", local"
 	}
 
-	switch in.begin(callee, content, stalledCall, failedCall, lostReply) {
+	switch in.beginCall(callee, content, stalledCall, failedCall, lostReply) {
 	case failedCall:
 		return status.Error(codes.Unavailable, "connection reset")
 	case lostReply:
 		_ = invoke(ctx, method, req, reply, cc, opts...)
 		return status.Error(codes.Unavailable, "connection reset")
 	}
-	if _, timedOut := in.await(ctx, callee); timedOut {
+	if _, timedOut := in.awaitAnswer(ctx, callee); timedOut {
 		return status.FromContextError(context.DeadlineExceeded).Err()
 	}
 	return invoke(ctx, method, req, reply, cc, opts...)

@@ -15,37 +15,37 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
-// shape is the allowed format of a string field.
-type shape struct {
-	ok      *regexp.Regexp // nil allows any line
-	what    string         // describes the format in error messages
-	text    bool           // allows several lines
-	longest int            // bytes; 0 for the usual limit
+// fieldFormat is the allowed format of a string field.
+type fieldFormat struct {
+	pattern     *regexp.Regexp // nil allows any line
+	description string         // describes the format in error messages
+	multiline   bool           // allows several lines
+	maxBytes    int            // bytes; 0 for the usual limit
 }
 
 // Request fields end up in file names, qm arguments, comma-separated properties and scripts. Each
 // use quotes or compares its value. These formats are an additional defence: they reject any value
 // that could be read as more than a name. A field that is not in fieldFormats must be a word.
 var (
-	word     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), what: "a name"}
-	line     = shape{what: "one line"}
-	text     = shape{what: "text", text: true}
-	content  = shape{what: "text", text: true, longest: k3s.MaxManifests}
-	address  = shape{ok: regexp.MustCompile(`^[^-\s][^\s]*$`), what: "an address"}
-	prefix   = shape{ok: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), what: "an address with its prefix length"}
-	next     = shape{ok: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), what: "an address with its prefix length, or dhcp"}
-	device   = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_:.,;=+-]*$`), what: "a device"}
-	snip     = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`), what: "a snippet's volume"}
-	taint    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*(=[A-Za-z0-9_.-]*)?:[A-Za-z]+$`), what: "a taint"}
-	k3sFile  = shape{ok: regexp.MustCompile(`^/(etc/rancher/k3s/registries\.yaml|etc/default/k3s(-agent)?|var/lib/rancher/k3s/agent/images/[A-Za-z0-9][A-Za-z0-9_.-]*|etc/sysctl\.d/90-hl-k3s\.conf|var/lib/rancher/k3s/server/manifests/hl-[a-z0-9-]+\.yaml)$`), what: "a file of k3s"}
-	folder   = shape{ok: diskslot.MountPath, what: "a folder"}
-	variable = shape{ok: regexp.MustCompile(`^[A-Za-z_]+=`), what: "a variable with its value"}
-	label    = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=[A-Za-z0-9_.-]*$`), what: "a label"}
+	word          = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9_:.@*+=][A-Za-z0-9_:.@*+=-]*$`), description: "a name"}
+	line          = fieldFormat{description: "one line"}
+	text          = fieldFormat{description: "text", multiline: true}
+	content       = fieldFormat{description: "text", multiline: true, maxBytes: k3s.MaxManifestBytes}
+	address       = fieldFormat{pattern: regexp.MustCompile(`^[^-\s][^\s]*$`), description: "an address"}
+	prefix        = fieldFormat{pattern: regexp.MustCompile(`^[0-9A-Fa-f:.]+/[0-9]{1,3}$`), description: "an address with its prefix length"}
+	prefixOrDHCP  = fieldFormat{pattern: regexp.MustCompile(`^(dhcp|[0-9A-Fa-f:.]+/[0-9]{1,3})$`), description: "an address with its prefix length, or dhcp"}
+	device        = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_:.,;=+-]*$`), description: "a device"}
+	snippetVolume = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]*:snippets/[A-Za-z0-9_][A-Za-z0-9_.-]*$`), description: "a snippet's volume"}
+	taint         = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*(=[A-Za-z0-9_.-]*)?:[A-Za-z]+$`), description: "a taint"}
+	k3sFile       = fieldFormat{pattern: regexp.MustCompile(`^/(etc/rancher/k3s/registries\.yaml|etc/default/k3s(-agent)?|var/lib/rancher/k3s/agent/images/[A-Za-z0-9][A-Za-z0-9_.-]*|etc/sysctl\.d/90-hl-k3s\.conf|var/lib/rancher/k3s/server/manifests/hl-[a-z0-9-]+\.yaml)$`), description: "a file of k3s"}
+	folder        = fieldFormat{pattern: diskslot.MountPath, description: "a folder"}
+	variable      = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z_]+=`), description: "a variable with its value"}
+	label         = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=[A-Za-z0-9_.-]*$`), description: "a label"}
 
-	annotation = shape{ok: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=`), what: "an annotation", text: true}
+	annotation = fieldFormat{pattern: regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./-]*=`), description: "an annotation", multiline: true}
 )
 
-var shapes = map[protoreflect.FullName]shape{
+var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	// These are only displayed or compared, never used as a path or an argument.
 	"homelab.v1.Step.id":                line,
 	"homelab.v1.Step.after":             line,
@@ -93,14 +93,14 @@ var shapes = map[protoreflect.FullName]shape{
 	"homelab.agent.v1.LookRequest.volume_folders": line,
 
 	"homelab.v1.Nic.address":         prefix,
-	"homelab.v1.Nic.next_address":    next,
+	"homelab.v1.Nic.next_address":    prefixOrDHCP,
 	"homelab.v1.Nic.subnet":          prefix,
 	"homelab.v1.Hardware.machine":    device,
 	"homelab.v1.Hardware.pci":        device,
 	"homelab.v1.Hardware.usb":        device,
-	"homelab.v1.Hardware.hookscript": snip,
-	"homelab.v1.Step.swept_snippets": snip,
-	"homelab.v1.Step.snippet":        snip,
+	"homelab.v1.Hardware.hookscript": snippetVolume,
+	"homelab.v1.Step.swept_snippets": snippetVolume,
+	"homelab.v1.Step.snippet":        snippetVolume,
 
 	"homelab.v1.ImageSource.url":           address,
 	"homelab.v1.ImageSource.mirrors":       address,
@@ -146,8 +146,8 @@ var shapes = map[protoreflect.FullName]shape{
 
 // Maximum lengths of a field, in bytes.
 const (
-	longestLine = 16 << 10
-	longestText = 1 << 20
+	maxLineBytes = 16 << 10
+	maxTextBytes = 1 << 20
 )
 
 // checkFields returns ErrInvalid if any string in m or its nested messages has the wrong format.
@@ -160,8 +160,8 @@ func checkMessageFields(m protoreflect.Message, path string) error {
 		switch {
 		case f.IsMap():
 			v.Map().Range(func(key protoreflect.MapKey, value protoreflect.Value) bool {
-				if name := key.String(); !word.fits(name) {
-					err = errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(name), word.what)
+				if name := key.String(); !word.matches(name) {
+					err = errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(name), word.description)
 				} else {
 					err = checkFieldText(f, value.String(), at+"."+name)
 				}
@@ -193,30 +193,30 @@ func checkFieldValue(f protoreflect.FieldDescriptor, v protoreflect.Value, at st
 }
 
 func checkFieldText(f protoreflect.FieldDescriptor, s, at string) error {
-	want, known := shapes[f.FullName()]
+	want, known := fieldFormats[f.FullName()]
 	if !known {
 		want = word
 	}
-	if s != "" && !want.fits(s) {
-		return errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(s), want.what)
+	if s != "" && !want.matches(s) {
+		return errdefs.Errorf(errdefs.ErrInvalid, "%s: %s is not %s", at, quoteForError(s), want.description)
 	}
 	return nil
 }
 
-func (w shape) fits(s string) bool {
-	longest := longestLine
-	if w.text {
-		longest = longestText
+func (w fieldFormat) matches(s string) bool {
+	longest := maxLineBytes
+	if w.multiline {
+		longest = maxTextBytes
 	}
 	switch {
-	case len(s) > cmp.Or(w.longest, longest):
+	case len(s) > cmp.Or(w.maxBytes, longest):
 		return false
-	case strings.IndexFunc(s, func(r rune) bool { return unicode.IsControl(r) && !(w.text && (r == '\n' || r == '\t')) }) >= 0:
+	case strings.IndexFunc(s, func(r rune) bool { return unicode.IsControl(r) && !(w.multiline && (r == '\n' || r == '\t')) }) >= 0:
 		return false
-	case w.ok == nil:
+	case w.pattern == nil:
 		return true
 	}
-	return w.ok.MatchString(s) && strings.Trim(s, ".") != "" // reject "." and ".."
+	return w.pattern.MatchString(s) && strings.Trim(s, ".") != "" // reject "." and ".."
 }
 
 // quoteForError quotes and truncates an arbitrary string for an error message.

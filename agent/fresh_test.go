@@ -26,8 +26,8 @@ func TestStaleStatusIsNeitherSuccessNorWrongVersion(t *testing.T) {
 				return "", "0"
 			}
 			req := w.joinRequest(joinStep)
-			req.Want.JoinTimeout = durationpb.New(runsOut)
-			_, err := w.do(req)
+			req.Want.JoinTimeout = durationpb.New(expiringTimeout)
+			_, err := w.runStep(req)
 			expect.ErrorText(t, "join", err, "the node status is stale")
 		})
 	}
@@ -40,7 +40,7 @@ func TestCrashLoopingK3sIsNotWaitedFor(t *testing.T) {
 	g.crashes = true
 	g.journal = `level=fatal msg="kubelet exited: failed to parse kubelet flag: unknown flag: --max-pod"`
 	for _, a := range []homelabv1.Action{joinStep, homelabv1.Action_ACTION_SOAK} {
-		_, err := w.do(w.joinRequest(a))
+		_, err := w.runStep(w.joinRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "correct kubelet-arg")
 	}
 }
@@ -57,7 +57,7 @@ func TestReinstalledServerKeepsCriticalSettings(t *testing.T) {
 
 	req := w.joinRequest(joinStep)
 	req.K3S.ConfigYaml = "secrets-encryption: true\n"
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	config := g.files[k3s.ConfigPath]
 	if err != nil {
 		t.Fatalf("join: %v", err)
@@ -73,6 +73,6 @@ func TestRecreateDoesNotBeginWithoutK3sFiles(t *testing.T) {
 	newBareGuest(t, w)
 	req := w.joinRequest(homelabv1.Action_ACTION_SAVE)
 	req.Reinstalls = true
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "is not k3s "+release)
 }

@@ -30,16 +30,16 @@ import (
 
 // guestState is what the checks of a guest report. The default is a healthy guest without k3s.
 // cloudInit is a summary of cloud-init's state: {"status":"done","errors":["x"]}.
-type inside struct {
+type guestState struct {
 	hostname, machineID, cloudInit, address string
 }
 
-func goodInside() *inside {
-	return &inside{hostname: "k3s-1", machineID: "0123456789abcdef", cloudInit: `{"status":"done"}`, address: "127.0.0.1"}
+func healthyGuestState() *guestState {
+	return &guestState{hostname: "k3s-1", machineID: "0123456789abcdef", cloudInit: `{"status":"done"}`, address: "127.0.0.1"}
 }
 
 // probe prints the output of k3s.ProbeScript, which includes the output of each single check.
-func (i *inside) probe(w io.Writer) {
+func (i *guestState) probe(w io.Writer) {
 	var s guesttest.Sections
 	s.Add("hostname", i.hostname, "0")
 	s.Add("machine-id", i.machineID, "0")
@@ -48,7 +48,7 @@ func (i *inside) probe(w io.Writer) {
 	s.Add("version", "sh: k3s: not found", "127")
 	s.Add("unit-agent", "inactive", "3")
 	none := ""
-	for _, f := range []string{k3s.BinaryPath, k3s.EtcdMember, k3s.SQLite, k3s.AgentData, k3s.NodePass, k3s.Server.Uninstall(), k3s.Agent.Uninstall()} {
+	for _, f := range []string{k3s.BinaryPath, k3s.EtcdMember, k3s.SQLite, k3s.AgentData, k3s.NodePass, k3s.Server.UninstallPath(), k3s.Agent.UninstallPath()} {
 		none += "ls: cannot access '" + f + "': No such file or directory\n"
 	}
 	s.Add("files", none, "2")
@@ -57,7 +57,7 @@ func (i *inside) probe(w io.Writer) {
 }
 
 // cloudInitFiles prints the content of cloud-init's files in the guest's state.
-func (i *inside) cloudInitFiles(s *guesttest.Sections) {
+func (i *guestState) cloudInitFiles(s *guesttest.Sections) {
 	var state struct {
 		Status string
 		Errors []string
@@ -90,13 +90,13 @@ func isCheck(script string) bool {
 }
 
 // answer handles an SSH command. It supports the checks and little else.
-func (i *inside) answer(c sshtest.Command) int {
+func (i *guestState) answer(c sshtest.Command) int {
 	script, ok := guesttest.Script(c)
 	switch {
 	case ok && isCheck(script):
 		var s guesttest.Sections
 		i.probe(&s)
-		_, _ = c.Stdout.Write(s.Of(script))
+		_, _ = c.Stdout.Write(s.RequestedBy(script))
 	case ok && strings.HasPrefix(script, "cat /proc/sys/kernel/hostname"):
 		fmt.Fprintf(c.Stdout, "%s\n%s\n", i.hostname, i.machineID)
 	case ok && strings.HasPrefix(script, "tail "):
@@ -111,10 +111,10 @@ func (i *inside) answer(c sshtest.Command) int {
 	return 0
 }
 
-func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
+func TestBootWaitsForGuestAndReportsLearnedFacts(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	var looks atomic.Int32
 	w.startGuestSSH(func(c sshtest.Command) int {
 		now := *in
@@ -147,63 +147,65 @@ func TestBootWaitsForWhatIsMissingAndLearns(t *testing.T) {
 
 // expiringTimeout is a timeout that a test lets expire. On a busy machine, the work before the wait must still fit into it.
 // Such tests are parallel, so that they wait together.
-const runsOut = 8 * time.Second
+const expiringTimeout = 8 * time.Second
 
 func TestBootFailsWithTheCause(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name, want string
 		kind       errdefs.Kind
-		turn       func(*world, *inside, *homelabv1.GuestWant)
+		turn       func(*world, *guestState, *homelabv1.GuestWant)
 	}{
 		{
 			name: "cloud-init failed",
 			want: "cloud-init failed: error; x; correct the cause, then: hlctl apply\nE: Unable to locate package",
 			kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"error","errors":["x"]}` },
+			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) {
+				i.cloudInit = `{"status":"error","errors":["x"]}`
+			},
 		},
 		{
 			name: "hostname", want: "its hostname is ubuntu and should be k3s-1", kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.hostname = "ubuntu" },
+			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.hostname = "ubuntu" },
 		},
 		{
 			name: "address", want: "on network lan is 127.0.0.9, but the Spec says 127.0.0.1",
 			kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.address = "127.0.0.9" },
+			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.address = "127.0.0.9" },
 		},
 		{
 			name: "another machine", want: "machine-id", kind: errdefs.ErrDenied,
-			turn: func(_ *world, _ *inside, g *homelabv1.GuestWant) { g.MachineId = "ffff" },
+			turn: func(_ *world, _ *guestState, g *homelabv1.GuestWant) { g.MachineId = "ffff" },
 		},
 		{
 			name: "stopped meanwhile", want: "VM 201 is stopped", kind: errdefs.ErrUnavailable,
-			turn: func(w *world, _ *inside, _ *homelabv1.GuestWant) {
+			turn: func(w *world, _ *guestState, _ *homelabv1.GuestWant) {
 				w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 			},
 		},
 		{
 			name: "never reachable",
-			want: "not reachable within " + runsOut.String() + ": waiting for SSH at 127.0.0.1; to see its console: qm terminal 201",
-			kind: "", turn: func(w *world, _ *inside, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 },
+			want: "not reachable within " + expiringTimeout.String() + ": waiting for SSH at 127.0.0.1; to see its console: qm terminal 201",
+			kind: "", turn: func(w *world, _ *guestState, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 },
 		},
 		{
-			name: "never done", want: "did not finish booting within " + runsOut.String() + ": cloud-init is running",
+			name: "never done", want: "did not finish booting within " + expiringTimeout.String() + ": cloud-init is running",
 			kind: "",
-			turn: func(_ *world, i *inside, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` },
+			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` },
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
 			w.hyp.vms[201] = newRunningVM(w)
-			in := goodInside()
+			in := healthyGuestState()
 			w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 			req := w.request(bootStep)
-			req.Want.BootTimeout = durationpb.New(runsOut)
+			req.Want.BootTimeout = durationpb.New(expiringTimeout)
 			req.Want.CloudInitTimeout = req.Want.BootTimeout
 			tc.turn(w, in, req.GetWant())
 
-			_, err := w.do(req)
+			_, err := w.runStep(req)
 			expect.ErrorText(t, "boot", err, tc.want)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Errorf("boot: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), tc.kind)
@@ -216,13 +218,13 @@ func TestBootFailsWithTheCause(t *testing.T) {
 func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	in.cloudInit = `{"status":"running"}`
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	req := w.request(bootStep)
 	req.Want.MachineId = in.machineID
-	req.Want.CloudInitTimeout = durationpb.New(runsOut)
-	if _, err := w.do(req); err != nil {
+	req.Want.CloudInitTimeout = durationpb.New(expiringTimeout)
+	if _, err := w.runStep(req); err != nil {
 		t.Error(err)
 	}
 
@@ -239,7 +241,7 @@ func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 	}
 
 	in.hostname = "ubuntu"
-	if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) {
+	if _, err := w.runStep(req); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another hostname: %v", err)
 	}
 }
@@ -253,7 +255,7 @@ func TestBootUsesGuestAgentWhenSSHIsUnreachable(t *testing.T) {
 	if _, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1); err != nil {
 		t.Fatal(err)
 	}
-	in := goodInside()
+	in := healthyGuestState()
 	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		var out strings.Builder
 		if isCheck(req.GetArgv()[2]) {
@@ -282,7 +284,7 @@ func TestProbeReportsGuestState(t *testing.T) {
 	}
 
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	look := func() *homelabv1.GuestLook {
 		t.Helper()
@@ -388,7 +390,7 @@ func TestObserveReportsAgentState(t *testing.T) {
 		t.Errorf("a task that runs is a worker: %v", o.GetIntents()[0])
 	}
 
-	w.hyp.unseen = true
+	w.hyp.listFails = true
 	o = w.observe(false)
 	if got := o.GetVmsKnown(); !fact.IsUnknown(got) {
 		t.Errorf("unseen: VMs known = %v, want unknown", got)
@@ -430,7 +432,7 @@ func (s *execStream) Send(m *agentv1.ExecResponse) error {
 func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if !strings.HasPrefix(c.Line, `sudo -n sh -c 'PATH=$PATH:/usr/local/sbin:/usr/local/bin; exec "$@"' sh 'wc' '-c'`) {
 			return in.answer(c)
@@ -465,7 +467,7 @@ func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, ok := guesttest.Script(c); ok && script == k3s.ReadFileScript(k3s.ServerToken) {
 			_, _ = io.WriteString(c.Stdout, "K10abc::server:x\n")
@@ -509,12 +511,12 @@ func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 func TestVerifyCommandsMustSucceed(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 
 	req := w.request(homelabv1.Action_ACTION_VERIFY)
 	req.Want.Verify = []string{"true"}
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("verify: %v", err)
 	}
@@ -523,14 +525,14 @@ func TestVerifyCommandsMustSucceed(t *testing.T) {
 	}
 
 	req.Want.Verify = []string{"true", "test -e /dev/dri/renderD128"}
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, ".verify[1]: exit 127\n  $ test -e /dev/dri/renderD128\n  not found")
 }
 
 func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	var attempts atomic.Int32
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if strings.Contains(c.Line, "rebuilt") && attempts.Add(1) > 1 {
@@ -542,7 +544,7 @@ func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 	req := w.request(homelabv1.Action_ACTION_VERIFY)
 	req.Want.Verify = []string{"rebuilt"}
 	req.Want.VerifyTimeout = durationpb.New(time.Hour)
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("verify: %v", err)
 	}
@@ -552,7 +554,7 @@ func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 
 	req.Want.Verify = []string{"never"}
 	req.Want.VerifyTimeout = durationpb.New(time.Nanosecond)
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "verify", err, errdefs.ErrRefused, "(timeouts.verify)")
 }
 
@@ -560,7 +562,7 @@ func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 func TestProbeOfCloneReportsNothingAboutGuest(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	want := w.want()
 	want.MachineId = "fedcba9876543210"

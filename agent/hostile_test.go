@@ -26,7 +26,7 @@ import (
 )
 
 // hostileTexts have a special meaning in a file name, an argument, a property or a script.
-var hostile = []string{
+var hostileTexts = []string{
 	"../../etc/cron.d/x", "..", "/etc/passwd", "a/../../b", "a;rm -rf /", "$(id)", "`id`", "a|b", "a&b", "a>b", "a b", "a'b", `a"b`, `a\b`,
 	"a\nb", "a\rb", "a\x00b", "a\x1b[2Jb", "a,import-from=/etc/shadow", "--delete", "-x", "--all", "~root", "{a,b}", "a#b", "a?b", "[a]", "!a", "%s%n",
 	strings.Repeat("a", 64<<10),
@@ -35,20 +35,20 @@ var hostile = []string{
 // isHarmless reports whether a field may have a hostile text, because the field is only displayed or compared, is quoted by
 // YAML, or is meant for a shell.
 func isHarmless(f protoreflect.FullName, text string) bool {
-	want, known := shapes[f]
+	want, known := fieldFormats[f]
 	switch {
 	case !known || strings.ContainsAny(text, "\x00\x1b\r"):
 		return false
-	case want.text:
+	case want.multiline:
 		return true
-	case len(text) > longestLine || strings.Contains(text, "\n"):
+	case len(text) > maxLineBytes || strings.Contains(text, "\n"):
 		return false
-	case want.ok == nil:
+	case want.pattern == nil:
 		return true
-	case want.ok == folder.ok: // it is only listed
+	case want.pattern == folder.pattern: // it is only listed
 		return text == "/etc/passwd"
 	}
-	return want.ok == address.ok && !strings.HasPrefix(text, "-") && text != ".." && !strings.Contains(text, " ")
+	return want.pattern == address.pattern && !strings.HasPrefix(text, "-") && text != ".." && !strings.Contains(text, " ")
 }
 
 // forEachFieldWithText calls each once for every string field of a request, with text in that field alone.
@@ -126,10 +126,10 @@ func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 			continue
 		}
 		whole := w.request(homelabv1.Action(action))
-		texts := hostile
+		texts := hostileTexts
 		if homelabv1.Action(action) != homelabv1.Action_ACTION_CREATE {
-			at := 4 * int(action) % (len(hostile) - 3)
-			texts = hostile[at : at+4]
+			at := 4 * int(action) % (len(hostileTexts) - 3)
+			texts = hostileTexts[at : at+4]
 		}
 
 		for _, text := range texts {
@@ -166,12 +166,12 @@ func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 }
 
 // Every key of fieldFormats must be a field of the protocol.
-func TestShapesNameExistingFields(t *testing.T) {
+func TestFieldFormatsNameExistingFields(t *testing.T) {
 	there := map[protoreflect.FullName]bool{}
 	for _, m := range requests(t) {
 		forEachFieldWithText(t, m, "x", func(f protoreflect.FullName, _ proto.Message) { there[f] = true })
 	}
-	for f := range shapes {
+	for f := range fieldFormats {
 		if !there[f] {
 			t.Errorf("there is a shape for %s, and no such field", f)
 		}
@@ -280,7 +280,7 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 		if name == "Run" || name == "Observe" {
 			continue
 		}
-		for _, text := range hostile {
+		for _, text := range hostileTexts {
 			forEachFieldWithText(t, m, text, func(field protoreflect.FullName, req proto.Message) {
 				// A command's arguments arrive as they are, and are quoted.
 				if field == "homelab.agent.v1.ExecRequest.argv" || isHarmless(field, text) {
@@ -318,7 +318,7 @@ func TestObserveSkipsProbesWithHostileText(t *testing.T) {
 	w.startGuestSSH(func(c sshtest.Command) int { t.Errorf("ran %q", c.Line); return 0 })
 
 	n := 0
-	for _, text := range hostile {
+	for _, text := range hostileTexts {
 		whole := &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: w.want(), Cluster: true}}}
 		forEachFieldWithText(t, whole, text, func(field protoreflect.FullName, req *agentv1.ObserveRequest) {
 			if isHarmless(field, text) {
@@ -400,7 +400,7 @@ func TestImageSourcesAreLimitedToFileRootsAndWeb(t *testing.T) {
 	} {
 		req := w.request(homelabv1.Action_ACTION_FETCH)
 		req.Image.Url = url
-		if _, err := w.do(req); err == nil {
+		if _, err := w.runStep(req); err == nil {
 			t.Errorf("%s was fetched", url)
 		}
 	}

@@ -36,7 +36,7 @@ const (
 
 // k3sGuest is a fake guest in which k3s can be installed. It simulates the files and units.
 type k3sGuest struct {
-	inside *inside
+	inside *guestState
 	srv    *sshtest.Server
 	pki    etcdtest.CA // of its etcd, nil when there is none
 
@@ -44,7 +44,7 @@ type k3sGuest struct {
 	files           map[string]string
 	staged          []byte // the content of the next file
 	unit            string // the state of the k3s unit, or "" if there is none
-	agent           bool   // the unit is that of a worker
+	worker          bool   // the unit is that of a worker
 	version         string
 	data            bool   // the guest has etcd data
 	journal         string // of the unit
@@ -59,8 +59,8 @@ type k3sGuest struct {
 }
 
 var (
-	renamed   = regexp.MustCompile(`mv -f '.*' '(.*)'`)
-	addressed = regexp.MustCompile(`sed -i .*\|(node-ip: [^|]*)\|`)
+	renamePattern = regexp.MustCompile(`mv -f '.*' '(.*)'`)
+	nodeIPPattern = regexp.MustCompile(`sed -i .*\|(node-ip: [^|]*)\|`)
 )
 
 func (g *k3sGuest) answer(c sshtest.Command) int {
@@ -75,14 +75,14 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 	case script == k3s.ProbeScript:
 		g.probe(c.Stdout)
 	case script == k3s.EtcdFilesScript && g.unit == "active" && g.pki != nil:
-		g.pki.Files(c.Stdout)
+		g.pki.PrintFiles(c.Stdout)
 	case script == k3s.EtcdFilesScript:
 		_, _ = io.WriteString(c.Stdout, "@@hl begin ca\ncat: no such file\n@@hl end ca 1\n")
 	case strings.HasSuffix(script, ".hl-new'\n"):
 		g.staged, _ = io.ReadAll(c.Stdin)
-	case renamed.MatchString(script):
+	case renamePattern.MatchString(script):
 		data, _ := io.ReadAll(c.Stdin)
-		file := renamed.FindStringSubmatch(script)[1]
+		file := renamePattern.FindStringSubmatch(script)[1]
 		g.files[file] = string(g.staged) + string(data)
 		g.staged = nil
 		g.scripts = append(g.scripts, "write "+file)
@@ -94,8 +94,8 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		fmt.Fprintf(c.Stdout, "\n@@hl file %s\n%s", manifestPath, g.files[manifestPath])
 	case script == k3s.UnprotectScript:
 		g.scripts = append(g.scripts, "unprotect")
-	case addressed.MatchString(script):
-		g.files[k3s.ConfigPath] = addressed.FindStringSubmatch(script)[1]
+	case nodeIPPattern.MatchString(script):
+		g.files[k3s.ConfigPath] = nodeIPPattern.FindStringSubmatch(script)[1]
 		g.scripts = append(g.scripts, "address")
 	case script == "test -s "+k3s.TokenPath:
 		if g.files[k3s.TokenPath] == "" {
@@ -128,7 +128,7 @@ func (g *k3sGuest) answer(c sshtest.Command) int {
 		s.Add("unit", g.unit, "0")
 		_, _ = c.Stdout.Write(s.Bytes())
 	case script == k3s.ProcessScript(k3s.Server), script == k3s.ProcessScript(k3s.Agent):
-		g.life(c.Stdout)
+		g.printStartTime(c.Stdout)
 	case script == k3s.JournalScript(k3s.Server):
 		_, _ = io.WriteString(c.Stdout, g.journal)
 	case strings.Contains(script, "kubectl get nodes") && g.unansweredCalls > 0:
@@ -154,7 +154,7 @@ func (g *k3sGuest) nodes() string {
 }
 
 // printStartTime prints when k3s started, by a clock that is years behind the host's.
-func (g *k3sGuest) life(w io.Writer) {
+func (g *k3sGuest) printStartTime(w io.Writer) {
 	started := fmt.Sprintf("Wed 2020-01-01 12:%02d:00 UTC", g.restarts)
 	if g.crashes {
 		g.restarts++
@@ -179,7 +179,7 @@ func (g *k3sGuest) probe(w io.Writer) {
 	}
 	if g.unit != "" {
 		role := "@@hl begin unit-server\n"
-		if g.agent {
+		if g.worker {
 			role = "@@hl begin unit-agent\n"
 		}
 		text = strings.Replace(text, role+"inactive", role+g.unit, 1)
@@ -207,7 +207,7 @@ func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 	g.pki = etcdtest.NewCA(t)
 	g.srv.Lock()
 	defer g.srv.Unlock()
-	g.srv.Forward = map[string]string{"127.0.0.1": etcdtest.Server(t, g.pki)}
+	g.srv.Forward = map[string]string{"127.0.0.1": etcdtest.StartServer(t, g.pki)}
 	return g
 }
 
@@ -215,7 +215,7 @@ func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 func newBareGuest(t *testing.T, w *world) *k3sGuest {
 	t.Helper()
 	w.hyp.vms[201] = newRunningVM(w)
-	g := &k3sGuest{inside: goodInside(), files: map[string]string{}, install: successfulInstall}
+	g := &k3sGuest{inside: healthyGuestState(), files: map[string]string{}, install: successfulInstall}
 	g.srv = w.startGuestSSH(g.answer)
 	w.writeFile("../files/install.sh", "#!/bin/sh\n")
 	w.writeFile("../files/k3s", "binary")
@@ -242,7 +242,7 @@ func (w *world) joinRequest(action homelabv1.Action) *agentv1.RunRequest {
 func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	s, err := w.do(w.joinRequest(initStep))
+	s, err := w.runStep(w.joinRequest(initStep))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -276,7 +276,7 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 	}
 
 	g.scripts = nil
-	s, err = w.do(w.joinRequest(initStep))
+	s, err = w.runStep(w.joinRequest(initStep))
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
@@ -288,7 +288,7 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 
 	// Repeating an unfinished init keeps the token, because k3s's data depends on it.
 	g.unit = "activating"
-	_, err = w.do(w.joinRequest(initStep))
+	_, err = w.runStep(w.joinRequest(initStep))
 	if err != nil {
 		t.Fatalf("an unfinished init: %v", err)
 	}
@@ -300,14 +300,14 @@ func TestInitWritesEverythingBeforeTheScriptAndIsDoneOnce(t *testing.T) {
 func TestReturningNodeKeepsItsVersion(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	if _, err := w.do(w.joinRequest(joinStep)); err != nil {
+	if _, err := w.runStep(w.joinRequest(joinStep)); err != nil {
 		t.Fatal(err)
 	}
 
 	g.scripts = nil
 	req := w.joinRequest(joinStep)
 	req.K3S.Version = "v1.35.1+k3s1"
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}
@@ -318,7 +318,7 @@ func TestReturningNodeKeepsItsVersion(t *testing.T) {
 func TestJoinPutsTheTokenIntoAFileOnly(t *testing.T) {
 	w := newWorld(t)
 	g := newK3sGuest(t, w)
-	s, err := w.do(w.joinRequest(joinStep))
+	s, err := w.runStep(w.joinRequest(joinStep))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -441,7 +441,7 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 			req := w.joinRequest(joinStep)
 			tc.turn(g, req)
 
-			s, err := w.do(req)
+			s, err := w.runStep(req)
 			expect.ErrorText(t, "join", err, tc.want)
 			if errdefs.KindOf(err) != tc.kind {
 				t.Errorf("join: got %v of kind %q, want kind %q", err, errdefs.KindOf(err), tc.kind)
@@ -478,7 +478,7 @@ func TestFailedJoinStopsUnitAndReportsCause(t *testing.T) {
 			return "level=fatal msg=\"" + tc.journal + "\"", tc.exit
 		}
 
-		_, err := w.do(w.joinRequest(joinStep))
+		_, err := w.runStep(w.joinRequest(joinStep))
 		expect.ErrorOf(t, fmt.Sprintf("%s, exit %s", tc.journal, tc.exit), err, tc.kind, tc.reason, "k3s was stopped")
 		if g.unit != "inactive" {
 			t.Errorf("unit = %q, want inactive", g.unit)
@@ -490,7 +490,7 @@ func TestFailedJoinStopsUnitAndReportsCause(t *testing.T) {
 
 	// The next run finds its own unfinished join and does it again.
 	g.install = successfulInstall
-	s, err := w.do(w.joinRequest(joinStep))
+	s, err := w.runStep(w.joinRequest(joinStep))
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
@@ -516,7 +516,7 @@ func TestJoinStartsCleanAfterLearnerWasRemoved(t *testing.T) {
 
 	req := w.joinRequest(joinStep)
 	req.Want.JoinTimeout = durationpb.New(120e9)
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}
@@ -546,8 +546,8 @@ func TestVotingServerIsLeftRunning(t *testing.T) {
 	}
 
 	req := w.joinRequest(joinStep)
-	req.Want.JoinTimeout = durationpb.New(runsOut)
-	_, err := w.do(req)
+	req.Want.JoinTimeout = durationpb.New(expiringTimeout)
+	_, err := w.runStep(req)
 	expect.ErrorText(t, "join", err, "the node is not Ready: KubeletNotReady", "k3s is left running, because this server counts towards the etcd quorum")
 	if g.unit != "active" {
 		t.Errorf("unit = %q, want active", g.unit)
@@ -576,7 +576,7 @@ func TestJoinNeverCleansFormerNode(t *testing.T) {
 				return tc.says, "1"
 			}
 
-			_, err := w.do(w.joinRequest(joinStep))
+			_, err := w.runStep(w.joinRequest(joinStep))
 			if err == nil {
 				t.Error("join: got no error, want one")
 			}
@@ -598,7 +598,7 @@ func TestWorkerOnOldDiskGetsClusterVersion(t *testing.T) {
 	w := newWorld(t)
 	g := newBareGuest(t, w)
 	successfulInstall(g)
-	g.agent = true
+	g.worker = true
 	g.data = false
 	g.version = "v1.34.0+k3s1"
 	g.nodeVers = "v1.34.0+k3s1"
@@ -606,7 +606,7 @@ func TestWorkerOnOldDiskGetsClusterVersion(t *testing.T) {
 
 	req := w.joinRequest(joinStep)
 	req.K3S.Role, req.K3S.CaHash = homelabv1.Role_ROLE_AGENT, k3s.CAHash([]byte(caText))
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}

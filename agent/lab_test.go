@@ -147,7 +147,7 @@ func (l *lab) addHost(name string) {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	over := make(chan struct{})
-	go func() { defer close(over); _ = svc.Work(ctx) }()
+	go func() { defer close(over); _ = svc.RunSteps(ctx) }()
 	t.Cleanup(func() { cancel(); <-over })
 	l.agents = append(l.agents, svc)
 }
@@ -186,9 +186,9 @@ func (l *lab) guest(n int) *homelabv1.GuestWant {
 }
 
 // mustRun runs a step for guest n on host n. The step must succeed.
-func (l *lab) do(n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) *stream {
+func (l *lab) mustRun(n int, action homelabv1.Action, modifiers ...func(*agentv1.RunRequest)) *stream {
 	l.t.Helper()
-	s, err := l.try(n, action, turn...)
+	s, err := l.runStep(n, action, modifiers...)
 	if err != nil {
 		for _, e := range s.events {
 			l.t.Log(e.GetPhase(), e.GetText(), e.GetCall())
@@ -198,7 +198,7 @@ func (l *lab) do(n int, action homelabv1.Action, turn ...func(*agentv1.RunReques
 	return s
 }
 
-func (l *lab) try(n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) (*stream, error) {
+func (l *lab) runStep(n int, action homelabv1.Action, modifiers ...func(*agentv1.RunRequest)) (*stream, error) {
 	want := l.guest(n)
 	host := fmt.Sprintf("pve%d", n)
 	req := &agentv1.RunRequest{
@@ -218,7 +218,7 @@ func (l *lab) try(n int, action homelabv1.Action, turn ...func(*agentv1.RunReque
 			Script:  filepath.Join(l.dir, "files/install.sh"), Binary: filepath.Join(l.dir, "files/k3s"),
 		}
 	}
-	for _, f := range turn {
+	for _, f := range modifiers {
 		f(req)
 	}
 
@@ -227,7 +227,7 @@ func (l *lab) try(n int, action homelabv1.Action, turn ...func(*agentv1.RunReque
 }
 
 // joinThroughFirstServer returns a modifier that makes a guest join through k3s-1.
-func (l *lab) through() func(*agentv1.RunRequest) {
+func (l *lab) joinThroughFirstServer() func(*agentv1.RunRequest) {
 	l.t.Helper()
 	secret, err := l.agents[0].Credentials(l.t.Context(), &agentv1.CredentialsRequest{Want: l.guest(1), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN})
 	if err != nil {
@@ -292,20 +292,20 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 	l := newLab(t, 3)
 	for n := 1; n <= 3; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-			l.do(n, a)
+			l.mustRun(n, a)
 		}
 		if b := l.probeGuest(n).GetBooted(); !fact.IsYes(b) {
 			t.Fatalf("k3s-%d: booted = %v, want yes", n, b)
 		}
 	}
 
-	l.do(1, initStep)
-	through := l.through()
+	l.mustRun(1, initStep)
+	through := l.joinThroughFirstServer()
 	asAgent := func(r *agentv1.RunRequest) { r.K3S.Role = homelabv1.Role_ROLE_AGENT }
 
 	// The host's k3s is of no use to a guest of another architecture.
 	l.agents[1].cluster.Arch = k3s.ARM64
-	if s := l.do(2, joinStep, through, l.fetchRelease(2)); !slices.ContainsFunc(s.events, func(e *homelabv1.Event) bool {
+	if s := l.mustRun(2, joinStep, through, l.fetchRelease(2)); !slices.ContainsFunc(s.events, func(e *homelabv1.Event) bool {
 		return strings.HasPrefix(e.GetText(), "k3s-2 downloads k3s directly") && strings.Contains(e.GetText(), "architecture")
 	}) {
 		t.Errorf("events %v", s.events)
@@ -314,7 +314,7 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 	// Without SSH, it goes through the guest agent.
 	l.agents[2].cluster.Arch = k3s.AMD64
 	l.runInGuest(3, "systemctl stop ssh")
-	s := l.do(3, joinStep, through, asAgent, l.fetchRelease(3))
+	s := l.mustRun(3, joinStep, through, asAgent, l.fetchRelease(3))
 	expect.Contains(t, s.result.GetText(), "copied from its host")
 	if ssh := l.probeGuest(3).GetSsh(); fact.IsYes(ssh) {
 		t.Errorf("SSH still works: %v", ssh)
@@ -346,14 +346,14 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 	// Repeating the steps changes nothing.
 	l.run++
 	for n := 1; n <= 3; n++ {
-		steps := []*stream{l.do(n, fetchStep), l.do(n, createStep), l.do(n, startStep), l.do(n, bootStep)}
+		steps := []*stream{l.mustRun(n, fetchStep), l.mustRun(n, createStep), l.mustRun(n, startStep), l.mustRun(n, bootStep)}
 		switch n {
 		case 1:
-			steps = append(steps, l.do(n, initStep))
+			steps = append(steps, l.mustRun(n, initStep))
 		case 2:
-			steps = append(steps, l.do(n, joinStep, through))
+			steps = append(steps, l.mustRun(n, joinStep, through))
 		default:
-			steps = append(steps, l.do(n, joinStep, through, asAgent))
+			steps = append(steps, l.mustRun(n, joinStep, through, asAgent))
 		}
 		for _, s := range steps {
 			if len(s.calls()) != 0 {
@@ -369,14 +369,14 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 	l := newLab(t, 2)
 	for n := 1; n <= 2; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-			l.do(n, a)
+			l.mustRun(n, a)
 		}
 	}
 
 	balancer := l.forward(l.subnet+".150:6443", l.subnet+".101:6443")
-	l.do(1, initStep, func(r *agentv1.RunRequest) { r.K3S.TlsSans = []string{l.subnet + ".150"} })
-	through := l.through()
-	s, err := l.try(2, joinStep, through, func(r *agentv1.RunRequest) {
+	l.mustRun(1, initStep, func(r *agentv1.RunRequest) { r.K3S.TlsSans = []string{l.subnet + ".150"} })
+	through := l.joinThroughFirstServer()
+	s, err := l.runStep(2, joinStep, through, func(r *agentv1.RunRequest) {
 		r.K3S.ServerUrl = "https://" + balancer
 		r.Want.JoinTimeout = durationpb.New(6 * time.Second)
 	})
@@ -398,7 +398,7 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 		r.Step.Guest = "k3s-2"
 		r.K3S = &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER, ServerUrl: "https://" + l.subnet + ".102:6443"}
 	}
-	if s := l.do(1, rollbackStep, back); !s.result.GetChanged() {
+	if s := l.mustRun(1, rollbackStep, back); !s.result.GetChanged() {
 		t.Errorf("nothing was taken back: %v", s.result)
 	}
 	members = l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
@@ -413,8 +413,8 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 	if _, err := l.agents[0].driver.Stop(t.Context(), &driverv1.StopRequest{Identity: l.guest(1).GetIdentity(), Force: true}, func(*homelabv1.Event) {}); err != nil {
 		t.Fatal(err)
 	}
-	l.do(1, startStep)
-	id := l.do(1, bootStep).result.GetLearned().GetMachineId()
+	l.mustRun(1, startStep)
+	id := l.mustRun(1, bootStep).result.GetLearned().GetMachineId()
 	for !fact.IsYes(l.probeGuest(1).GetK3S().GetServerActive()) {
 		if t.Context().Err() != nil {
 			t.Fatal("k3s did not start with its guest")
@@ -422,12 +422,12 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 	}
 
 	// The machine-id shows that the guest has booted before. cloud-init still waits for k3s.
-	if s := l.do(1, initStep, func(r *agentv1.RunRequest) { r.Want.MachineId = id }); len(s.calls()) != 0 {
+	if s := l.mustRun(1, initStep, func(r *agentv1.RunRequest) { r.Want.MachineId = id }); len(s.calls()) != 0 {
 		t.Errorf("a member with a vote: %v", s.calls())
 	}
 
 	l.run++
-	l.do(2, joinStep, through)
+	l.mustRun(2, joinStep, through)
 	members = l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
 	if len(members) != 2 {
 		t.Fatalf("in the end: members = %v, want 2 of them", members)

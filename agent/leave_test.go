@@ -35,7 +35,7 @@ const (
 // k3sCluster is a k3s cluster as the server k3s-1 in VM 201 shows it: its etcd is real,
 // its API knows Nodes and Secrets.
 type k3sCluster struct {
-	inside *inside
+	inside *guestState
 	pki    etcdtest.CA
 	etcd   []*etcdtest.Node
 
@@ -58,7 +58,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 	defer c.mu.Unlock()
 	switch {
 	case script == k3s.EtcdFilesScript:
-		c.pki.Files(cmd.Stdout)
+		c.pki.PrintFiles(cmd.Stdout)
 		return 0
 	case script == k3s.ReadFileScript(k3s.ServerToken), script == k3s.AgentTokenScript:
 		_, _ = io.WriteString(cmd.Stdout, c.token+"\n")
@@ -119,9 +119,9 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 	t.Helper()
 	w.hyp.vms[201] = newRunningVM(w)
-	c := &k3sCluster{inside: goodInside(), pki: etcdtest.NewCA(t), nodes: map[string]string{}, secrets: map[string]bool{}, token: fullToken}
+	c := &k3sCluster{inside: healthyGuestState(), pki: etcdtest.NewCA(t), nodes: map[string]string{}, secrets: map[string]bool{}, token: fullToken}
 	hosts := []string{"127.79.0.1", "127.79.0.2", "127.79.0.3"}[:n]
-	c.etcd = etcdtest.Cluster(t, c.pki, hosts...)
+	c.etcd = etcdtest.StartCluster(t, c.pki, hosts...)
 	forward := map[string]string{"127.0.0.1": c.etcd[0].Client}
 	for i, host := range hosts {
 		forward[host] = c.etcd[i].Client
@@ -174,7 +174,7 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 	c := newCluster(t, w, 3)
 	all := c.etcdMemberNames()
 
-	for want, turn := range map[string]func(*agentv1.RunRequest){
+	for want, modify := range map[string]func(*agentv1.RunRequest){
 		"is still running and would rejoin":          func(*agentv1.RunRequest) {},
 		"node k3s-3 is not the one in the plan":      func(r *agentv1.RunRequest) { r.Member.NodeUid = "uid-of-before" },
 		"(uid uid-k3s-3, not none)":                  func(r *agentv1.RunRequest) { r.Member.NodeUid = "" },
@@ -184,8 +184,8 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 		"the k3s API does not respond":               func(*agentv1.RunRequest) { c.unreachable = true },
 	} {
 		req := w.requestThroughServer(leaveStep, 3, c)
-		turn(req)
-		s, err := w.do(req)
+		modify(req)
+		s, err := w.runStep(req)
 		expect.ErrorText(t, "leave", err, want)
 		expect.None(t, "calls", s.calls())
 		c.unreachable = false
@@ -203,14 +203,14 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 	c.etcd[2].Stop()
 	// The Node's finalizer hangs. The earlier removals are not rolled back.
 	c.fails = func(line string) bool { return strings.HasPrefix(line, "delete node") }
-	s, err := w.do(w.requestThroughServer(leaveStep, 3, c))
+	s, err := w.runStep(w.requestThroughServer(leaveStep, 3, c))
 	expect.ErrorOf(t, "leave", err, errdefs.ErrUnavailable, "cannot confirm that Node object k3s-3 was deleted")
 	if !slices.Equal(s.calls(), []string{"etcd remove-member"}) && !slices.Equal(s.calls(), []string{"etcd remove-member", "node delete"}) {
 		t.Errorf("calls = %q, want the member's removal, and at most the Node's deletion after it", s.calls())
 	}
 
 	c.fails = nil
-	s, err = w.do(w.requestThroughServer(leaveStep, 3, c))
+	s, err = w.runStep(w.requestThroughServer(leaveStep, 3, c))
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
@@ -231,7 +231,7 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 		t.Errorf("afterwards: secrets = %v, want 2 of them", c.secrets)
 	}
 
-	s, err = w.do(w.requestThroughServer(leaveStep, 3, c))
+	s, err = w.runStep(w.requestThroughServer(leaveStep, 3, c))
 	if err != nil {
 		t.Fatalf("once more: %v", err)
 	}
@@ -242,7 +242,7 @@ func TestLeaveRemovesAllTracesOfServer(t *testing.T) {
 
 	// One of the two remaining servers fails. Without quorum, no server can leave.
 	c.etcd[1].Stop()
-	s, err = w.do(w.requestThroughServer(leaveStep, 2, c))
+	s, err = w.runStep(w.requestThroughServer(leaveStep, 2, c))
 	if err == nil {
 		t.Error("below quorum: got no error, want one")
 	}
@@ -258,7 +258,7 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	c.nodes["k3s-2"] = "uid-k3s-2"
 	c.etcd = append(c.etcd, c.etcd[0]) // its etcd does not matter
 
-	s, err := w.do(w.requestThroughServer(drainStep, 2, c))
+	s, err := w.runStep(w.requestThroughServer(drainStep, 2, c))
 	if err != nil {
 		t.Fatalf("drain: %v", err)
 	}
@@ -280,14 +280,14 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	c.fails = func(line string) bool { return strings.Contains(line, "/eviction") }
 	hasty := w.requestThroughServer(drainStep, 2, c)
 	hasty.DrainTimeout = durationpb.New(time.Nanosecond)
-	s, err = w.do(hasty)
+	s, err = w.runStep(hasty)
 	if err != nil {
 		t.Fatalf("a dead kubelet: %v", err)
 	}
 	expect.Contains(t, s.result.GetText(), "not drained completely: not evicted: home/web (evict home/web: exit 1: error: timed out")
 
 	delete(c.nodes, "k3s-2")
-	s, err = w.do(w.requestThroughServer(drainStep, 2, c))
+	s, err = w.runStep(w.requestThroughServer(drainStep, 2, c))
 	if err != nil {
 		t.Fatalf("no Node: %v", err)
 	}
@@ -297,19 +297,19 @@ func TestDrainOfADeadNodeDoesNotBlock(t *testing.T) {
 	expect.None(t, "no Node: calls", s.calls())
 
 	c.nodes["k3s-2"] = "uid-other"
-	s, err = w.do(w.requestThroughServer(drainStep, 2, c))
+	s, err = w.runStep(w.requestThroughServer(drainStep, 2, c))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another Node: got %v, want ErrRefused", err)
 	}
 	expect.None(t, "another Node: calls", s.calls())
 
 	c.unreachable = true
-	if _, err = w.do(w.requestThroughServer(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, err = w.runStep(w.requestThroughServer(drainStep, 2, c)); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("API silent: %v", err)
 	}
 
 	req := w.requestThroughServer(leaveStep, 1, c)
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "cannot remove itself", err, errdefs.ErrRefused, "cannot remove itself")
 }
 

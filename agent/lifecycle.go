@@ -9,10 +9,10 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// answerAgain is the retry interval for a driver that does not answer.
-const answerAgain = 200 * time.Millisecond
+// driverRetryInterval is the retry interval for a driver that does not answer.
+const driverRetryInterval = 200 * time.Millisecond
 
-var errEnding = errors.New("the host agent is shutting down")
+var errShuttingDown = errors.New("the host agent is shutting down")
 
 // observer is the part of a driver that the readiness check needs.
 type observer interface {
@@ -25,7 +25,7 @@ type observer interface {
 // learn that too.
 func awaitDriver(ctx context.Context, d observer) bool {
 	var err error
-	wait.Until(ctx, answerAgain, wait.Forever, func() bool {
+	wait.Until(ctx, driverRetryInterval, wait.Forever, func() bool {
 		if err = d.WaitUp(ctx); err != nil {
 			return true
 		}
@@ -40,7 +40,7 @@ func (s *runningSteps) withShutdownCancel(ctx context.Context) (context.Context,
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
-		case <-s.ending:
+		case <-s.shuttingDown:
 			cancel()
 		case <-ctx.Done():
 		}
@@ -51,7 +51,7 @@ func (s *runningSteps) withShutdownCancel(ctx context.Context) (context.Context,
 // isShuttingDown reports whether the agent is shutting down.
 func (s *runningSteps) isShuttingDown() bool {
 	select {
-	case <-s.ending:
+	case <-s.shuttingDown:
 		return true
 	default:
 		return false

@@ -36,34 +36,34 @@ func (q *slowQM) Start(ctx context.Context, _ *driverv1.StartRequest, _ driver.R
 }
 
 // stepRunner runs an agent's steps without a host.
-type inFlight struct {
+type stepRunner struct {
 	*runningSteps
-	qm   *slowQM
-	end  context.CancelFunc
-	over chan time.Time // when run returned
+	qm       *slowQM
+	shutDown context.CancelFunc
+	stopped  chan time.Time // when run returned
 }
 
-func newInFlight(t *testing.T, qm time.Duration, told *daemon.Supervisor) *inFlight {
+func newStepRunner(t *testing.T, qm time.Duration, told *daemon.Supervisor) *stepRunner {
 	t.Helper()
-	f := &inFlight{runningSteps: newRunningSteps("pve1", slog.New(slog.DiscardHandler)), qm: &slowQM{takes: qm}, over: make(chan time.Time, 1)}
+	f := &stepRunner{runningSteps: newRunningSteps("pve1", slog.New(slog.DiscardHandler)), qm: &slowQM{takes: qm}, stopped: make(chan time.Time, 1)}
 	f.supervisor = told
 	ctx, cancel := context.WithCancel(t.Context())
-	f.end = cancel
+	f.shutDown = cancel
 	go func() {
 		_ = f.run(ctx)
-		f.over <- time.Now()
+		f.stopped <- time.Now()
 	}()
 	return f
 }
 
-type ended struct {
+type stepOutcome struct {
 	at  time.Time
 	err error
 }
 
 // beginStep starts a step, and returns a channel that receives its outcome.
-func (f *inFlight) beginStep(ctx context.Context, name string, work func(context.Context) error) <-chan ended {
-	out := make(chan ended, 1)
+func (f *stepRunner) beginStep(ctx context.Context, name string, work func(context.Context) error) <-chan stepOutcome {
+	out := make(chan stepOutcome, 1)
 	r := &runningStep{step: &homelabv1.Step{Id: name, Guest: name}, timeout: time.Hour, handle: func(ctx context.Context, _ step.Emit) (*agentv1.StepResult, error) {
 		return step.Done(true, "done"), work(ctx)
 	}}
@@ -72,12 +72,12 @@ func (f *inFlight) beginStep(ctx context.Context, name string, work func(context
 		if err == nil {
 			_, err = r.follow(ctx, func(*homelabv1.Event) error { return nil })
 		}
-		out <- ended{time.Now(), err}
+		out <- stepOutcome{time.Now(), err}
 	}()
 	return out
 }
 
-func (f *inFlight) start(ctx context.Context) error {
+func (f *stepRunner) start(ctx context.Context) error {
 	_, err := step.ChangeVM(ctx, f.qm.Start, &driverv1.StartRequest{}, nil)
 	return err
 }
@@ -86,13 +86,13 @@ func waitForCancel(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 
 func TestAgentShutdownWaitsOnlyForVMChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newInFlight(t, time.Minute, nil)
+		f := newStepRunner(t, time.Minute, nil)
 		wait := f.beginStep(t.Context(), "boot", waitForCancel)
 		qm := f.beginStep(t.Context(), "start", f.start)
 		synctest.Wait()
 
 		began := time.Now()
-		f.end()
+		f.shutDown()
 		e := <-wait
 		if got := e.at.Sub(began); got != 0 {
 			t.Errorf("the wait: duration = %v, want 0", got)
@@ -108,7 +108,7 @@ func TestAgentShutdownWaitsOnlyForVMChanges(t *testing.T) {
 		if got := e.at.Sub(began); got != time.Minute {
 			t.Errorf("the start: duration = %v, want %v", got, time.Minute)
 		}
-		if at := <-f.over; at.Sub(began) != time.Minute {
+		if at := <-f.stopped; at.Sub(began) != time.Minute {
 			t.Errorf("the agent ended after %s", at.Sub(began))
 		}
 	})
@@ -116,29 +116,29 @@ func TestAgentShutdownWaitsOnlyForVMChanges(t *testing.T) {
 
 func TestAgentShutdownLeavesHungQMRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newInFlight(t, time.Hour, nil)
+		f := newStepRunner(t, time.Hour, nil)
 		qm := f.beginStep(t.Context(), "start", f.start)
 		synctest.Wait()
 		began := time.Now()
-		f.end()
+		f.shutDown()
 		e := <-qm
 		if got := e.at.Sub(began); got != step.StopGrace {
 			t.Errorf("the start: duration = %v, want %v", got, step.StopGrace)
 		}
 		expect.ErrorOf(t, "the start", e.err, errdefs.ErrUnavailable, "still at work")
-		<-f.over
+		<-f.stopped
 	})
 }
 
 func TestAgentShutdownStartsNoNewProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newInFlight(t, time.Minute, nil)
+		f := newStepRunner(t, time.Minute, nil)
 		// The step would start a second program after the first one.
 		qm := f.beginStep(t.Context(), "start", func(ctx context.Context) error { return errors.Join(f.start(ctx), f.start(ctx)) })
 		synctest.Wait()
 
 		began := time.Now()
-		f.end()
+		f.shutDown()
 		synctest.Wait()
 		late := f.beginStep(t.Context(), "late", f.start)
 		e := <-qm
@@ -181,7 +181,7 @@ func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var fed []time.Duration
 		began := time.Now()
-		f := newInFlight(t, time.Hour, daemon.NewSupervisor(time.Minute, func(state string) {
+		f := newStepRunner(t, time.Hour, daemon.NewSupervisor(time.Minute, func(state string) {
 			if state == "WATCHDOG=1" {
 				fed = append(fed, time.Since(began))
 			}
@@ -189,8 +189,8 @@ func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 
 		f.beginStep(t.Context(), "start", f.start)
 		time.Sleep(100 * time.Second) // virtual time
-		f.end()
-		<-f.over
+		f.shutDown()
+		<-f.stopped
 		if len(fed) != 6 {
 			t.Fatalf("fed = %v, want 6 of them", fed)
 		}
@@ -204,11 +204,11 @@ func TestWatchdogIsFedWhileQMHangs(t *testing.T) {
 }
 
 // lateDriver first answers on the third call.
-type deafDriver struct{ asked int }
+type lateDriver struct{ asked int }
 
-func (d *deafDriver) WaitUp(ctx context.Context) error { return ctx.Err() }
+func (d *lateDriver) WaitUp(ctx context.Context) error { return ctx.Err() }
 
-func (d *deafDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
+func (d *lateDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
 	d.asked++
 	if d.asked < 3 {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the driver is down")
@@ -218,7 +218,7 @@ func (d *deafDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, 
 
 func TestAgentIsReadyAfterAnyDriverAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &deafDriver{}
+		d := &lateDriver{}
 		if !awaitDriver(t.Context(), d) {
 			t.Error("awaitDriver = false, want true")
 		}
@@ -227,7 +227,7 @@ func TestAgentIsReadyAfterAnyDriverAnswer(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if awaitDriver(ctx, &deafDriver{}) {
+		if awaitDriver(ctx, &lateDriver{}) {
 			t.Error("an agent that ended is ready")
 		}
 	})

@@ -25,7 +25,7 @@ func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	hangs := make(chan struct{})
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == k3s.SystemScript {
@@ -35,7 +35,7 @@ func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 	})
 	defer close(hangs)
 
-	ctx, cancel := context.WithTimeout(t.Context(), runsOut)
+	ctx, cancel := context.WithTimeout(t.Context(), expiringTimeout)
 	defer cancel()
 	o, err := w.svc.Observe(ctx, &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: w.want()}}})
 	if err != nil {
@@ -62,7 +62,7 @@ func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	srv := w.startGuestSSH(goodInside().answer)
+	srv := w.startGuestSSH(healthyGuestState().answer)
 	var channels atomic.Int32
 	srv.Lock()
 	run := srv.Run
@@ -101,7 +101,7 @@ func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 		t.Errorf("%d channels for 7 looks", n)
 	}
 
-	srv.Cut()
+	srv.CloseConnections()
 	if again := logins(); again == first {
 		t.Error("a lost connection is used")
 	}
@@ -110,7 +110,7 @@ func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 func TestCloudInitResultIsReadOnce(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	var mu sync.Mutex
 	var ran []string
 	w.startGuestSSH(func(c sshtest.Command) int {
@@ -145,7 +145,7 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	vm := newRunningVM(w)
 	vm.GuestAgent = fact.Yes("")
 	w.hyp.vms[201] = vm
-	in := goodInside()
+	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	srv.Lock()
 	mine := srv.Authorized
@@ -178,7 +178,7 @@ func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 	vm.Power = homelabv1.Power_POWER_UNSPECIFIED
 	vm.PowerReason = "no response in 300 ms"
 	w.hyp.vms[201] = vm
-	in := goodInside()
+	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	w.mustRun(bootStep)
 }

@@ -22,7 +22,7 @@ func TestUpdateRemovesOnlyNamedObjectsFromManifest(t *testing.T) {
 	g.files[manifestPath] = both
 	req := w.joinRequest(joinStep)
 	req.K3S.Files = []*homelabv1.K3SFile{{Path: manifestPath, Text: space}}
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("after a join: %v", err)
 	}
@@ -34,20 +34,20 @@ func TestUpdateRemovesOnlyNamedObjectsFromManifest(t *testing.T) {
 	req.Step.Action = homelabv1.Action_ACTION_UPDATE
 	req.ListsDeletes = true
 	req.Step.Changes = []*homelabv1.Change{{Setting: "k3s.manifests.db", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "an update that names nothing", err, errdefs.ErrRefused, "configmap/web")
 	if len(g.scripts) > 0 {
 		t.Fatalf("an update that names nothing: scripts = %v, want none", g.scripts)
 	}
 	req.Step.Deletes = []string{"configmap/web"}
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("update: %v", err)
 	}
 	if want := []string{"unprotect", "write " + manifestPath}; !slices.Equal(g.scripts, want) {
 		t.Errorf("scripts = %q, want %q", g.scripts, want)
 	}
-	if want := k3s.Guarded(space); g.files[manifestPath] != want {
+	if want := k3s.GuardDataObjects(space); g.files[manifestPath] != want {
 		t.Errorf("manifest file = %v, want %v", g.files[manifestPath], want)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// returnEvery is how often free memory is returned to the operating system.
-const returnEvery = 20 * time.Second
+// freeMemoryInterval is how often free memory is returned to the operating system.
+const freeMemoryInterval = 20 * time.Second
 
 // ReduceMemory reduces the memory use of this process (an agent or a driver), to leave more for the
 // guests. By default, Go keeps freed memory for reuse. The heap is small, so collecting it more
@@ -23,7 +23,7 @@ func ReduceMemory() {
 	debug.SetGCPercent(50)
 	unmapTimer = time.AfterFunc(0, unmapProgram)
 	go func() {
-		for range time.Tick(returnEvery) {
+		for range time.Tick(freeMemoryInterval) {
 			debug.FreeOSMemory()
 			unmapProgram()
 		}

@@ -23,14 +23,14 @@ func TestGuestGetsAddressesWithoutRenamingInterface(t *testing.T) {
 	l := newLab(t, 1)
 	l.useImage("ubuntu-26.04")
 	l.write("hosts/pve1/root/etc/resolv.conf", []byte("search home.example\nnameserver 127.0.0.1\nnameserver 192.0.2.53\n"))
-	l.do(1, fetchStep)
-	l.do(1, createStep, func(r *agentv1.RunRequest) { r.Want.OwnNetworkData = true })
-	l.do(1, startStep)
-	l.do(1, bootStep)
+	l.mustRun(1, fetchStep)
+	l.mustRun(1, createStep, func(r *agentv1.RunRequest) { r.Want.OwnNetworkData = true })
+	l.mustRun(1, startStep)
+	l.mustRun(1, bootStep)
 
 	next := l.subnet + ".120/24"
 	moved := func(r *agentv1.RunRequest) { r.Want.Hardware.Nics[0].Address = next }
-	l.do(1, homelabv1.Action_ACTION_CHANGE, moved, func(r *agentv1.RunRequest) {
+	l.mustRun(1, homelabv1.Action_ACTION_CHANGE, moved, func(r *agentv1.RunRequest) {
 		r.Want.Hardware.Nics[0].NextAddress = l.subnet + ".101/24"
 		r.Step.Changes = []*homelabv1.Change{{Setting: "net0.ip", To: next, Cost: homelabv1.ChangeCost_CHANGE_COST_RESTART}}
 	})
@@ -39,15 +39,15 @@ func TestGuestGetsAddressesWithoutRenamingInterface(t *testing.T) {
 		t.Errorf("a start in Proxmox would not bring the new address: %v\n%s", err, text)
 	}
 
-	l.do(1, homelabv1.Action_ACTION_STOP)
+	l.mustRun(1, homelabv1.Action_ACTION_STOP)
 	for _, lost := range []string{".net", ".meta"} {
 		if err := os.Remove(base + lost); err != nil {
 			t.Fatal(err)
 		}
 	}
-	l.do(1, startStep)
-	l.do(1, bootStep, moved)
-	l.do(1, homelabv1.Action_ACTION_VERIFY, moved, func(r *agentv1.RunRequest) {
+	l.mustRun(1, startStep)
+	l.mustRun(1, bootStep, moved)
+	l.mustRun(1, homelabv1.Action_ACTION_VERIFY, moved, func(r *agentv1.RunRequest) {
 		r.Want.Verify = []string{`[ "$(grep -v fe80 /etc/resolv.conf)" = "nameserver 192.0.2.53" ]`, `[ "$(ls /var/lib/cloud/instances | wc -l)" -eq 1 ]`}
 	})
 }

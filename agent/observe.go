@@ -37,7 +37,7 @@ func (s *Service) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*ag
 	o.FileRoots = s.files
 	o.PortsOpen = s.ports()
 	o.HostKeys = s.guests.Keys.HostKeyNames()
-	o.Packages = s.updater.OfHost(o.GetBootId())
+	o.Packages = s.updater.HostPackages(o.GetBootId())
 	announceFeatures(o)
 
 	seen, err := s.driver.Observe(ctx, req.GetFresh())
@@ -129,8 +129,8 @@ func (s *Service) probeGuests(ctx context.Context, reqs []*agentv1.LookRequest, 
 		i := slices.IndexFunc(seen.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
 			// If QEMU does not answer, the power state is unknown. Inspect the guest anyway, to
 			// learn whether it still answers.
-			qemuSilent := vm.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(vm.GetProcess())
-			runs := vm.GetPower() == homelabv1.Power_POWER_RUNNING || qemuSilent
+			qemuUnreachable := vm.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(vm.GetProcess())
+			runs := vm.GetPower() == homelabv1.Power_POWER_RUNNING || qemuUnreachable
 			return vm.GetVmid() == id.GetVmid() && runs && guest.CheckIdentity(vm, id) == nil
 		})
 		if i < 0 {
@@ -140,11 +140,11 @@ func (s *Service) probeGuests(ctx context.Context, reqs []*agentv1.LookRequest, 
 		all.Go(func() {
 			var l *homelabv1.GuestLook
 			if err := checkFields(req); err != nil {
-				l = s.cluster.Looker.Unseen(req, seen.GetVms()[i], err.Error())
+				l = s.cluster.Inspector.UnknownProbe(req, seen.GetVms()[i], err.Error())
 			} else {
-				l = s.cluster.Looker.Inspect(ctx, req, seen.GetVms()[i])
+				l = s.cluster.Inspector.Inspect(ctx, req, seen.GetVms()[i])
 			}
-			if extra := s.cluster.Looker.ExtraBootTime(req.GetWant(), cpu); extra > 0 {
+			if extra := s.cluster.Inspector.ExtraBootTime(req.GetWant(), cpu); extra > 0 {
 				l.ExtraBootTime = durationpb.New(extra)
 			}
 

@@ -40,7 +40,7 @@ func (s *Service) orphanOwner(o *homelabv1.Orphan, intents []*homelabv1.Intent, 
 	i := slices.IndexFunc(intents, func(i *homelabv1.Intent) bool {
 		return o.GetVmid() != 0 && i.GetIdentity().GetVmid() == o.GetVmid() && i.GetIdentity().GetFleet() == s.fleet
 	})
-	if parse.OfKubernetes(o.GetVolid()) {
+	if parse.IsCSIVolume(o.GetVolid()) {
 		return fact.No("a Kubernetes volume (Proxmox CSI plugin) whose pod is not running"), ""
 	}
 	if i < 0 {

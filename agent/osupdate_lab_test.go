@@ -51,8 +51,8 @@ func (l *lab) watchPackages() {
 
 func (l *lab) await(what string, done func() bool) {
 	l.t.Helper()
-	err := step.Emit(func(*homelabv1.Event) {}).Wait(l.t.Context(), step.Waiting{
-		Limit: time.Minute, Pause: step.FirstPoll, Overdue: errors.New,
+	err := step.Emit(func(*homelabv1.Event) {}).Wait(l.t.Context(), step.Condition{
+		Timeout: time.Minute, Pause: step.FirstPoll, OnTimeout: errors.New,
 		Check: func(context.Context) (bool, string, error) { return done(), "no " + what, nil },
 	})
 	if err != nil {
@@ -82,7 +82,7 @@ func TestGuestUpdateIsLimitedToPlan(t *testing.T) {
 	l := newLab(t, 1)
 	l.watchPackages()
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
 	inspect := func() *homelabv1.Packages {
 		return l.inspect(&agentv1.InspectRequest{Guests: []*homelabv1.GuestWant{l.guest(1)}, Refresh: true}).GetGuests()["k3s-1"]
@@ -119,20 +119,20 @@ func TestGuestUpdateIsLimitedToPlan(t *testing.T) {
 	mirror.InstallFails = true
 	l.offerUpdates("k3s-1", mirror)
 
-	s, err := l.try(1, install, withConfirmedPackages(&homelabv1.Packages{}))
+	s, err := l.runStep(1, install, withConfirmedPackages(&homelabv1.Packages{}))
 	mustRefuse(t, s, err, "would remove libold1")
 	plan.LockedBy = "apt (process 812)" // when the plan was made
-	s = l.do(1, download, withConfirmedPackages(plan))
+	s = l.mustRun(1, download, withConfirmedPackages(plan))
 	if got, want := s.result.GetText(), "downloaded 5 updates"; got != want {
 		t.Errorf("text = %q, want %q", got, want)
 	}
 	if got := s.calls(); len(got) != 1 {
 		t.Errorf("calls = %v, want 1", got)
 	}
-	if s := l.do(1, download, withConfirmedPackages(plan)); len(s.calls()) != 0 {
+	if s := l.mustRun(1, download, withConfirmedPackages(plan)); len(s.calls()) != 0 {
 		t.Errorf("the second download: %v", s.calls())
 	}
-	_, err = l.try(1, install, withConfirmedPackages(plan))
+	_, err = l.runStep(1, install, withConfirmedPackages(plan))
 	if err == nil {
 		t.Fatal("an installation that fails: got no error, want one")
 	}
@@ -146,7 +146,7 @@ func TestGuestUpdateIsLimitedToPlan(t *testing.T) {
 	mirror.InstallFails = false
 	l.offerUpdates("k3s-1", mirror)
 	const reason = "kernel 6.8.0-89-generic is installed, but 6.8.0-88-generic is running"
-	s = l.do(1, install, withConfirmedPackages(plan))
+	s = l.mustRun(1, install, withConfirmedPackages(plan))
 	if got := s.result.GetLearned().GetRebootNeeded(); got != reason {
 		t.Errorf("reboot needed = %v, want %v", got, reason)
 	}
@@ -163,14 +163,14 @@ func TestGuestUpdateIsLimitedToPlan(t *testing.T) {
 	if got := seen.GetRebootNeeded(); got != reason {
 		t.Errorf("reboot needed = %v, want %v", got, reason)
 	}
-	s = l.do(1, install, withConfirmedPackages(plan))
+	s = l.mustRun(1, install, withConfirmedPackages(plan))
 	if got := s.result.GetLearned().GetRebootNeeded(); got != reason {
 		t.Errorf("again: reboot needed = %v, want %v", got, reason)
 	}
 	expect.None(t, "again: calls", s.calls())
 
 	for _, a := range []homelabv1.Action{homelabv1.Action_ACTION_STOP, startStep, bootStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
 	l.await("packages after the reboot", func() bool {
 		seen := l.probeGuest(1).GetPackages()
@@ -208,14 +208,14 @@ func TestHostIsUpdatedAndRebootsOnlyWhenSafe(t *testing.T) {
 		t.Errorf("with the enterprise repository: known = %v, want no", got)
 	}
 	expect.Contains(t, p.GetKnown().GetReason(), "enterprise.proxmox.com/debian/pve fails: 401 Unauthorized; it needs a subscription")
-	s, err := l.try(1, install, onTheHost, withConfirmedPackages(p))
+	s, err := l.runStep(1, install, onTheHost, withConfirmedPackages(p))
 	mustRefuse(t, s, err, "new major release (pve-manager 9.2.11 -> 10.0.1)")
 
 	l.offerUpdates("pve1", apt.Mirror{Round: 1, Kinds: []apt.Kind{apt.Kernel}, DKMSFails: true})
-	_, err = l.try(1, install, onTheHost)
+	_, err = l.runStep(1, install, onTheHost)
 	expect.ErrorText(t, "without the module", err, "DKMS has not built r8125 for it, so do not reboot this host")
 	thisBoot := func(r *agentv1.RunRequest) { r.Step.BootId = first.GetBootId() }
-	s, err = l.try(1, reboot, onTheHost, thisBoot)
+	s, err = l.runStep(1, reboot, onTheHost, thisBoot)
 	mustRefuse(t, s, err, "dkms autoinstall -k 6.17.2-2-pve")
 	in := l.inspect(&agentv1.InspectRequest{Host: true}).GetHost()
 	if got, want := in.GetMissingModules(), []string{"r8125"}; !slices.Equal(got, want) {
@@ -230,18 +230,18 @@ func TestHostIsUpdatedAndRebootsOnlyWhenSafe(t *testing.T) {
 
 	l.offerUpdates("pve1", apt.Mirror{})
 	l.write("hosts/pve1/root/var/lib/ceph/osd/ceph-3/whoami", nil)
-	s, err = l.try(1, reboot, onTheHost, thisBoot)
+	s, err = l.runStep(1, reboot, onTheHost, thisBoot)
 	mustRefuse(t, s, err, "the host runs Ceph services (osd.3)")
 	if err := os.Remove(filepath.Join(l.dir, "hosts/pve1/root/var/lib/ceph/osd/ceph-3/whoami")); err != nil {
 		t.Fatal(err)
 	}
-	if s := l.do(1, reboot, onTheHost, func(r *agentv1.RunRequest) { r.Step.BootId = "an-earlier-one" }); len(s.calls()) != 0 {
+	if s := l.mustRun(1, reboot, onTheHost, func(r *agentv1.RunRequest) { r.Step.BootId = "an-earlier-one" }); len(s.calls()) != 0 {
 		t.Errorf("after another boot: %v", s.calls())
 	}
-	if s := l.do(1, reboot, onTheHost, thisBoot); len(s.calls()) != 1 {
+	if s := l.mustRun(1, reboot, onTheHost, thisBoot); len(s.calls()) != 1 {
 		t.Errorf("the reboot: %v", s.calls())
 	}
-	if s := l.do(1, reboot, onTheHost, thisBoot); len(s.calls()) != 0 {
+	if s := l.mustRun(1, reboot, onTheHost, thisBoot); len(s.calls()) != 0 {
 		t.Errorf("the reboot again: %v", s.calls())
 	}
 	l.await("shutdown", func() bool { return fact.IsYes(observe().GetShuttingDown()) })
@@ -251,7 +251,7 @@ func TestAddingAPackageFinishesAnInterruptedInstallation(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
 	sh, err := l.agents[0].guests.Open(t.Context(), l.guest(1))
 	if err != nil {

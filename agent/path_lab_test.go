@@ -13,9 +13,9 @@ func TestK3sIsFoundWhereSudoLacksItsFolder(t *testing.T) {
 	l := newLab(t, 1)
 	l.useImage("rocky-9")
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep, initStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
-	l.do(1, homelabv1.Action_ACTION_VERIFY, func(r *agentv1.RunRequest) { r.Want.Verify = []string{"k3s --version"} })
+	l.mustRun(1, homelabv1.Action_ACTION_VERIFY, func(r *agentv1.RunRequest) { r.Want.Verify = []string{"k3s --version"} })
 
 	sh, err := l.agents[0].guests.Open(t.Context(), l.guest(1))
 	if err != nil {
@@ -24,7 +24,7 @@ func TestK3sIsFoundWhereSudoLacksItsFolder(t *testing.T) {
 	defer sh.Close()
 	for line, want := range map[string]string{"k3s --version": release, "sudo k3s --version": release, "sudo -u root k3s": "command not found"} {
 		var out, errs strings.Builder
-		_, err := sh.Command(t.Context(), strings.Fields(line), nil, &out, &errs)
+		_, err := sh.RunCommand(t.Context(), strings.Fields(line), nil, &out, &errs)
 		if err != nil {
 			t.Fatalf("%s: Command: %v", line, err)
 		}

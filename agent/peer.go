@@ -47,32 +47,32 @@ func (p *peerService) Pull(req *agentv1.PullRequest, stream agentv1.PeerService_
 	}
 	defer file.Close()
 
-	if err := file.Ready(ctx); err != nil {
+	if err := file.WaitForSize(ctx); err != nil {
 		if s.running.isShuttingDown() {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
+			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errShuttingDown) // the caller continues with another host
 		}
 		return err
 	}
-	head := &agentv1.PullHead{Bytes: file.Bytes, Whole: file.Whole}
+	head := &agentv1.PullHead{Bytes: file.Bytes, Whole: file.Complete}
 	if err := stream.Send(&agentv1.PullResponse{Part: &agentv1.PullResponse_Head{Head: head}}); err != nil {
 		return err
 	}
 
 	for {
-		buf := pieces.Get(pullBytes)
-		n, err := file.Next(ctx, *buf)
+		buf := chunkBuffers.Get(pullBytes)
+		n, err := file.ReadNext(ctx, *buf)
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
 		if s.running.isShuttingDown() {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errEnding) // the caller continues with another host
+			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", errShuttingDown) // the caller continues with another host
 		}
 		if err != nil {
 			return err
 		}
 
 		*buf = (*buf)[:n]
-		if err := stream.SendMsg(&piece{data: mem.NewBuffer(buf, pieces)}); err != nil {
+		if err := stream.SendMsg(&pullChunk{data: mem.NewBuffer(buf, chunkBuffers)}); err != nil {
 			return err
 		}
 	}
@@ -117,7 +117,7 @@ func (a *peerClient) Pull(ctx context.Context, peer *agentv1.ImagePeer, req *age
 	if err != nil {
 		return image.PeerDownload{}, err
 	}
-	return image.PeerDownload{ReadCloser: p, Bytes: head.GetBytes(), Whole: head.GetWhole()}, nil
+	return image.PeerDownload{ReadCloser: p, Bytes: head.GetBytes(), Complete: head.GetWhole()}, nil
 }
 
 // PullSnapshot asks another agent for an etcd snapshot and its tokens.
@@ -159,17 +159,17 @@ func (a *peerClient) pull(ctx context.Context, peer *agentv1.ImagePeer, req *age
 // pullReader is an io.ReadCloser over a Pull stream.
 type pullReader struct {
 	stream grpc.ServerStreamingClient[agentv1.PullResponse]
-	piece  piece // the last message received
+	chunk  pullChunk // the last message received
 	close  func() error
 }
 
 func (p *pullReader) Read(b []byte) (int, error) {
-	for p.piece.in == nil || p.piece.in.Remaining() == 0 {
-		if err := p.stream.RecvMsg(&p.piece); err != nil {
+	for p.chunk.in == nil || p.chunk.in.Remaining() == 0 {
+		if err := p.stream.RecvMsg(&p.chunk); err != nil {
 			return 0, err
 		}
 	}
-	return p.piece.in.Read(b) // releases each buffer once it is fully read
+	return p.chunk.in.Read(b) // releases each buffer once it is fully read
 }
 
 // Close ends the pull and its connection.

@@ -119,7 +119,7 @@ func TestImageIsFetchedFromAnotherAgent(t *testing.T) {
 	req.Image.Verification = homelabv1.Verification_VERIFICATION_NO
 	req.ImagePeers = []*agentv1.ImagePeer{{Host: "pve1", Address: address}}
 
-	s, err := two.do(req)
+	s, err := two.runStep(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,14 +159,14 @@ func TestImageIsFetchedFromAnotherAgent(t *testing.T) {
 }
 
 // countingPeer is a peer that counts its requests.
-type remembered struct {
+type countingPeer struct {
 	asked int
 	text  string
 }
 
-func (r *remembered) Pull(context.Context, *agentv1.ImagePeer, *agentv1.PullRequest) (image.PeerDownload, error) {
+func (r *countingPeer) Pull(context.Context, *agentv1.ImagePeer, *agentv1.PullRequest) (image.PeerDownload, error) {
 	r.asked++
-	return image.PeerDownload{ReadCloser: readCloser{strings.NewReader(r.text)}, Bytes: int64(len(r.text)), Whole: true}, nil
+	return image.PeerDownload{ReadCloser: readCloser{strings.NewReader(r.text)}, Bytes: int64(len(r.text)), Complete: true}, nil
 }
 
 type readCloser struct{ *strings.Reader }
@@ -175,14 +175,14 @@ func (readCloser) Close() error { return nil }
 
 func TestPeerWithWrongBytesIsSkippedForTheRun(t *testing.T) {
 	w := newWorld(t)
-	liar := &remembered{text: string(imageFile())}
+	liar := &countingPeer{text: string(imageFile())}
 	w.svc.images.Pull = liar.Pull
 	req := w.request(homelabv1.Action_ACTION_FETCH)
 	req.Wan = false
 	req.Image.Sha256 = strings.Repeat("0", 64)
 	req.ImagePeers = []*agentv1.ImagePeer{{Host: "pve2", Address: "127.0.0.1:1"}}
 
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Fatalf("fetch: got %v, want ErrUnavailable", err)
 	}
@@ -195,7 +195,7 @@ func TestPeerWithWrongBytesIsSkippedForTheRun(t *testing.T) {
 		t.Errorf("it is not named: %v", s.events)
 	}
 
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("fetch: got %v, want ErrUnavailable", err)
 	}
@@ -203,7 +203,7 @@ func TestPeerWithWrongBytesIsSkippedForTheRun(t *testing.T) {
 		t.Errorf("liar asked = %v, want 1", liar.asked)
 	}
 	req.Fence.Run++
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("fetch: got %v, want ErrUnavailable", err)
 	}
@@ -220,7 +220,7 @@ func TestImageIsPruned(t *testing.T) {
 	req.Step.Id = "prune/pve1/noble"
 	req.Image.Sha256 = sum
 
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("prune: %v", err)
 	}
@@ -230,7 +230,7 @@ func TestImageIsPruned(t *testing.T) {
 	if got, want := s.calls(), []string{"image remove"}; !slices.Equal(got, want) {
 		t.Fatalf("calls = %q, want %q", got, want)
 	}
-	s, err = w.do(req)
+	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("prune: %v", err)
 	}

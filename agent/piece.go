@@ -14,21 +14,21 @@ import (
 // dataField is the protobuf field number of PullResponse.data.
 const dataField = 2
 
-// piece is a PullResponse with data that is encoded and decoded without copying the data.
-type piece struct {
+// pullChunk is a PullResponse with data that is encoded and decoded without copying the data.
+type pullChunk struct {
 	data mem.Buffer  // data to send
 	in   *mem.Reader // data received
 }
 
 // Encode returns the same bytes as the generated code would.
-func (p *piece) Encode() mem.BufferSlice {
+func (p *pullChunk) Encode() mem.BufferSlice {
 	head := protowire.AppendTag(nil, dataField, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(p.data.Len()))
 	return mem.BufferSlice{mem.SliceBuffer(head), p.data}
 }
 
 // Decode accepts any PullResponse. It avoids the copy if the message holds only data.
-func (p *piece) Decode(message mem.BufferSlice) error {
+func (p *pullChunk) Decode(message mem.BufferSlice) error {
 	in := message.Reader()
 	tag, err := binary.ReadUvarint(in)
 	n, err2 := binary.ReadUvarint(in)
@@ -45,19 +45,19 @@ func (p *piece) Decode(message mem.BufferSlice) error {
 	return nil
 }
 
-// pieces is a pool of buffers of pullBytes. gRPC's default pool lacks this size, and zeroes each
+// chunkBuffers is a pool of buffers of pullBytes. gRPC's default pool lacks this size, and zeroes each
 // buffer before reuse.
-var pieces mem.BufferPool = &piecePool{sync.Pool{New: func() any {
+var chunkBuffers mem.BufferPool = &chunkPool{sync.Pool{New: func() any {
 	b := make([]byte, pullBytes)
 	return &b
 }}}
 
-type piecePool struct{ free sync.Pool }
+type chunkPool struct{ free sync.Pool }
 
-func (p *piecePool) Get(n int) *[]byte {
+func (p *chunkPool) Get(n int) *[]byte {
 	b, _ := p.free.Get().(*[]byte)
 	*b = (*b)[:n]
 	return b
 }
 
-func (p *piecePool) Put(b *[]byte) { p.free.Put(b) }
+func (p *chunkPool) Put(b *[]byte) { p.free.Put(b) }

@@ -23,14 +23,14 @@ func mustMarshal(t *testing.T, m *agentv1.PullResponse) []byte {
 }
 
 // The wire format matches in both directions, however the message is split into buffers.
-func TestPieceIsCompatibleWithPullResponse(t *testing.T) {
+func TestPullChunkIsCompatibleWithPullResponse(t *testing.T) {
 	data := bytes.Repeat([]byte("0123456789abcdef"), 100)
 	message := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: data}})
-	if got := (&piece{data: mem.SliceBuffer(data)}).Encode().Materialize(); !bytes.Equal(got, message) {
+	if got := (&pullChunk{data: mem.SliceBuffer(data)}).Encode().Materialize(); !bytes.Equal(got, message) {
 		t.Errorf("encoded as %.20q, should be %.20q", got, message)
 	}
 	for cut := range len(message) {
-		var p piece
+		var p pullChunk
 		if err := p.Decode(mem.BufferSlice{mem.SliceBuffer(message[:cut]), mem.SliceBuffer(message[cut:])}); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestPieceIsCompatibleWithPullResponse(t *testing.T) {
 }
 
 // Another agent may encode the message differently, or send an empty one.
-func TestPieceDecodesWhatAnotherAgentSends(t *testing.T) {
+func TestPullChunkDecodesOtherEncodings(t *testing.T) {
 	data := mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{Data: []byte("abc")}})
 	newer := protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
 	for name, c := range map[string]struct {
@@ -54,7 +54,7 @@ func TestPieceDecodesWhatAnotherAgentSends(t *testing.T) {
 		"nothing":                               {nil, ""},
 		"no data":                               {mustMarshal(t, &agentv1.PullResponse{Part: &agentv1.PullResponse_Data{}}), ""},
 	} {
-		var p piece
+		var p pullChunk
 		if err := p.Decode(mem.BufferSlice{mem.SliceBuffer(c.message)}); err != nil {
 			t.Errorf("%s: Decode: %v", name, err)
 			continue
@@ -68,7 +68,7 @@ func TestPieceDecodesWhatAnotherAgentSends(t *testing.T) {
 		}
 	}
 
-	var p piece
+	var p pullChunk
 	if err := p.Decode(mem.BufferSlice{mem.SliceBuffer(data[:len(data)-1])}); err == nil {
 		t.Error("half a message is taken")
 	}

@@ -13,10 +13,10 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// PortsClosed returns why Proxmox's firewall blocks the agent configured in file, or a controller
+// WhyPortsClosed returns why Proxmox's firewall blocks the agent configured in file, or a controller
 // on the same host. It returns "" if the ports are open or their state is unknown. address is used
 // if the agent is not configured yet.
-func PortsClosed(file, address string) string {
+func WhyPortsClosed(file, address string) string {
 	c, err := LoadConfig(file)
 	if err != nil {
 		c = Config{Daemon: config.Daemon{Advertise: address, Port: 8400, GossipPort: 7946}, Root: "/"}

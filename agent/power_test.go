@@ -56,7 +56,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 				delete(w.hyp.vms, 201)
 			}
 
-			in := goodInside()
+			in := healthyGuestState()
 			var quiet atomic.Int32
 			srv := w.startGuestSSH(func(c sshtest.Command) int {
 				if script, _ := guesttest.Script(c); script == k3s.GracefulStopScript {
@@ -74,7 +74,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 
 			req := w.request(stopStep)
 			req.Force = tc.force
-			s, err := w.do(req)
+			s, err := w.runStep(req)
 			if err != nil {
 				t.Fatalf("stop: %v", err)
 			}
@@ -97,7 +97,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			}
 
 			w.hyp.stops = nil
-			s, err = w.do(req)
+			s, err = w.runStep(req)
 			if err != nil {
 				t.Fatalf("again: %v", err)
 			}
@@ -128,7 +128,7 @@ func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 		w.hyp.vms[201] = vm
 		w.startGuestSSH(func(c sshtest.Command) int {
 			if script, _ := guesttest.Script(c); script != k3s.GracefulStopScript {
-				return goodInside().answer(c)
+				return healthyGuestState().answer(c)
 			}
 			_, _ = io.WriteString(c.Stdout, tc.said)
 			return 0
@@ -145,7 +145,7 @@ func TestVMWithUnknownPowerIsNotStopped(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED
-	_, err := w.do(w.request(stopStep))
+	_, err := w.runStep(w.request(stopStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("stop: got %v, want ErrUnavailable", err)
 	}
@@ -153,7 +153,7 @@ func TestVMWithUnknownPowerIsNotStopped(t *testing.T) {
 
 	req := w.request(stopStep)
 	req.Force = true
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("forced, and nobody knows whether it has a process: got %v, want ErrUnavailable", err)
 	}
@@ -196,7 +196,7 @@ func TestResetAndResume(t *testing.T) {
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 	for _, a := range []homelabv1.Action{resetStep, resumeStep} {
-		s, err := w.do(w.request(a))
+		s, err := w.runStep(w.request(a))
 		if !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("%s of a stopped VM: got %v, want ErrRefused", a, err)
 		}
@@ -207,7 +207,7 @@ func TestResetAndResume(t *testing.T) {
 
 	delete(w.hyp.vms, 201)
 	for _, a := range []homelabv1.Action{resetStep, resumeStep} {
-		if _, err := w.do(w.request(a)); !errors.Is(err, errdefs.ErrNotFound) {
+		if _, err := w.runStep(w.request(a)); !errors.Is(err, errdefs.ErrNotFound) {
 			t.Errorf("%s of no VM: %v", a, err)
 		}
 	}
@@ -227,7 +227,7 @@ func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 	req := w.joinRequest(soak)
 	req.Token = nil
 	req.Soak = durationpb.New(300 * time.Millisecond)
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatalf("soak: %v", err)
 	}
@@ -262,7 +262,7 @@ func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 		g.mu.Unlock()
 
 		req.Soak = durationpb.New(time.Hour)
-		_, err := w.do(req)
+		_, err := w.runStep(req)
 		expect.ErrorOf(t, tc.name, err, errdefs.ErrRefused, tc.want)
 
 		g.mu.Lock()
@@ -274,11 +274,11 @@ func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 	}
 
 	w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "stopped", err, errdefs.ErrRefused, "VM 201 is stopped")
 
 	w.hyp.vms[201].Uuid = "other"
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "another VM", err, errdefs.ErrRefused, "is not guest k3s-1")
 }
 
@@ -292,7 +292,7 @@ func TestSoakOutlastsUnreachableAPI(t *testing.T) {
 	g.node = "True"
 	g.nodeVers = release
 	g.unansweredCalls = 2
-	if _, err := w.do(w.joinRequest(homelabv1.Action_ACTION_SOAK)); err != nil {
+	if _, err := w.runStep(w.joinRequest(homelabv1.Action_ACTION_SOAK)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -301,7 +301,7 @@ func TestSoakWithoutK3sRequiresReachableGuest(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond
 	w.hyp.vms[201] = newRunningVM(w)
-	in := goodInside()
+	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == ":" {
 			return 0
@@ -311,12 +311,12 @@ func TestSoakWithoutK3sRequiresReachableGuest(t *testing.T) {
 
 	req := w.request(homelabv1.Action_ACTION_SOAK)
 	req.Soak = durationpb.New(200 * time.Millisecond)
-	if _, err := w.do(req); err != nil {
+	if _, err := w.runStep(req); err != nil {
 		t.Fatal(err)
 	}
 
 	srv.Stop()
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	expect.ErrorOf(t, "mute", err, errdefs.ErrRefused, "refused")
 }
 
@@ -360,7 +360,7 @@ func (g *unitsGuest) answer(c sshtest.Command) int {
 		var b strings.Builder
 		g.probe(&b)
 		text := b.String()
-		for file, there := range map[string]bool{k3s.NodePass: g.pass, k3s.Server.Uninstall(): g.uninstall} {
+		for file, there := range map[string]bool{k3s.NodePass: g.pass, k3s.Server.UninstallPath(): g.uninstall} {
 			if there {
 				text = strings.Replace(text, "ls: cannot access '"+file+"': No such file or directory", file, 1)
 			}
@@ -449,7 +449,7 @@ func TestCleanRemovesK3sUnlessItRuns(t *testing.T) {
 	g.uninstall = true
 	g.enabled = true
 	g.files[markerPath] = "x"
-	s, err := w.do(w.request(clean))
+	s, err := w.runStep(w.request(clean))
 	expect.ErrorOf(t, "one that runs", err, errdefs.ErrRefused, "k3s is active or enabled")
 	expect.None(t, "one that runs: calls", s.calls())
 	if !g.data {
@@ -473,7 +473,7 @@ func TestCleanRemovesK3sUnlessItRuns(t *testing.T) {
 	}
 
 	g.data = true
-	s, err = w.do(w.request(clean))
+	s, err = w.runStep(w.request(clean))
 	expect.ErrorOf(t, "data without an uninstall script", err, errdefs.ErrRefused, "no uninstall script")
 	expect.None(t, "data without an uninstall script: calls", s.calls())
 }
@@ -486,7 +486,7 @@ func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 	g.version = "v1.20.0+k3s1"
 	g.uninstall = true
 
-	for name, turn := range map[string]func(bool){
+	for name, modify := range map[string]func(bool){
 		"a pod's volume": func(on bool) {
 			g.volumes = ""
 			if on {
@@ -503,8 +503,8 @@ func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 			g.files[markerPath] = map[bool]string{true: w.want().GetIdentity().GetMark() + " agent", false: ""}[on]
 		},
 	} {
-		turn(true)
-		s, err := w.do(w.joinRequest(joinStep))
+		modify(true)
+		s, err := w.runStep(w.joinRequest(joinStep))
 		expect.ErrorOf(t, name, err, errdefs.ErrRefused, "remove it first")
 		if len(g.scripts) != 0 {
 			t.Errorf("%s: scripts = %v, want none", name, g.scripts)
@@ -512,10 +512,10 @@ func TestLeftoversOfAnOlderK3sAreRemovedBeforeAJoin(t *testing.T) {
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", name, got)
 		}
-		turn(false)
+		modify(false)
 	}
 
-	_, err := w.do(w.joinRequest(joinStep))
+	_, err := w.runStep(w.joinRequest(joinStep))
 	if err != nil {
 		t.Fatalf("join: %v", err)
 	}

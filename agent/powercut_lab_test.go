@@ -18,11 +18,11 @@ func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 	l := newLab(t, 2)
 	for n := 1; n <= 2; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-			l.do(n, a)
+			l.mustRun(n, a)
 		}
 	}
-	l.do(1, initStep)
-	l.do(2, joinStep, l.through())
+	l.mustRun(1, initStep)
+	l.mustRun(2, joinStep, l.joinThroughFirstServer())
 
 	for n := 1; n <= 2; n++ {
 		if _, err := l.agents[n-1].driver.Stop(t.Context(), &driverv1.StopRequest{Identity: l.guest(n).GetIdentity(), Force: true}, func(*homelabv1.Event) {}); err != nil {
@@ -30,10 +30,10 @@ func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 		}
 	}
 
-	l.do(1, startStep)
-	l.do(1, bootStep)
+	l.mustRun(1, startStep)
+	l.mustRun(1, bootStep)
 	// An agent that started after the power cut has no cached results.
-	l.agents[0].cluster.Looker = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
+	l.agents[0].cluster.Inspector = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
 	look := l.probeGuest(1)
 	if got := look.GetBooted(); !fact.IsYes(got) {
 		t.Fatalf("booted = %v, want yes", got)
@@ -47,8 +47,8 @@ func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 	}
 	expect.Contains(t, text, "running")
 
-	l.do(2, startStep)
-	l.do(2, bootStep)
+	l.mustRun(2, startStep)
+	l.mustRun(2, bootStep)
 	for n := 1; n <= 2; n++ {
 		for !fact.IsYes(l.probeGuest(n).GetK3S().GetServerActive()) {
 			if t.Context().Err() != nil {

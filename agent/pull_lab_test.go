@@ -91,12 +91,12 @@ func TestAgentPullsImageFromPeer(t *testing.T) {
 	sum := sha256.Sum256(content)
 	addresses := l.listen()
 	known := func(r *agentv1.RunRequest) { r.Image.Sha256 = hex.EncodeToString(sum[:]) }
-	l.do(1, fetchStep, known)
+	l.mustRun(1, fetchStep, known)
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 
-	s := l.do(2, fetchStep, known, func(r *agentv1.RunRequest) {
+	s := l.mustRun(2, fetchStep, known, func(r *agentv1.RunRequest) {
 		r.Wan = false
 		r.ImagePeers = []*agentv1.ImagePeer{{Host: "pve1", Address: addresses[0]}}
 	})

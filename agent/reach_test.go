@@ -25,7 +25,7 @@ import (
 
 // startImpostor starts an SSH server with another host key at the guest's address. The real guest answers through the QEMU
 // guest agent. No command may run on the impostor.
-func startImpostor(t *testing.T, w *world, in *inside) {
+func startImpostor(t *testing.T, w *world, in *guestState) {
 	t.Helper()
 	vm := newRunningVM(w)
 	vm.GuestAgent = fact.Yes("")
@@ -69,7 +69,7 @@ func startImpostor(t *testing.T, w *world, in *inside) {
 
 func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	w := newWorld(t)
-	in := goodInside()
+	in := healthyGuestState()
 	startImpostor(t, w, in)
 
 	s := w.mustRun(bootStep)
@@ -100,7 +100,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	req.Through = w.want()
 	req.Want = nil
 	req.Step.Guest = ""
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	expect.ErrorOf(t, "snapshot", err, errdefs.ErrUnavailable, "etcd can only be reached over SSH", "another machine answers there")
 
 	// The guest's identity is also checked through the QEMU guest agent.
@@ -113,14 +113,14 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 
 	// Without the QEMU guest agent, the guest is unreachable.
 	w.hyp.vms[201].GuestAgent = fact.No("no answer")
-	if _, err := w.do(w.request(bootStep)); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := w.runStep(w.request(bootStep)); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("its agent mute: %v", err)
 	}
 }
 
 func TestProbeReportsWhySSHFailed(t *testing.T) {
 	w := newWorld(t)
-	in := goodInside()
+	in := healthyGuestState()
 	startImpostor(t, w, in)
 	look := func(want *homelabv1.GuestWant) *homelabv1.GuestLook {
 		t.Helper()
@@ -174,7 +174,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 	expect.Contains(t, l.GetBooted().GetReason(), "its hostname is ubuntu")
 
 	in.cloudInit = `{"status":"running"}`
-	w.svc.cluster.Looker = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // forget that cloud-init has finished
+	w.svc.cluster.Inspector = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // forget that cloud-init has finished
 	if l := look(w.want()); l.GetSshWhy() != "" {
 		t.Errorf("cloud-init has not set it yet: %q", l.GetSshWhy())
 	}

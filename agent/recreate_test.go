@@ -59,7 +59,7 @@ func (w *world) recreateRequest(action homelabv1.Action) *agentv1.RunRequest {
 }
 
 const (
-	precious      = "all photos"
+	diskContent   = "all photos"
 	foreignVolume = "local:201/vm-201-disk-9.raw"
 )
 
@@ -68,8 +68,8 @@ func newStoppedVMWithData(w *world) *homelabv1.VirtualMachine {
 	vm := newRunningVM(w)
 	vm.Power = homelabv1.Power_POWER_STOPPED
 	w.hyp.volumes[201] = []string{foreignVolume}
-	vm.Volumes = []*homelabv1.Volume{{Volid: w.hyp.allocate(201), Slot: "scsi0"}, {Volid: w.hyp.allocate(201), Slot: "scsi1"}, {Volid: "none", Slot: "ide2"}}
-	w.hyp.data[vm.GetVolumes()[1].GetVolid()] = precious
+	vm.Volumes = []*homelabv1.Volume{{Volid: w.hyp.allocateVolume(201), Slot: "scsi0"}, {Volid: w.hyp.allocateVolume(201), Slot: "scsi1"}, {Volid: "none", Slot: "ide2"}}
+	w.hyp.data[vm.GetVolumes()[1].GetVolid()] = diskContent
 	w.hyp.vms[201] = vm
 	return vm
 }
@@ -87,7 +87,7 @@ func (w *world) checkData(when string) {
 	w.t.Helper()
 	var on []string
 	for volid, what := range w.hyp.data {
-		if what == precious {
+		if what == diskContent {
 			on = append(on, volid)
 		}
 	}
@@ -108,7 +108,7 @@ func (w *world) checkData(when string) {
 // nextRequests returns the steps that the planner would plan for guest k3s-1 now, or none if the recreation is complete.
 func (w *world) nextRequests() []*agentv1.RunRequest {
 	vm := w.hyp.vms[201]
-	intent := w.svc.intents.Of(201)
+	intent := w.svc.intents.Get(201)
 	reqs := func(actions ...homelabv1.Action) (out []*agentv1.RunRequest) {
 		for _, a := range actions {
 			out = append(out, w.recreateRequest(a))
@@ -142,7 +142,7 @@ func (w *world) converge() {
 		w.run++
 		for _, req := range steps {
 			req.Fence.Run = w.run
-			_, err := w.do(req)
+			_, err := w.runStep(req)
 			w.checkData(req.GetStep().GetId())
 			if wasKilled(err) {
 				w.relaunch()
@@ -163,14 +163,14 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 		change func(*world)
 		kind   errdefs.Kind
 	}{
-		{"replication job", func(w *world) { w.hyp.forbids = errdefs.Errorf(errdefs.ErrRefused, "pvesr delete 201-0") }, errdefs.ErrRefused},
+		{"replication job", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrRefused, "pvesr delete 201-0") }, errdefs.ErrRefused},
 		{"its storage cannot be listed", func(w *world) { w.hyp.unlisted = map[string]string{"local": "pvesr delete 201-0"} }, errdefs.ErrUnavailable},
-		{"older driver", func(w *world) { w.hyp.forbids = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
+		{"older driver", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newDataWorld(t)
 			c.change(w)
-			_, err := w.do(w.recreateRequest(saveStep))
+			_, err := w.runStep(w.recreateRequest(saveStep))
 			if c.kind == "" && err == nil {
 				return
 			}
@@ -188,7 +188,7 @@ func TestMissingHookScriptIsRefusedBeforeStop(t *testing.T) {
 	req := w.recreateRequest(saveStep)
 	req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
 	req.Want.Hardware.Hookscript = "local:snippets/gone.sh"
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	expect.ErrorOf(t, "save", err, errdefs.ErrRefused, "gone.sh")
 }
 
@@ -212,7 +212,7 @@ func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 	run := func(t *testing.T, cuts ...int) (boundaries int) {
 		w := newDataWorld(t)
 		var at []string
-		w.hyp.at = func(where string) error {
+		w.hyp.atBoundary = func(where string) error {
 			boundaries++
 			at = append(at, where)
 			if slices.Contains(cuts, boundaries) {
@@ -229,8 +229,8 @@ func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 		if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 			t.Errorf("cut at %v of %q: power = %v, want running", cuts, at, got)
 		}
-		if got := w.hyp.data[volumeInSlot(vm, "scsi1")]; got != precious {
-			t.Errorf("cut at %v of %q: content of the data disk = %v, want %v", cuts, at, got, precious)
+		if got := w.hyp.data[volumeInSlot(vm, "scsi1")]; got != diskContent {
+			t.Errorf("cut at %v of %q: content of the data disk = %v, want %v", cuts, at, got, diskContent)
 		}
 		if w.hyp.vms[290] != nil {
 			t.Errorf("cut at %v of %q: VM 290 = %v, want none", cuts, at, w.hyp.vms[290])
@@ -265,7 +265,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 	w := newDataWorld(t)
 	var learned *agentv1.Learned
 	for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, createStep, attachStep, startStep} {
-		s, err := w.do(w.recreateRequest(a))
+		s, err := w.runStep(w.recreateRequest(a))
 		if err != nil {
 			t.Fatalf("%s: step: %v", a, err)
 		}
@@ -276,7 +276,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 			learned = s.result.GetLearned()
 		}
 
-		again, err := w.do(w.recreateRequest(a))
+		again, err := w.runStep(w.recreateRequest(a))
 		if err != nil {
 			t.Fatalf("%s again: %v", a, err)
 		}
@@ -314,7 +314,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 	}
 
 	// The step still reports what it saved after the VM is destroyed.
-	s, err := w.do(w.recreateRequest(saveStep))
+	s, err := w.runStep(w.recreateRequest(saveStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("save of the new VM: got %v, want ErrRefused", err)
 	}
@@ -323,7 +323,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 	}
 
 	delete(w.hyp.vms, 201)
-	s, err = w.do(w.recreateRequest(saveStep))
+	s, err = w.runStep(w.recreateRequest(saveStep))
 	if err != nil {
 		t.Fatalf("save: %v", err)
 	}
@@ -336,7 +336,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 	for _, destroying := range []bool{false, true} {
 		for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, rollbackStep, createStep, attachStep, startStep, resetStep, resumeStep, adoptStep} {
-			for name, turn := range map[string]func(*homelabv1.VirtualMachine){
+			for name, modify := range map[string]func(*homelabv1.VirtualMachine){
 				"another": func(vm *homelabv1.VirtualMachine) {
 					vm.Uuid = "other"
 					vm.Mark = ""
@@ -350,7 +350,7 @@ func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				turn(w.hyp.vms[201])
+				modify(w.hyp.vms[201])
 				vm := proto.CloneOf(w.hyp.vms[201])
 				volumes := slices.Clone(w.hyp.volumes[201])
 
@@ -358,7 +358,7 @@ func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 				req.Named = true
 				req.Purge = true
 				req.Force = true
-				s, err := w.do(req)
+				s, err := w.runStep(req)
 				if err == nil && a != rollbackStep {
 					t.Errorf("%s with %s: got %v, want a refusal", a, name, s.result)
 				}
@@ -403,7 +403,7 @@ func TestUnreadyHostIsNotChanged(t *testing.T) {
 		}
 
 		w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
-		s, err := w.do(w.recreateRequest(a))
+		s, err := w.runStep(w.recreateRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "no quorum")
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", a, got)
@@ -436,7 +436,7 @@ func TestGuestIsUntouchedIfImageCannotBeUnpacked(t *testing.T) {
 
 	fetch := w.request(fetchStep)
 	fetch.Step.Newest = true
-	fetched, err := w.do(fetch)
+	fetched, err := w.runStep(fetch)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -446,7 +446,7 @@ func TestGuestIsUntouchedIfImageCannotBeUnpacked(t *testing.T) {
 		req := w.recreateRequest(a)
 		req.Want.Image.Sha256 = digest
 		req.Want.Clone = homelabv1.CloneKind_CLONE_KIND_IMPORT
-		s, err := w.do(req)
+		s, err := w.runStep(req)
 		if a == stopStep || a == detachStep {
 			if err != nil {
 				t.Fatal(err)

@@ -48,10 +48,10 @@ func TestJoinOnlyWaitsForRestartingNode(t *testing.T) {
 			g, req := newFormerNode(t, w)
 			g.unit = tc.unit
 			g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
-			req.Want.JoinTimeout = durationpb.New(runsOut)
+			req.Want.JoinTimeout = durationpb.New(expiringTimeout)
 			tc.turn(req)
 
-			_, err := w.do(req)
+			_, err := w.runStep(req)
 			if !tc.up {
 				expect.ErrorOf(t, "join", err, context.DeadlineExceeded, "the node did not join within", "flannel-backend")
 			} else if err != nil {
@@ -69,7 +69,7 @@ func TestRunningServerWithDeletedNodeIsRestarted(t *testing.T) {
 	g, req := newFormerNode(t, w)
 	g.node = "" // the API of the real one hangs
 	g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=info msg=\"This node has been removed from the cluster - please restart k3s to rejoin the cluster\"\n"
-	if _, err := w.do(req); err != nil {
+	if _, err := w.runStep(req); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Contains(g.scripts, "install") {
@@ -107,7 +107,7 @@ func TestNodeUsesItsCurrentAddress(t *testing.T) {
 				req.K3S.ServerUrl = ""
 			}
 
-			if _, err := w.do(req); err != nil {
+			if _, err := w.runStep(req); err != nil {
 				t.Fatal(err)
 			}
 			if !slices.Equal(g.scripts, tc.scripts) {
@@ -126,8 +126,8 @@ func TestJoinOnlyWaitsForRenamedNode(t *testing.T) {
 	g, req := newFormerNode(t, w)
 	g.unit = "activating"
 	g.files[markerPath] = "hl1:home:old:1:" + strings.Repeat("ab", 16) + " server member\n"
-	req.Want.JoinTimeout = durationpb.New(runsOut)
-	_, err := w.do(req)
+	req.Want.JoinTimeout = durationpb.New(expiringTimeout)
+	_, err := w.runStep(req)
 	if err == nil {
 		t.Error("step: got no error, want one")
 	}
@@ -146,7 +146,7 @@ func TestServerReachableOnlyByGuestAgentIsLeftAlone(t *testing.T) {
 		return &driverv1.ExecResponse{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: int32(exit)}, nil
 	}
 
-	_, err := w.do(req)
+	_, err := w.runStep(req)
 	expect.ErrorText(t, "step", err, "k3s was not changed")
 	expect.None(t, "scripts", g.scripts)
 }

@@ -18,7 +18,7 @@ func (l *lab) fetchRelease(n int) func(*agentv1.RunRequest) {
 	binary := append(labk3s.StandInBinary(release), strings.Repeat("k", 1<<20)...)
 	l.write("files/k3s-release", binary)
 	digest := fmt.Sprintf("%x", sha256.Sum256(binary))
-	l.do(n, fetchStep, func(r *agentv1.RunRequest) {
+	l.mustRun(n, fetchStep, func(r *agentv1.RunRequest) {
 		r.K3S = &homelabv1.K3SWant{Version: release}
 		r.Image = &homelabv1.ImageSource{Name: "k3s", Url: filepath.Join(l.dir, "files/k3s-release"), Sha256: digest, Type: homelabv1.ImageType_IMAGE_TYPE_K3S}
 	})

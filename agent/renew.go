@@ -22,12 +22,12 @@ const renewTimeout = 3 * time.Second
 // cut off from the network may have missed a new root, and would get no more updates. firstTrustPollInterval is
 // the interval until a controller has sent the trust for the first time.
 const (
-	askAgain = 5 * time.Minute
-	askSoon  = 5 * time.Second
+	trustPollInterval      = 5 * time.Minute
+	firstTrustPollInterval = 5 * time.Second
 	// routePoll is the retry interval while the host has no network yet.
 	routePoll = 200 * time.Millisecond
-	// settleTimeout limits one poll, and allows for a few controllers that are down.
-	settleTimeout = 30 * time.Second
+	// refreshTimeout limits one poll, and allows for a few controllers that are down.
+	refreshTimeout = 30 * time.Second
 )
 
 // refreshAtStartup fetches the revocation list, and renews the certificate if it expired while this host was
@@ -80,14 +80,14 @@ func (t *trust) refresh(ctx context.Context) error {
 // poll polls for the current trust until ctx ends, so that a missed update is soon caught up.
 func (t *trust) poll(ctx context.Context) error {
 	for {
-		pause := askAgain
+		pause := trustPollInterval
 		if !t.hasTrust() {
-			pause = askSoon
+			pause = firstTrustPollInterval
 		}
 		if !sleep.For(ctx, pause) {
 			return nil
 		}
-		bounded, cancel := context.WithTimeout(ctx, settleTimeout)
+		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
 		if err := t.refresh(bounded); err != nil && ctx.Err() == nil {
 			t.log.Debug("no controller sent the list of trusted roots", "error", err)
 		}

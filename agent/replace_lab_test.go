@@ -57,13 +57,13 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	l := newLab(t, 3)
 	for n := 1; n <= 3; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-			l.do(n, a)
+			l.mustRun(n, a)
 		}
 	}
-	l.do(1, initStep)
-	through := l.through()
+	l.mustRun(1, initStep)
+	through := l.joinThroughFirstServer()
 	for n := 2; n <= 3; n++ {
-		l.do(n, joinStep, through)
+		l.mustRun(n, joinStep, through)
 	}
 
 	voters := func() int {
@@ -86,7 +86,7 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	}
 
 	// The VM of k3s-3 is recreated.
-	snap := l.do(1, snapshotStep, l.aboutGuest(3, nil)).result.GetLearned().GetSnapshot()
+	snap := l.mustRun(1, snapshotStep, l.aboutGuest(3, nil)).result.GetLearned().GetSnapshot()
 	if snap.GetBytes() == 0 {
 		t.Error("bytes = 0, want more")
 	}
@@ -96,23 +96,23 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 
 	ref := l.nodeRef(3)
 	ref.Needed = 2
-	l.do(1, drainStep, l.aboutGuest(3, ref))
-	s, err := l.try(1, leaveStep, l.aboutGuest(3, ref))
+	l.mustRun(1, drainStep, l.aboutGuest(3, ref))
+	s, err := l.runStep(1, leaveStep, l.aboutGuest(3, ref))
 	expect.ErrorText(t, "a member that runs", err, "is still running")
 	expect.None(t, "a member that runs: calls", s.calls())
-	s = l.do(3, stopStep)
+	s = l.mustRun(3, stopStep)
 	expect.Contains(t, s.result.GetText(), "shut down")
-	l.do(1, leaveStep, l.aboutGuest(3, ref))
+	l.mustRun(1, leaveStep, l.aboutGuest(3, ref))
 
 	next := func(r *agentv1.RunRequest) {
 		r.Want.Identity.Generation = 2
 		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	}
-	l.do(3, destroyStep)
+	l.mustRun(3, destroyStep)
 	for _, a := range []homelabv1.Action{createStep, startStep, bootStep} {
-		l.do(3, a, next)
+		l.mustRun(3, a, next)
 	}
-	l.do(3, joinStep, through, next)
+	l.mustRun(3, joinStep, through, next)
 	if got := voters(); got != 3 {
 		t.Fatalf("%d voters after the replacement", got)
 	}
@@ -124,7 +124,7 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 		t.Errorf("the new VM: etcd id = %v, want other than %v", got, want)
 	}
 
-	l.do(3, homelabv1.Action_ACTION_SOAK, next, func(r *agentv1.RunRequest) {
+	l.mustRun(3, homelabv1.Action_ACTION_SOAK, next, func(r *agentv1.RunRequest) {
 		r.Soak = durationpb.New(500 * time.Millisecond)
 		r.K3S = &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER, Version: release}
 	})
@@ -132,9 +132,9 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	// k3s-2 loses its k3s and joins again.
 	ref = l.nodeRef(2)
 	for range 2 {
-		l.do(2, homelabv1.Action_ACTION_HALT)
-		l.do(1, leaveStep, l.aboutGuest(2, ref))
-		l.do(2, homelabv1.Action_ACTION_CLEAN)
+		l.mustRun(2, homelabv1.Action_ACTION_HALT)
+		l.mustRun(1, leaveStep, l.aboutGuest(2, ref))
+		l.mustRun(2, homelabv1.Action_ACTION_CLEAN)
 	}
 	k := l.probeGuest(2).GetK3S()
 	if got := k.GetServerData(); !fact.IsNo(got) {
@@ -146,7 +146,7 @@ func TestServerIsReplacedAndAnotherRejoins(t *testing.T) {
 	if got := k.GetVersion(); got != "" {
 		t.Errorf("after the clean: version = %q, want none", got)
 	}
-	l.do(2, joinStep, through)
+	l.mustRun(2, joinStep, through)
 	if got := voters(); got != 3 {
 		t.Errorf("%d voters in the end", got)
 	}

@@ -34,14 +34,14 @@ func newLabWithGuest(t *testing.T) *lab {
 	t.Helper()
 	l := newLab(t, 1)
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a)
+		l.mustRun(1, a)
 	}
 	return l
 }
 
 func (l *lab) takeSnapshot() *homelabv1.Snapshot {
 	l.t.Helper()
-	return l.do(1, snapshotStep, func(r *agentv1.RunRequest) { r.Through = l.guest(1) }).result.GetLearned().GetSnapshot()
+	return l.mustRun(1, snapshotStep, func(r *agentv1.RunRequest) { r.Through = l.guest(1) }).result.GetLearned().GetSnapshot()
 }
 
 // asRestore returns a modifier that turns a request into a step of a restore.
@@ -67,10 +67,10 @@ func TestRestoreReplacesOnlyTheStateOfAForeignServer(t *testing.T) {
 	l.runInGuest(1, "mkdir -p /var/lib/kubelet/pods/old && echo GOGC=77 >>/etc/systemd/system/k3s.service.env")
 	restoring := l.asRestore(l.takeSnapshot())
 
-	l.do(1, haltStep, restoring)
-	l.do(1, cleanStep, restoring)
+	l.mustRun(1, haltStep, restoring)
+	l.mustRun(1, cleanStep, restoring)
 	l.runInGuest(1, "! systemctl start k3s && test ! -e /var/lib/kubelet/pods && test -d "+k3s.OldServerDir+"/db/etcd")
-	l.do(1, restoreStep, restoring)
+	l.mustRun(1, restoreStep, restoring)
 
 	l.runInGuest(1, restartTwice)
 	l.runInGuest(1, `[ "$(sha256sum `+ownFiles+`)" = "$(cat /root/sums)" ]`)
@@ -86,7 +86,7 @@ func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
 	)
 	l := newLabWithGuest(t)
 	l.runInGuest(1, "mkdir -p "+filepath.Dir(dropIn)+` && printf 'agent-token: zebra\ndebug: true\n' >`+dropIn)
-	l.do(1, initStep)
+	l.mustRun(1, initStep)
 	l.runInGuest(1, `printf 'GOGC=77\nK3S_URL=https://`+l.subnet+`.102:6443\n' >`+envFile)
 	snap := l.takeSnapshot()
 	if err := os.Remove(strings.TrimSuffix(snap.GetPath(), ".db") + ".agent-token"); err != nil {
@@ -94,13 +94,13 @@ func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
 	}
 
 	restoring := l.asRestore(snap)
-	l.do(1, haltStep, restoring)
-	l.do(1, cleanStep, restoring)
+	l.mustRun(1, haltStep, restoring)
+	l.mustRun(1, cleanStep, restoring)
 	saved, err := l.agents[0].Credentials(t.Context(), &agentv1.CredentialsRequest{Want: l.guest(1), Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.do(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = saved.GetSecret() })
+	l.mustRun(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = saved.GetSecret() })
 
 	l.runInGuest(1, restartTwice)
 	l.runInGuest(1, "grep ::node:zebra /var/lib/rancher/k3s/server/agent-token")
@@ -111,28 +111,28 @@ func TestRestoreOfAReleasedSnapshotKeepsThePresentAgentToken(t *testing.T) {
 func TestRestoreDropsAnAgentTokenThatTheSnapshotLacks(t *testing.T) {
 	t.Parallel()
 	l := newLabWithGuest(t)
-	l.do(1, initStep)
+	l.mustRun(1, initStep)
 	restoring := l.asRestore(l.takeSnapshot())
 	l.runInGuest(1, "echo 'agent-token: zebra' >>"+k3s.ConfigPath)
 
-	l.do(1, haltStep, restoring)
-	l.do(1, cleanStep, restoring)
-	l.do(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = []byte("K10" + strings.Repeat("ab", 32) + "::node:zebra") })
+	l.mustRun(1, haltStep, restoring)
+	l.mustRun(1, cleanStep, restoring)
+	l.mustRun(1, restoreStep, restoring, func(r *agentv1.RunRequest) { r.AgentToken = []byte("K10" + strings.Repeat("ab", 32) + "::node:zebra") })
 	l.runInGuest(1, restartTwice+" && ! grep -r zebra /etc/rancher")
 }
 
 func TestServerThatRestartedDuringATokenRotationIsRepaired(t *testing.T) {
 	t.Parallel()
 	l := newLabWithGuest(t)
-	l.do(1, initStep)
+	l.mustRun(1, initStep)
 	l.runInGuest(1, "k3s token rotate --new-token=other && ! systemctl restart k3s")
 
 	l.run++
-	l.do(1, joinStep, l.through(), func(r *agentv1.RunRequest) { r.K3S.TokenId = k3s.TokenID(k3s.NewSecret("other")) })
+	l.mustRun(1, joinStep, l.joinThroughFirstServer(), func(r *agentv1.RunRequest) { r.K3S.TokenId = k3s.TokenID(k3s.NewSecret("other")) })
 	l.runInGuest(1, restartTwice)
 
 	// An earlier release has only written the new token.
 	l.runInGuest(1, "echo old >/var/lib/rancher/k3s/server/cred/passwd && ! systemctl restart k3s")
-	l.do(1, homelabv1.Action_ACTION_RESTART)
+	l.mustRun(1, homelabv1.Action_ACTION_RESTART)
 	l.runInGuest(1, restartTwice)
 }

@@ -15,21 +15,21 @@ import (
 )
 
 // rotatedFleet is a fleet whose root was replaced while a host was off.
-type rotated struct {
+type rotatedFleet struct {
 	p          *fleetCA
 	next       *pki.CA
 	old, fresh *pki.CA // the issuing CA below either root
 	bundle     []byte
 }
 
-func (p *fleetCA) rotate() rotated {
+func (p *fleetCA) rotate() rotatedFleet {
 	p.t.Helper()
 	now := time.Now()
 	next, err := pki.NextCA(p.ca.Certificate(), 24*time.Hour, now)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	old, err := p.ca.NewIssuing("c1", time.Hour, now)
+	old, err := p.ca.NewIssuingCA("c1", time.Hour, now)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -42,11 +42,11 @@ func (p *fleetCA) rotate() rotated {
 		p.t.Fatal(err)
 	}
 	roots := []*x509.Certificate{next.Certificate()}
-	return rotated{p, next, both.ChainingTo([]*x509.Certificate{p.ca.Certificate()}), both.ChainingTo(roots), pki.EncodeBundle(2, roots)}
+	return rotatedFleet{p, next, both.ChainingTo([]*x509.Certificate{p.ca.Certificate()}), both.ChainingTo(roots), pki.EncodeBundle(2, roots)}
 }
 
 // credentialsFor returns credentials with a certificate from ca, which trust bundle.
-func (r rotated) credentialsFor(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentials {
+func (r rotatedFleet) credentialsFor(ca *pki.CA, role, name string, bundle []byte) *rpc.Credentials {
 	r.p.t.Helper()
 	pair, err := ca.Issue(pki.Identity{Fleet: "home", Role: role, Name: name}, time.Hour, time.Now())
 	file := filepath.Join(r.p.t.TempDir(), name)
@@ -137,7 +137,7 @@ func TestAgentRenewsAtOnceAfterRootChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-tr.roots:
+	case <-tr.rootsChanged:
 	default:
 		t.Error("nobody is told")
 	}

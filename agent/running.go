@@ -48,18 +48,18 @@ type runningSteps struct {
 	mu    sync.Mutex
 	byKey map[string]*runningStep
 	// succeeded has the last step of each key that has succeeded. Its result may not have reached the controller.
-	succeeded map[string]success
+	succeeded map[string]succeededStep
 	begun     chan *runningStep
 	// shuttingDown is closed when shutdown begins, and stopped when the last step has ended.
-	ending, over chan struct{}
-	supervisor   *daemon.Supervisor    // may be nil
-	called       func(*homelabv1.Call) // receives each program call; may be nil
+	shuttingDown, stopped chan struct{}
+	supervisor            *daemon.Supervisor    // may be nil
+	onCall                func(*homelabv1.Call) // receives each program call; may be nil
 }
 
 func newRunningSteps(host string, log *slog.Logger) *runningSteps {
 	return &runningSteps{
-		host: host, log: log, byKey: make(map[string]*runningStep), succeeded: make(map[string]success), begun: make(chan *runningStep),
-		ending: make(chan struct{}), over: make(chan struct{}),
+		host: host, log: log, byKey: make(map[string]*runningStep), succeeded: make(map[string]succeededStep), begun: make(chan *runningStep),
+		shuttingDown: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
@@ -71,7 +71,7 @@ func newRunningSteps(host string, log *slog.Logger) *runningSteps {
 // killed.
 func (s *runningSteps) run(ctx context.Context) error {
 	var steps sync.WaitGroup
-	defer close(s.over)
+	defer close(s.stopped)
 	beat, stop := s.supervisor.WatchdogTicks()
 	defer stop()
 
@@ -81,14 +81,14 @@ func (s *runningSteps) run(ctx context.Context) error {
 	for {
 		select {
 		case <-ends:
-			close(s.ending)
+			close(s.shuttingDown)
 			begun = nil
 			ends = nil
 			go func() { steps.Wait(); close(done) }()
 		case <-done:
 			return nil
 		case r := <-begun:
-			steps.Go(func() { r.execute(ctx, s.host, s.log, s.called) })
+			steps.Go(func() { r.execute(ctx, s.host, s.log, s.onCall) })
 		case <-beat:
 			s.list() // takes the locks, so that a deadlock also stops the watchdog
 			s.supervisor.FeedWatchdog()
@@ -122,7 +122,7 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 		if err == nil {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.succeeded[key] = success{r.run, r.step.GetId(), result}
+			s.succeeded[key] = succeededStep{r.run, r.step.GetId(), result}
 		}
 		return result, err
 	}
@@ -130,7 +130,7 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	select {
 	case s.begun <- r:
 		return nil
-	case <-s.over:
+	case <-s.stopped:
 		s.remove(key)
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the host agent is shutting down")
 	case <-ctx.Done():
@@ -139,8 +139,8 @@ func (s *runningSteps) begin(ctx context.Context, key string, r *runningStep) er
 	}
 }
 
-// success is the result of one step of a run.
-type success struct {
+// succeededStep is the result of one step of a run.
+type succeededStep struct {
 	run    int64
 	step   string
 	result *agentv1.StepResult
@@ -230,7 +230,7 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 	took := time.Since(r.since).Round(time.Millisecond)
 	if err != nil && life.Err() != nil {
 		// Whatever the error was, the agent is shutting down, so the controller must observe again.
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "%w: %w", errEnding, err)
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "%w: %w", errShuttingDown, err)
 	}
 	if err != nil {
 		log.Warn("step failed", "took", took, "error", err)

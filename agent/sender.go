@@ -8,8 +8,8 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 )
 
-// maxPiece is the maximum size of one output message, in bytes.
-const maxPiece = 64 << 10
+// maxOutputChunk is the maximum size of one output message, in bytes.
+const maxOutputChunk = 64 << 10
 
 // outputSender streams a command's output to the caller.
 type outputSender struct {
@@ -38,7 +38,7 @@ func (s *outputSender) chunkWriter(wrap func([]byte) *agentv1.ExecResponse) io.W
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		sent := 0
-		for piece := range slices.Chunk(p, maxPiece) {
+		for piece := range slices.Chunk(p, maxOutputChunk) {
 			if err := s.stream.Send(wrap(piece)); err != nil {
 				return sent, err
 			}

@@ -80,7 +80,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
 	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
 	s.cluster = &cluster.Steps{
-		Fleet: fleet, Host: s.host, Guests: s.guests, Looker: &cluster.Inspector{Guests: s.guests, Packages: s.updater.OfGuest, Now: s.now}, Files: s.images.Store,
+		Fleet: fleet, Host: s.host, Guests: s.guests, Inspector: &cluster.Inspector{Guests: s.guests, Packages: s.updater.GuestPackages, Now: s.now}, Files: s.images.Store,
 		Snapshots: &cluster.Snapshots{Dir: filepath.Join(cfg.State, "snapshots"), Host: s.name}, Now: s.now,
 		Releases: s.images.Releases, Arch: k3s.Arch(runtime.GOARCH), WrongHostKeyGrace: 15 * time.Second, SoakGrace: 5 * time.Second,
 	}
@@ -94,8 +94,8 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	return s, nil
 }
 
-// Work executes steps until ctx ends, and then stops them (see runningSteps.run).
-func (s *Service) Work(ctx context.Context) error { return s.running.run(ctx) }
+// RunSteps executes steps until ctx ends, and then stops them (see runningSteps.run).
+func (s *Service) RunSteps(ctx context.Context) error { return s.running.run(ctx) }
 
 // Run executes one step, and streams its events until it has ended.
 func (s *Service) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
@@ -124,7 +124,7 @@ func (s *Service) beginStep(call context.Context, req *agentv1.RunRequest) (*run
 	}
 
 	r := &runningStep{
-		step: req.GetStep(), run: req.GetFence().GetRun(), timeout: action.Deadline(req), span: tracing.From(call),
+		step: req.GetStep(), run: req.GetFence().GetRun(), timeout: action.StepTimeout(req), span: tracing.FromContext(call),
 		handle: func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
 			// The step has its key by now, so an earlier attempt has ended.
 			if earlier := s.running.findSucceeded(req); earlier != nil && req.GetRepeats() {
@@ -154,7 +154,7 @@ func (s *Service) Exec(req *agentv1.ExecRequest, stream agentv1.AgentService_Exe
 
 	// stdout and stderr are written concurrently, but a gRPC stream allows only one Send at a time.
 	out := &outputSender{stream: stream}
-	exit, err := sh.Command(ctx, req.GetArgv(), strings.NewReader(string(req.GetStdin())), out.stdout(), out.stderr())
+	exit, err := sh.RunCommand(ctx, req.GetArgv(), strings.NewReader(string(req.GetStdin())), out.stdout(), out.stderr())
 	if err != nil {
 		return err
 	}
@@ -198,7 +198,7 @@ func (s *Service) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*ag
 	if err != nil {
 		return nil, err
 	}
-	resp.K3S = s.cluster.Looker.InspectVMs(ctx, req.GetK3SVmids())
+	resp.K3S = s.cluster.Inspector.InspectVMs(ctx, req.GetK3SVmids())
 	return resp, nil
 }
 
@@ -237,7 +237,7 @@ func (s *Service) ResolveImage(ctx context.Context, req *agentv1.ResolveImageReq
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	d, err := s.images.Store.Resolve(ctx, req.GetImage())
+	d, err := s.images.Store.ResolveDigests(ctx, req.GetImage())
 	if err != nil {
 		return nil, err
 	}

@@ -38,7 +38,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 	req.Want = nil
 	req.Step.Guest = ""
 	req.Step.Through = "k3s-1"
-	s, err := w.do(req)
+	s, err := w.runStep(req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 	}
 
 	// Repeating the step takes a second snapshot. A short token cannot restore a snapshot.
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("again: %v", err)
 	}
@@ -132,7 +132,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 	}
 
 	c.token = "hunter2"
-	_, err = w.do(req)
+	_, err = w.runStep(req)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Fatalf("a short token: got %v, want ErrUnavailable", err)
 	}
@@ -144,7 +144,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 	}
 
 	w.hyp.vms[201].Uuid = "other"
-	if _, err = w.do(req); !errors.Is(err, errdefs.ErrRefused) {
+	if _, err = w.runStep(req); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("through another VM: %v", err)
 	}
 }

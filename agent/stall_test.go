@@ -30,7 +30,7 @@ func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
 		req := w.request(resetStep)
 		req.Repeats = tc.repeats
 
-		s, err := w.do(req)
+		s, err := w.runStep(req)
 		if err != nil || len(s.calls()) != tc.resets || s.result.GetText() != first.result.GetText() {
 			t.Errorf("%s: got %v, %v and the calls %q, want the same result and %d resets", tc.name, s.result, err, s.calls(), tc.resets)
 		}
@@ -38,7 +38,7 @@ func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
 }
 
 func TestStopCutsPowerOnlyIfQEMUStaysUnreachable(t *testing.T) {
-	for silence, cutsPower := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
+	for unreachableFor, cutsPower := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			vm := newRunningVM(w)
@@ -47,14 +47,14 @@ func TestStopCutsPowerOnlyIfQEMUStaysUnreachable(t *testing.T) {
 			w.hyp.vms[201] = vm
 
 			began := time.Now()
-			w.hyp.at = func(string) error {
-				w.hyp.hangs = time.Since(began) < silence
+			w.hyp.atBoundary = func(string) error {
+				w.hyp.hangs = time.Since(began) < unreachableFor
 				return nil
 			}
 			w.mustRun(stopStep)
 
 			if got := slices.Contains(w.hyp.stops, "stop"); got != cutsPower || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", silence, got, vm.GetPower(), cutsPower)
+				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", unreachableFor, got, vm.GetPower(), cutsPower)
 			}
 		})
 	}
@@ -73,9 +73,9 @@ func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
 		{map[string]time.Duration{leaving: time.Hour}, 3 * time.Second},
 		{map[string]time.Duration{leaving: time.Hour, staying: 4 * time.Second}, 30 * time.Second},
 	} {
-		l.do(3, joinStep, through)
+		l.mustRun(3, joinStep, through)
 		ref := l.nodeRef(3)
-		l.do(3, haltStep)
+		l.mustRun(3, haltStep)
 
 		l.agents[0].guests.Interceptor = &injector{latency: tc.latency}
 		may, err := l.agents[0].MayLeave(t.Context(), &agentv1.MayLeaveRequest{Through: l.guest(1), Member: ref})
@@ -91,6 +91,6 @@ func TestRemovalWaitsOnlyForVotesThatItNeeds(t *testing.T) {
 			t.Errorf("latency %v: no call was delayed", tc.latency)
 		}
 		l.wantServers(2)
-		l.do(3, cleanStep)
+		l.mustRun(3, cleanStep)
 	}
 }

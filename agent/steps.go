@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-var errUnasked = errors.New("the run ended while this step was waiting")
+var errRunEnded = errors.New("the run ended while this step was waiting")
 
 // runHandler runs the step's handler. The step keeps running when the call ends, unless it is only
 // waiting. A waiting step is canceled: it would block the guest's next step, and it leaves nothing
@@ -29,7 +29,7 @@ func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest,
 	case action.RequestedVariant(req) == action.RemoveLearner:
 		handler = s.cluster.RemoveLearner
 	case action.RequestedVariant(req) == action.StageK3s:
-		handler = s.cluster.Stage
+		handler = s.cluster.StageRelease
 	case handler == nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this host agent does not support the action %s", a)
 	}
@@ -48,17 +48,17 @@ func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest,
 	emit := step.Emit(func(ev *homelabv1.Event) {
 		e(ev)
 		if ev.GetOnlyWaits() {
-			context.AfterFunc(call, func() { giveUp(errUnasked) })
+			context.AfterFunc(call, func() { giveUp(errRunEnded) })
 		}
 	})
 	// A join may also end up only waiting; it emits this event itself at that point.
 	if action.Of(a).OnlyWaits {
-		emit.OnlyWaits()
+		emit.ReportOnlyWaiting()
 	}
 
-	result, err := handler(emit.Begin(ctx, action.Of(a).Phase), req, emit)
-	if err != nil && errors.Is(context.Cause(ctx), errUnasked) {
-		err = errdefs.Errorf(errdefs.ErrUnavailable, "aborted: %w", errUnasked)
+	result, err := handler(emit.NewContext(ctx, action.Of(a).Phase), req, emit)
+	if err != nil && errors.Is(context.Cause(ctx), errRunEnded) {
+		err = errdefs.Errorf(errdefs.ErrUnavailable, "aborted: %w", errRunEnded)
 	}
 	return result, err
 }
@@ -120,7 +120,7 @@ func (s *Service) checkRun(req *agentv1.RunRequest) error {
 	}
 
 	keepsDisk := info.Check == action.MayDestroy && action.VariantOf(step).OnRetainedDisk()
-	if info.NeedsHolder || keepsDisk {
+	if info.NeedsPlaceholder || keepsDisk {
 		return s.checkPlaceholder(req)
 	}
 	return nil
@@ -200,11 +200,11 @@ func (s *Service) checkPlaceholder(req *agentv1.RunRequest) error {
 		return err
 	}
 
-	kept, keeps := mark.KeptOf(h.GetGuest())
+	retained, keeps := mark.ParseRetainedDisk(h.GetGuest())
 	aboutOldDisk := action.Of(step.GetAction()).Subject == action.OldDisk && !req.GetNamed()
 	ofDisk := step.GetKept() != nil || aboutOldDisk
 	switch {
-	case ofDisk && (!keeps || kept.Guest != step.GetGuest()), !ofDisk && h.GetGuest() != placeholderName(step.GetGuest()):
+	case ofDisk && (!keeps || retained.Guest != step.GetGuest()), !ofDisk && h.GetGuest() != placeholderName(step.GetGuest()):
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s: VM %d belongs to %s and is not a placeholder VM of guest %s", step.GetId(), h.GetVmid(), h.GetGuest(), step.GetGuest())
 	case h.GetVmid() == req.GetWant().GetIdentity().GetVmid() || h.GetUuid() == req.GetWant().GetIdentity().GetUuid():
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s: the placeholder VM is the guest's own VM", step.GetId())

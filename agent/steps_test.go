@@ -24,14 +24,14 @@ func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 	for _, f := range []*homelabv1.Fence{{Fleet: "home", Epoch: 1, Run: 6}, {Fleet: "home", Epoch: 0, Run: 99}} {
 		req := w.request(fetchStep)
 		req.Fence = f
-		if _, err := w.do(req); !errors.Is(err, errdefs.ErrRefused) {
+		if _, err := w.runStep(req); !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("%v: got %v, want ErrRefused", f, err)
 		}
 	}
 
 	req := w.request(fetchStep)
 	req.Fence = &homelabv1.Fence{Fleet: "home", Epoch: 2, Run: 1}
-	if _, err := w.do(req); err != nil {
+	if _, err := w.runStep(req); err != nil {
 		t.Errorf("a later epoch counts more than the run: %v", err)
 	}
 	got := w.svc.fence.highestSeen()
@@ -43,7 +43,7 @@ func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 	}
 }
 
-func TestRequestsForOthersAreNotCarriedOut(t *testing.T) {
+func TestMisaddressedRequestsAreRejected(t *testing.T) {
 	w := newWorld(t)
 	for name, tc := range map[string]struct {
 		kind errdefs.Kind
@@ -59,7 +59,7 @@ func TestRequestsForOthersAreNotCarriedOut(t *testing.T) {
 	} {
 		req := w.request(startStep)
 		tc.turn(req.GetStep(), req.GetFence(), req.GetWant())
-		if _, err := w.do(req); errdefs.KindOf(err) != tc.kind {
+		if _, err := w.runStep(req); errdefs.KindOf(err) != tc.kind {
 			t.Errorf("%s: got %v of kind %q, want kind %q", name, err, errdefs.KindOf(err), tc.kind)
 		}
 	}
@@ -70,7 +70,7 @@ func TestPausedHostChangesNothing(t *testing.T) {
 	if err := os.WriteFile(w.cfg.PauseFile, []byte("disk swap\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	_, err := w.do(w.request(fetchStep))
+	_, err := w.runStep(w.request(fetchStep))
 	expect.ErrorOf(t, "fetch", err, errdefs.ErrRefused, "disk swap")
 }
 
@@ -79,7 +79,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	w.mustRun(fetchStep)
 	entered := make(chan struct{})
 	leave := make(chan struct{})
-	w.hyp.at = func(where string) error {
+	w.hyp.atBoundary = func(where string) error {
 		if where == "half-built" {
 			close(entered)
 			<-leave
@@ -93,9 +93,9 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	go func() { ended <- w.svc.Run(w.request(createStep), first) }()
 	<-entered
 
-	_, err := w.do(w.request(createStep))
+	_, err := w.runStep(w.request(createStep))
 	expect.ErrorOf(t, "the same step", err, errdefs.ErrBusy, "ACTION_CREATE/pve1/k3s-1 of run 1")
-	if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
+	if _, err := w.runStep(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("another step of the guest: %v", err)
 	}
 	w.mustRun(fetchStep) // a fetch locks no guest
@@ -121,7 +121,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	close(leave)
 	for {
 		// The step finishes without its caller. The guest's next step is then accepted.
-		if _, err := w.do(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
+		if _, err := w.runStep(w.request(startStep)); !errors.Is(err, errdefs.ErrBusy) {
 			if err != nil {
 				t.Error(err)
 			}
@@ -136,8 +136,8 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 func TestPanicFailsOnlyItsStep(t *testing.T) {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
-	w.hyp.at = func(string) error { panic("bug") }
-	_, err := w.do(w.request(createStep))
+	w.hyp.atBoundary = func(string) error { panic("bug") }
+	_, err := w.runStep(w.request(createStep))
 	if err == nil {
 		t.Fatal("create: got no error, want one")
 	}
@@ -146,7 +146,7 @@ func TestPanicFailsOnlyItsStep(t *testing.T) {
 	}
 	expect.Contains(t, err.Error(), "internal error")
 
-	w.hyp.at = func(string) error { return nil }
+	w.hyp.atBoundary = func(string) error { return nil }
 	w.mustRun(createStep)
 }
 
@@ -168,7 +168,7 @@ func TestAgentShutdownCancelsSteps(t *testing.T) {
 	if err := <-ended; err == nil {
 		t.Error("the step ended well")
 	}
-	if _, err := w.do(w.request(bootStep)); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, err := w.runStep(w.request(bootStep)); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("after the end: %v", err)
 	}
 }
@@ -186,7 +186,7 @@ func TestHostWithoutQuorumIsNotChangedMidRun(t *testing.T) {
 	newBareGuest(t, w)
 	w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
 	for _, req := range []*agentv1.RunRequest{w.request(fetchStep), w.joinRequest(joinStep)} {
-		s, err := w.do(req)
+		s, err := w.runStep(req)
 		expect.ErrorOf(t, req.GetStep().GetId(), err, errdefs.ErrRefused, "no quorum")
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", req.GetStep().GetId(), got)

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc/rpctest"
 )
 
-func TestAgentRejectsStrangersAndKeepsRunning(t *testing.T) {
+func TestAgentRejectsUnauthorizedCallersAndKeepsRunning(t *testing.T) {
 	p := newFleet(t)
 	w := newWorld(t)
 	creds := p.credentialsFor(pki.RoleAgent, "pve1")

@@ -43,7 +43,7 @@ func newQuickLab(t *testing.T, guests int) *lab {
 
 	for n := 1; n <= guests; n++ {
 		for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-			l.do(n, a)
+			l.mustRun(n, a)
 		}
 	}
 	return l
@@ -52,12 +52,12 @@ func newQuickLab(t *testing.T, guests int) *lab {
 // startCluster makes all guests servers, and returns how they join.
 func (l *lab) startCluster() (through func(*agentv1.RunRequest)) {
 	l.t.Helper()
-	l.do(1, initStep)
-	l.mustHold(1, writeData)
+	l.mustRun(1, initStep)
+	l.mustSucceedInGuest(1, writeData)
 
-	through = l.through()
+	through = l.joinThroughFirstServer()
 	for n := 2; n <= len(l.agents); n++ {
-		l.do(n, joinStep, through)
+		l.mustRun(n, joinStep, through)
 	}
 	return through
 }
@@ -76,10 +76,10 @@ func (l *lab) wantServers(want int) {
 		return len(cluster.GetEtcd().GetMembers()) == want && len(cluster.GetNodes().GetNodes()) == want
 	}
 
-	if !wait.Until(l.t.Context(), time.Second, wait.Patience, isHealthy) { // an observation has short timeouts
+	if !wait.Until(l.t.Context(), time.Second, wait.UnreachableTimeout, isHealthy) { // an observation has short timeouts
 		l.t.Fatalf("etcd = %v and Nodes = %v, want %d healthy servers", cluster.GetEtcd(), cluster.GetNodes(), want)
 	}
-	l.mustHold(1, hasData)
+	l.mustSucceedInGuest(1, hasData)
 }
 
 // asServer adds the k3s of a server to a request.
@@ -96,17 +96,17 @@ func TestSweepRejoin(t *testing.T) {
 		return func() {
 			ref := l.nodeRef(3)
 			ref.Needed = 2
-			l.disturb("halt", 3, haltStep)
-			l.mustHold(3, isHalted)
+			l.mustRunWithFault("halt", 3, haltStep)
+			l.mustSucceedInGuest(3, isHalted)
 
-			l.disturb("leave", 1, leaveStep, l.aboutGuest(3, ref))
+			l.mustRunWithFault("leave", 1, leaveStep, l.aboutGuest(3, ref))
 			l.wantServers(2)
 
-			l.disturb("clean", 3, cleanStep, l.asServer, keepingInstallation)
-			l.mustHold(3, "test ! -e "+k3s.EtcdMember)
+			l.mustRunWithFault("clean", 3, cleanStep, l.asServer, keepingInstallation)
+			l.mustSucceedInGuest(3, "test ! -e "+k3s.EtcdMember)
 
-			l.disturb("join", 3, joinStep, through)
-			l.mustHold(3, runsK3s, hasJoined)
+			l.mustRunWithFault("join", 3, joinStep, through)
+			l.mustSucceedInGuest(3, runsK3s, hasJoined)
 			l.wantServers(3)
 		}
 	})
@@ -118,16 +118,16 @@ func TestSweepHaltOfOneOfTwoServers(t *testing.T) {
 		through := l.startCluster()
 		return func() {
 			ref := l.nodeRef(2)
-			l.disturb("leave and halt", 2, haltStep, func(r *agentv1.RunRequest) { r.Step.LeavesFirst = true })
-			l.mustHold(2, isHalted)
+			l.mustRunWithFault("leave and halt", 2, haltStep, func(r *agentv1.RunRequest) { r.Step.LeavesFirst = true })
+			l.mustSucceedInGuest(2, isHalted)
 
 			if err := l.tryLeave(new(injector), 2, ref); err != nil {
 				l.t.Fatalf("leave: %v", err)
 			}
 			l.wantServers(1)
 
-			l.do(2, cleanStep, l.asServer, keepingInstallation)
-			l.do(2, joinStep, through)
+			l.mustRun(2, cleanStep, l.asServer, keepingInstallation)
+			l.mustRun(2, joinStep, through)
 		}
 	})
 }
@@ -157,8 +157,8 @@ func TestSweepUpdate(t *testing.T) {
 		return func() {
 			version := fmt.Sprintf("v1.35.%d+k3s1", l.run)
 			folder := fmt.Sprint("/snapshots-", l.run)
-			l.disturb("update", 1, updateStep, l.asUpdate(version, "etcd-snapshot-dir", folder))
-			l.mustHold(1, runsK3s, hasData, runsVersion(version), "! "+k3s.HasRollbackScript,
+			l.mustRunWithFault("update", 1, updateStep, l.asUpdate(version, "etcd-snapshot-dir", folder))
+			l.mustSucceedInGuest(1, runsK3s, hasData, runsVersion(version), "! "+k3s.HasRollbackScript,
 				"grep "+folder+" "+k3s.ConfigPath, "grep -F "+version+" "+k3s.ImagesDir+"/images.tar")
 		}
 	})
@@ -178,8 +178,8 @@ func TestSweepRollbackOfAnUpdate(t *testing.T) {
 		l.startCluster()
 		l.after = "script" // TestSweepUpdate has the earlier calls
 		return func() {
-			l.wantRollback(l.tryDisturbed("failing update", 1, updateStep, l.asUpdate("v1.35.1+k3s1", "flannel-iface", "absent")))
-			l.mustHold(1, runsK3s, hasData, runsVersion(release), "! "+k3s.HasRollbackScript, "! grep absent "+k3s.ConfigPath)
+			l.wantRollback(l.runWithFault("failing update", 1, updateStep, l.asUpdate("v1.35.1+k3s1", "flannel-iface", "absent")))
+			l.mustSucceedInGuest(1, runsK3s, hasData, runsVersion(release), "! "+k3s.HasRollbackScript, "! grep absent "+k3s.ConfigPath)
 		}
 	})
 }
@@ -187,7 +187,7 @@ func TestSweepRollbackOfAnUpdate(t *testing.T) {
 // installForeign starts a cluster as a user does, with the install script.
 func (l *lab) installForeign() {
 	l.t.Helper()
-	l.mustHold(1, "echo "+sh.Quote(string(labk3s.InstallScript))+" | INSTALL_K3S_VERSION="+release+" sh -s - server --cluster-init", writeData)
+	l.mustSucceedInGuest(1, "echo "+sh.Quote(string(labk3s.InstallScript))+" | INSTALL_K3S_VERSION="+release+" sh -s - server --cluster-init", writeData)
 }
 
 func TestSweepTakeover(t *testing.T) {
@@ -195,11 +195,11 @@ func TestSweepTakeover(t *testing.T) {
 	runSweep(t, 1, 2, func(l *sweptLab) func() {
 		l.installForeign()
 		return func() {
-			l.disturb("takeover", 1, takeoverStep, l.asServer)
-			l.mustHold(1, runsK3s, hasData, hasJoined, "grep cluster-init "+k3s.ConfigPath, "! grep cluster-init /etc/systemd/system/k3s.service")
+			l.mustRunWithFault("takeover", 1, takeoverStep, l.asServer)
+			l.mustSucceedInGuest(1, runsK3s, hasData, hasJoined, "grep cluster-init "+k3s.ConfigPath, "! grep cluster-init /etc/systemd/system/k3s.service")
 
 			// The saved files must be those of the old installation.
-			l.mustHold(1, "cd "+k3s.OriginalDir+" && mv managed moving", k3s.UndoTakeover.Script(k3s.Server), isForeign, "rm "+markerPath)
+			l.mustSucceedInGuest(1, "cd "+k3s.OriginalDir+" && mv managed moving", k3s.RollBackTakeover.Script(k3s.Server), isForeign, "rm "+markerPath)
 		}
 	})
 }
@@ -211,8 +211,8 @@ func TestSweepRollbackOfATakeover(t *testing.T) {
 		l.write("files/install.sh", []byte("#!/bin/sh\necho broken >/etc/systemd/system/k3s.service; exit 1\n"))
 		l.after = "place" // TestSweepTakeover has the earlier calls
 		return func() {
-			l.wantRollback(l.tryDisturbed("failing takeover", 1, takeoverStep, l.asServer))
-			l.mustHold(1, runsK3s, hasData, isForeign)
+			l.wantRollback(l.runWithFault("failing takeover", 1, takeoverStep, l.asServer))
+			l.mustSucceedInGuest(1, runsK3s, hasData, isForeign)
 		}
 	})
 }
@@ -223,15 +223,15 @@ func TestSweepRestore(t *testing.T) {
 		l.startCluster()
 		snap := l.takeSnapshot()
 		return func() {
-			l.mustHold(1, "k3s kubectl label node k3s-1 --overwrite data=damaged", "rm -rf "+k3s.OldServerDir)
+			l.mustSucceedInGuest(1, "k3s kubectl label node k3s-1 --overwrite data=damaged", "rm -rf "+k3s.OldServerDir)
 			restoring := l.asRestore(snap)
-			l.do(1, haltStep, restoring)
+			l.mustRun(1, haltStep, restoring)
 
-			l.disturb("save and clean", 1, cleanStep, restoring)
-			l.mustHold(1, "test -d "+k3s.OldServerDir+"/db/etcd/member")
+			l.mustRunWithFault("save and clean", 1, cleanStep, restoring)
+			l.mustSucceedInGuest(1, "test -d "+k3s.OldServerDir+"/db/etcd/member")
 
-			l.disturb("restore", 1, restoreStep, restoring)
-			l.mustHold(1, runsK3s, hasData, hasJoined)
+			l.mustRunWithFault("restore", 1, restoreStep, restoring)
+			l.mustSucceedInGuest(1, runsK3s, hasData, hasJoined)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func sweepsAll() bool { return os.Getenv("SWEEP") == "all" }
 // sweep has the fault points of a scenario, by the name of their step.
 type sweep struct {
 	mu                        sync.Mutex
-	pending                   map[string][]point
+	pending                   map[string][]faultPoint
 	found, absorbed, injected map[string]int
 }
 
@@ -40,16 +40,16 @@ type sweptLab struct {
 }
 
 // scenario prepares a lab. Its round runs steps with mustRunWithFault, checks their results, and leaves the lab ready for the next round.
-type story func(*sweptLab) (round func())
+type scenario func(*sweptLab) (round func())
 
 // runSweep repeats the round of a scenario until no point is left. A whole sweep uses several labs, because rounds mostly wait.
-func runSweep(t *testing.T, servers, labs int, prepare story) {
+func runSweep(t *testing.T, servers, labs int, prepare scenario) {
 	t.Helper()
 	if !sweepsAll() {
 		labs = 1
 	}
 
-	s := &sweep{pending: map[string][]point{}, found: map[string]int{}, absorbed: map[string]int{}, injected: map[string]int{}}
+	s := &sweep{pending: map[string][]faultPoint{}, found: map[string]int{}, absorbed: map[string]int{}, injected: map[string]int{}}
 	var running sync.WaitGroup
 	for range labs {
 		running.Go(func() {
@@ -70,7 +70,7 @@ func runSweep(t *testing.T, servers, labs int, prepare story) {
 }
 
 // useLab runs rounds in a new lab until one fails or no point is left. It reports whether it has injected any fault.
-func (s *sweep) useLab(t *testing.T, servers int, prepare story) bool {
+func (s *sweep) useLab(t *testing.T, servers int, prepare scenario) bool {
 	t.Helper()
 	l := &sweptLab{sweep: s}
 	t.Run("lab", func(t *testing.T) {
@@ -96,14 +96,14 @@ func (s *sweep) hasPoints() bool {
 	return len(s.pending) > 0
 }
 
-// take returns the next point of a step, or the zero point for an undisturbed run.
-func (s *sweep) take(name string) point {
+// takePoint returns the next point of a step, or the zero point for an undisturbed run.
+func (s *sweep) takePoint(name string) faultPoint {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	left := s.pending[name]
 	if len(left) == 0 {
-		return point{}
+		return faultPoint{}
 	}
 	s.pending[name] = left[1:]
 	if len(left) == 1 {
@@ -112,7 +112,7 @@ func (s *sweep) take(name string) point {
 	return left[0]
 }
 
-func (s *sweep) putBack(name string, p point) {
+func (s *sweep) requeuePoint(name string, p faultPoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p.fault != "" {
@@ -120,8 +120,8 @@ func (s *sweep) putBack(name string, p point) {
 	}
 }
 
-// record counts a run of a step. The first run supplies the points.
-func (s *sweep) record(name string, in *injector) {
+// recordRun counts a run of a step. The first run supplies the points.
+func (s *sweep) recordRun(name string, in *injector) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -132,44 +132,44 @@ func (s *sweep) record(name string, in *injector) {
 		return
 	}
 
-	points := slices.DeleteFunc(slices.Clone(in.seen), func(p point) bool { return p.fault == absorbedStall })
+	points := slices.DeleteFunc(slices.Clone(in.seen), func(p faultPoint) bool { return p.fault == absorbedStall })
 	s.found[name] = len(points)
 	s.absorbed[name] = len(in.seen) - len(points)
 	s.pending[name] = points
 	if !sweepsAll() {
 		seed := uint64(crc32.ChecksumIEEE([]byte(os.Getenv("SWEEP") + name)))
-		s.pending[name] = []point{points[rand.New(rand.NewPCG(seed, 0)).IntN(len(points))]}
+		s.pending[name] = []faultPoint{points[rand.New(rand.NewPCG(seed, 0)).IntN(len(points))]}
 	}
 }
 
 // mustRunWithFault is runWithFault for a step that must succeed.
-func (l *sweptLab) disturb(name string, n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) {
+func (l *sweptLab) mustRunWithFault(name string, n int, action homelabv1.Action, modifiers ...func(*agentv1.RunRequest)) {
 	l.t.Helper()
-	if err := l.tryDisturbed(name, n, action, turn...); err != nil {
+	if err := l.runWithFault(name, n, action, modifiers...); err != nil {
 		l.t.Fatalf("%s: %v", name, err)
 	}
 }
 
-// tryDisturbed runs a step on host n, with the next of its faults. To save restarts of k3s, a repetition gets a further fault
+// runWithFault runs a step on host n, with the next of its faults. To save restarts of k3s, a repetition gets a further fault
 // if the guest is in a state from which another round finishes the step.
-func (l *sweptLab) tryDisturbed(name string, n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) error {
+func (l *sweptLab) runWithFault(name string, n int, action homelabv1.Action, modifiers ...func(*agentv1.RunRequest)) error {
 	l.t.Helper()
 	in := l.nextInjector(name)
 	first := in
 	defer func() {
-		l.sweep.record(name, in)
+		l.sweep.recordRun(name, in)
 		if in != first && !in.injected {
-			l.sweep.putBack(name, in.chosen) // a repetition skips some calls
+			l.sweep.requeuePoint(name, in.chosen) // a repetition skips some calls
 		}
 	}()
 
 	return l.repeatAsController(func(repeats func(*agentv1.RunRequest)) error {
-		err := l.tryThrough(in, n, action, append(slices.Clone(turn), repeats)...)
+		err := l.tryThrough(in, n, action, append(slices.Clone(modifiers), repeats)...)
 		if in.chosen.fault == cutInput {
-			l.mustHold(n, "! grep -rls '"+cutMark+"' /etc/rancher /usr/local/bin /var/lib/hl "+k3s.ImagesDir+" | grep -v '.hl-new$'")
+			l.mustSucceedInGuest(n, "! grep -rls '"+cutMark+"' /etc/rancher /usr/local/bin /var/lib/hl "+k3s.ImagesDir+" | grep -v '.hl-new$'")
 		}
 		if errdefs.IsUnknown(err) && in.leftNoNewState() {
-			l.sweep.record(name, in)
+			l.sweep.recordRun(name, in)
 			in = l.nextInjector(name)
 		}
 		return err
@@ -177,7 +177,7 @@ func (l *sweptLab) tryDisturbed(name string, n int, action homelabv1.Action, tur
 }
 
 func (l *sweptLab) nextInjector(name string) *injector {
-	p := l.sweep.take(name)
+	p := l.sweep.takePoint(name)
 	if p.fault != "" {
 		l.last = fmt.Sprintf("%s: %s at %s", name, p.fault, p.call)
 	}
@@ -188,7 +188,7 @@ func (l *sweptLab) nextInjector(name string) *injector {
 func (l *lab) repeatAsController(attempt func(repeats func(*agentv1.RunRequest)) error) (err error) {
 	l.run++
 	failures := 0
-	wait.Until(l.t.Context(), step.FirstPoll, wait.Patience, func() bool {
+	wait.Until(l.t.Context(), step.FirstPoll, wait.UnreachableTimeout, func() bool {
 		err = attempt(func(r *agentv1.RunRequest) { r.Repeats = err != nil })
 		if errdefs.IsUnknown(err) {
 			return false
@@ -209,7 +209,7 @@ func (l *lab) tryLeave(in *injector, n int, ref *homelabv1.MemberRef) error {
 }
 
 // tryThrough makes one attempt at a step, whose calls go through in.
-func (l *lab) tryThrough(in *injector, n int, action homelabv1.Action, turn ...func(*agentv1.RunRequest)) error {
+func (l *lab) tryThrough(in *injector, n int, action homelabv1.Action, modifiers ...func(*agentv1.RunRequest)) error {
 	svc := l.agents[n-1]
 	handler := svc.handlers[action]
 	defer func() {
@@ -220,16 +220,16 @@ func (l *lab) tryThrough(in *injector, n int, action homelabv1.Action, turn ...f
 	svc.guests.Interceptor = in
 	svc.handlers[action] = func(ctx context.Context, req *agentv1.RunRequest, emit step.Emit) (*agentv1.StepResult, error) {
 		return handler(ctx, req, func(e *homelabv1.Event) {
-			in.follow(e)
+			in.trackProgress(e)
 			emit(e)
 		})
 	}
-	_, err := l.try(n, action, turn...)
+	_, err := l.runStep(n, action, modifiers...)
 	return err
 }
 
-// mustHold runs commands in guest n, each of which must succeed. It is cheaper than runInGuest, because it uses SSH.
-func (l *lab) mustHold(n int, commands ...string) {
+// mustSucceedInGuest runs commands in guest n, each of which must succeed. It is cheaper than runInGuest, because it uses SSH.
+func (l *lab) mustSucceedInGuest(n int, commands ...string) {
 	l.t.Helper()
 	shell, err := l.agents[n-1].guests.Open(l.t.Context(), l.guest(n))
 	if err != nil {

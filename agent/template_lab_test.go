@@ -97,17 +97,17 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	linked := asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
-	_, err := l.try(1, templateStep, l.asTemplate)
+	_, err := l.runStep(1, templateStep, l.asTemplate)
 	expect.ErrorText(t, "without its image", err, "must be downloaded first")
 
-	l.do(1, fetchStep)
-	_, err = l.try(1, createStep, linked)
+	l.mustRun(1, fetchStep)
+	_, err = l.runStep(1, createStep, linked)
 	expect.ErrorText(t, "without its template", err, "template 9000")
 	if _, intents := l.observeVM(9000); len(intents) != 0 {
 		t.Errorf("what was refused left %v", intents)
 	}
 
-	s := l.do(1, templateStep, l.asTemplate)
+	s := l.mustRun(1, templateStep, l.asTemplate)
 	if got, want := s.result.GetText(), "created template 9000 from image lab ("; !strings.HasPrefix(got, want) {
 		t.Errorf("template: text = %q, want the prefix %q", got, want)
 	}
@@ -116,14 +116,14 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	}
 
 	l.run++
-	again := l.do(1, templateStep, l.asTemplate)
+	again := l.mustRun(1, templateStep, l.asTemplate)
 	expect.None(t, "again: calls", again.calls())
 	if again.result.GetChanged() {
 		t.Errorf("again: result = %v, want no change", again.result)
 	}
 
 	withDigest := func(r *agentv1.RunRequest) { r.Want.Image.Sha256 = s.result.GetLearned().GetImageSha256() }
-	s = l.do(1, createStep, linked, withDigest)
+	s = l.mustRun(1, createStep, linked, withDigest)
 	got := s.calls()
 	if want := []string{"snippet write", "qm clone", "qm set", "qm disk"}; !slices.Equal(got, want) {
 		t.Errorf("clone: calls = %q, want %q", got, want)
@@ -140,16 +140,16 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 	}
 	expect.None(t, "clone: intents", intents)
 
-	l.do(1, startStep)
-	l.do(1, bootStep)
+	l.mustRun(1, startStep)
+	l.mustRun(1, bootStep)
 	if b := l.probeGuest(1).GetBooted(); !fact.IsYes(b) {
 		t.Fatalf("booted = %v, want yes", b)
 	}
 
 	l.run++
-	s = l.do(1, createStep, linked)
+	s = l.mustRun(1, createStep, linked)
 	expect.None(t, "again: calls", s.calls())
-	_, err = l.try(1, pruneStep, l.asTemplate)
+	_, err = l.runStep(1, pruneStep, l.asTemplate)
 	expect.ErrorText(t, "prune with a clone", err, "201 (k3s-1)")
 
 	// The guest is recreated from the template, although its image is gone.
@@ -167,25 +167,25 @@ func TestClonedGuestBootsAndIsRecreated(t *testing.T) {
 		}
 	}
 	for _, a := range []homelabv1.Action{stopStep, destroyStep, createStep, startStep, bootStep} {
-		l.do(1, a, next)
+		l.mustRun(1, a, next)
 	}
 
-	l.do(1, stopStep, next, func(r *agentv1.RunRequest) {
+	l.mustRun(1, stopStep, next, func(r *agentv1.RunRequest) {
 		r.Want.Identity.Generation = 2
 		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 	})
-	l.do(1, destroyStep, func(r *agentv1.RunRequest) {
+	l.mustRun(1, destroyStep, func(r *agentv1.RunRequest) {
 		r.Want.Identity.Generation = 2
 		r.Want.Identity.Mark = strings.Replace(r.Want.Identity.GetMark(), ":1:", ":2:", 1)
 		r.Purge = true
 		r.Named = true
 	})
 
-	s = l.do(1, pruneStep, l.asTemplate)
+	s = l.mustRun(1, pruneStep, l.asTemplate)
 	if want := "removed template 9000"; s.result.GetText() != want {
 		t.Errorf("prune: text = %q, want %q", s.result.GetText(), want)
 	}
-	if s := l.do(1, pruneStep, l.asTemplate); s.result.GetChanged() {
+	if s := l.mustRun(1, pruneStep, l.asTemplate); s.result.GetChanged() {
 		t.Errorf("prune again: %v", s.result)
 	}
 	if left := l.inventory(); len(left) != 0 {
@@ -200,12 +200,12 @@ func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 	for _, point := range []string{"template renamed", "clone drive"} {
 		t.Run(strings.ReplaceAll(point, " ", "-"), func(t *testing.T) {
 			l := newLab(t, 1)
-			l.do(1, fetchStep)
+			l.mustRun(1, fetchStep)
 			step := templateStep
 			about := l.asTemplate
 			vmid := int32(9000)
 			if strings.HasPrefix(point, "clone") || strings.HasPrefix(point, "set") {
-				l.do(1, templateStep, l.asTemplate)
+				l.mustRun(1, templateStep, l.asTemplate)
 				step = createStep
 				about = asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
 				vmid = 201
@@ -213,7 +213,7 @@ func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 
 			before := l.inventory()
 			l.killAt(point)
-			if _, err := l.try(1, step, about); err == nil {
+			if _, err := l.runStep(1, step, about); err == nil {
 				t.Fatal("it was killed")
 			}
 
@@ -232,19 +232,19 @@ func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 				t.Fatalf("intents[0] worker = %v, want no", got)
 			}
 			if step == createStep {
-				_, err := l.try(1, createStep, about)
+				_, err := l.runStep(1, createStep, about)
 				expect.ErrorText(t, "create over the half-built VM", err, "is incomplete")
 			}
 
-			l.do(1, rollbackStep, about)
+			l.mustRun(1, rollbackStep, about)
 			if left := l.inventory(); !slices.Equal(left, before) {
 				t.Errorf("after the rollback %v, before %v", left, before)
 			}
-			if s := l.do(1, rollbackStep, about); s.result.GetChanged() {
+			if s := l.mustRun(1, rollbackStep, about); s.result.GetChanged() {
 				t.Error("again: changed = true, want false")
 			}
 
-			l.do(1, step, about)
+			l.mustRun(1, step, about)
 			vm, intents = l.observeVM(vmid)
 			if vm == nil {
 				t.Error("VM is missing")
@@ -261,14 +261,14 @@ func TestNextRunRepairsKilledTemplateOrClone(t *testing.T) {
 func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	l.do(1, fetchStep)
-	l.do(1, templateStep, l.asTemplate)
+	l.mustRun(1, fetchStep)
+	l.mustRun(1, templateStep, l.asTemplate)
 
 	hooked := func(req *agentv1.RunRequest) {
 		asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)(req)
 		req.Want.Hardware.Hookscript = "local:snippets/not-there.sh"
 	}
-	_, err := l.try(1, createStep, hooked)
+	_, err := l.runStep(1, createStep, hooked)
 	expect.ErrorOf(t, "what can be seen is refused before", err, errdefs.ErrRefused, "the hook script local:snippets/not-there.sh is not there")
 	vm, intents := l.observeVM(201)
 	if vm != nil {
@@ -284,21 +284,21 @@ func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 	}
 	for range 2 {
 		l.run++
-		_, err := l.try(1, createStep, odd)
+		_, err := l.runStep(1, createStep, odd)
 		expect.ErrorText(t, "create", err, "qm set 201: ", "net0")
 		if errors.Is(err, errdefs.ErrUnavailable) {
 			t.Errorf("create: got %v, want another kind than ErrUnavailable", err)
 		}
 	}
-	l.do(1, rollbackStep, odd)
+	l.mustRun(1, rollbackStep, odd)
 }
 
 // A user's clone has a copy of our mark, which does not make it ours.
 func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	l.do(1, fetchStep)
-	l.do(1, templateStep, l.asTemplate)
+	l.mustRun(1, fetchStep)
+	l.mustRun(1, templateStep, l.asTemplate)
 
 	h, err := pve.Open(filepath.Join(l.dir, "hosts/pve1"))
 	if err != nil {
@@ -316,7 +316,7 @@ func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 
 	about := asClone(homelabv1.CloneKind_CLONE_KIND_LINKED)
 	for _, a := range []homelabv1.Action{createStep, rollbackStep, destroyStep} {
-		if _, err := l.try(1, a, about); err == nil {
+		if _, err := l.runStep(1, a, about); err == nil {
 			t.Errorf("%s was done", a)
 		}
 	}
@@ -329,8 +329,8 @@ func TestForeignCloneIsNotOursWithoutIntent(t *testing.T) {
 func TestInterruptedPruneIsFinished(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
-	l.do(1, fetchStep)
-	l.do(1, templateStep, l.asTemplate)
+	l.mustRun(1, fetchStep)
+	l.mustRun(1, templateStep, l.asTemplate)
 
 	svc := l.agents[0]
 	id := labTemplate()
@@ -342,7 +342,7 @@ func TestInterruptedPruneIsFinished(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if s := l.do(1, pruneStep, l.asTemplate); !s.result.GetChanged() {
+	if s := l.mustRun(1, pruneStep, l.asTemplate); !s.result.GetChanged() {
 		t.Error("prune: changed = false, want true")
 	}
 	left := l.inventory()
@@ -366,7 +366,7 @@ func TestISOInDriveIsNotPruned(t *testing.T) {
 		r.Image = &homelabv1.ImageSource{Name: "tools", Url: "file:" + filepath.Join(l.dir, "files/tools.iso"), Type: homelabv1.ImageType_IMAGE_TYPE_ISO}
 	}
 
-	sum := l.do(1, fetchStep, iso).result.GetLearned().GetImageSha256()
+	sum := l.mustRun(1, fetchStep, iso).result.GetLearned().GetImageSha256()
 	named := func(r *agentv1.RunRequest) { iso(r); r.Image.Sha256 = sum }
 	file := "tools-" + sum[:12] + ".iso"
 	conf := filepath.Join(l.dir, "hosts/pve1/root/etc/pve/nodes/pve1/qemu-server/310.conf")
@@ -377,7 +377,7 @@ func TestISOInDriveIsNotPruned(t *testing.T) {
 		if err := os.WriteFile(conf, []byte(text), 0o640); err != nil {
 			t.Fatal(err)
 		}
-		_, err := l.try(1, pruneStep, named)
+		_, err := l.runStep(1, pruneStep, named)
 		expect.ErrorOf(t, "prune while a VM has it in its drive", err, errdefs.ErrRefused, "VM 310")
 	}
 
@@ -387,14 +387,14 @@ func TestISOInDriveIsNotPruned(t *testing.T) {
 	if err := os.Mkdir(conf, 0o755); err != nil { // an unreadable configuration
 		t.Fatal(err)
 	}
-	if _, err := l.try(1, pruneStep, named); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, err := l.runStep(1, pruneStep, named); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("pruned while a configuration cannot be read: %v", err)
 	}
 
 	if err := os.Remove(conf); err != nil {
 		t.Fatal(err)
 	}
-	if s := l.do(1, pruneStep, named); !s.result.GetChanged() {
+	if s := l.mustRun(1, pruneStep, named); !s.result.GetChanged() {
 		t.Error("prune: changed = false, want true")
 	}
 }

@@ -35,12 +35,12 @@ type trust struct {
 	controllers string // path of the file that lists the known controllers
 	log         *slog.Logger
 
-	// roots signals that the root bundle changed, so the agent's certificate may need renewal.
-	roots chan struct{}
+	// rootsChanged signals that the root bundle changed, so the agent's certificate may need renewal.
+	rootsChanged chan struct{}
 
 	mu sync.Mutex
-	// ring replaces the gossip keys. It is nil until the gossip is set up.
-	ring func([][]byte) error
+	// updateKeyring replaces the gossip keys. It is nil until the gossip is set up.
+	updateKeyring func([][]byte) error
 	// received is true once a controller has sent the trust since startup.
 	received bool
 }
@@ -48,7 +48,7 @@ type trust struct {
 // openTrust loads the stored trust. It must run before the agent serves or makes calls.
 func openTrust(cfg Config, creds *rpc.Credentials, log *slog.Logger) (*trust, error) {
 	t := &trust{
-		creds: creds, gossipKeys: cfg.GossipKeys, controllers: filepath.Join(cfg.State, controllersFile), log: log, roots: make(chan struct{}, 1),
+		creds: creds, gossipKeys: cfg.GossipKeys, controllers: filepath.Join(cfg.State, controllersFile), log: log, rootsChanged: make(chan struct{}, 1),
 	}
 	return t, creds.LoadRevocations(filepath.Join(cfg.State, revocationsFile))
 }
@@ -86,7 +86,7 @@ func (t *trust) apply(told *trustv1.Trust) error {
 		} else if changed {
 			t.log.Info("the bundle of roots changed", "number", pki.BundleNumber(told.GetRoots()))
 			select {
-			case t.roots <- struct{}{}:
+			case t.rootsChanged <- struct{}{}:
 			default: // a signal is already pending
 			}
 		}
@@ -130,17 +130,17 @@ func (t *trust) applyGossipKeys(keys [][]byte) error {
 		t.log.Info("the gossip keys changed")
 	}
 
-	if t.ring == nil {
+	if t.updateKeyring == nil {
 		return nil
 	}
-	return t.ring(keys)
+	return t.updateKeyring(keys)
 }
 
 // setKeyringUpdater sets the function that applyGossipKeys calls to replace the gossip keys.
 func (t *trust) setKeyringUpdater(ring func([][]byte) error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.ring = ring
+	t.updateKeyring = ring
 }
 
 // knownController is a controller that this agent has seen.
@@ -240,9 +240,9 @@ func (t *trust) storeLiveControllers(peers []gossip.Peer) error {
 	return t.storeControllers(all...)
 }
 
-// maxKnown limits the number of stored controllers, because anybody with the gossip key can claim
+// maxKnownControllers limits the number of stored controllers, because anybody with the gossip key can claim
 // to be a controller.
-const maxKnown = 16
+const maxKnownControllers = 16
 
 // storeControllers adds controllers to the front of the stored list. t.mu must be held.
 func (t *trust) storeControllers(all ...knownController) error {
@@ -260,7 +260,7 @@ func (t *trust) storeControllers(all ...knownController) error {
 			all[i].Enrol = k.Enrol // the gossip does not carry this address
 		}
 	}
-	all = all[:min(len(all), maxKnown)]
+	all = all[:min(len(all), maxKnownControllers)]
 
 	isNew := func(k knownController) bool { return !slices.Contains(old, k) }
 	if len(all) == len(old) && !slices.ContainsFunc(all, isNew) {

@@ -131,12 +131,12 @@ func TestAgentStoresAndAppliesTrust(t *testing.T) {
 }
 
 // trustServer is a fake controller that serves the trust.
-type presenter struct {
+type trustServer struct {
 	trustv1.UnimplementedTrustServiceServer
 	told *trustv1.Trust
 }
 
-func (p *presenter) Present(context.Context, *trustv1.PresentRequest) (*trustv1.PresentResponse, error) {
+func (p *trustServer) Present(context.Context, *trustv1.PresentRequest) (*trustv1.PresentResponse, error) {
 	return &trustv1.PresentResponse{Trust: p.told}, nil
 }
 
@@ -146,7 +146,7 @@ func (p *fleetCA) serve(creds *rpc.Credentials, told *trustv1.Trust) string {
 	srv, err := rpc.Listen(ctx, rpc.ServerConfig{
 		Address: "127.0.0.1:0", Credentials: creds, Log: slog.New(slog.DiscardHandler), Grace: time.Millisecond,
 		Allow: rpc.Allow{trustv1.TrustService_Present_FullMethodName: {pki.RoleAgent}},
-	}, func(r grpc.ServiceRegistrar) { trustv1.RegisterTrustServiceServer(r, &presenter{told: told}) })
+	}, func(r grpc.ServiceRegistrar) { trustv1.RegisterTrustServiceServer(r, &trustServer{told: told}) })
 	if err != nil {
 		p.t.Fatal(err)
 	}

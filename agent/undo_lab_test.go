@@ -22,7 +22,7 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	l := newLab(t, 1)
 	uuid := l.guest(1).GetIdentity().GetUuid()
 	keeper := func(generation int, until time.Time) *homelabv1.Identity {
-		name := mark.Kept{Guest: "k3s-1", Until: until, UUID: uuid}.Name()
+		name := mark.RetainedDisk{Guest: "k3s-1", Until: until, UUID: uuid}.Name()
 		return &homelabv1.Identity{
 			Fleet: "home", Guest: name, Generation: int32(generation), Vmid: int32(289 + generation),
 			Uuid: fmt.Sprintf("99999999-2222-4333-8444-%012d", generation), Mark: fmt.Sprintf("hl1:home:%s:%d:00112233445566778899aabbccddeeff", name, generation),
@@ -68,33 +68,33 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	}
 
 	for _, a := range []homelabv1.Action{fetchStep, createStep, startStep, bootStep} {
-		l.do(1, a, as(1, 0, nil))
+		l.mustRun(1, a, as(1, 0, nil))
 	}
-	if err := os.WriteFile(root(201, "photos"), []byte(precious), 0o600); err != nil {
+	if err := os.WriteFile(root(201, "photos"), []byte(diskContent), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	l.do(1, saveStep, as(1, 0, first))
-	l.do(1, stopStep, as(1, 0, nil))
-	l.do(1, destroyStep, as(1, 0, first))
+	l.mustRun(1, saveStep, as(1, 0, first))
+	l.mustRun(1, stopStep, as(1, 0, nil))
+	l.mustRun(1, destroyStep, as(1, 0, first))
 	for _, a := range []homelabv1.Action{createStep, startStep, bootStep} {
-		l.do(1, a, as(2, 0, nil))
+		l.mustRun(1, a, as(2, 0, nil))
 	}
-	wantContent(root(290, "photos"), precious)
+	wantContent(root(290, "photos"), diskContent)
 	if _, err := os.Stat(root(201, "photos")); !os.IsNotExist(err) {
 		t.Errorf("the new disk has the old one's files: %v", err)
 	}
 
-	l.do(1, stopStep, as(2, 0, nil))
-	l.do(1, detachStep, as(2, 0, second))
-	l.do(1, attachStep, as(2, 1, first))
-	l.do(1, startStep, as(2, 1, nil))
-	s := l.do(1, bootStep, as(2, 1, nil))
+	l.mustRun(1, stopStep, as(2, 0, nil))
+	l.mustRun(1, detachStep, as(2, 0, second))
+	l.mustRun(1, attachStep, as(2, 1, first))
+	l.mustRun(1, startStep, as(2, 1, nil))
+	s := l.mustRun(1, bootStep, as(2, 1, nil))
 	expect.Contains(t, s.result.GetText(), "reached over SSH")
-	wantContent(root(201, "photos"), precious)
+	wantContent(root(201, "photos"), diskContent)
 	wantContent(root(201, "boots"), uuid+"-1\n")
 	wantContent(root(291, "boots"), uuid+"-2\n")
-	vm, _, err := l.agents[0].guests.At(t.Context(), 290)
+	vm, _, err := l.agents[0].guests.FindAnyVM(t.Context(), 290)
 	if err != nil {
 		t.Fatalf("At: %v", err)
 	}
@@ -103,7 +103,7 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	}
 
 	free := func(placeholder *homelabv1.Identity) error {
-		_, err := l.try(1, homelabv1.Action_ACTION_FREE, as(2, 1, placeholder), func(r *agentv1.RunRequest) { r.Want = nil })
+		_, err := l.runStep(1, homelabv1.Action_ACTION_FREE, as(2, 1, placeholder), func(r *agentv1.RunRequest) { r.Want = nil })
 		return err
 	}
 	err = free(first)
@@ -111,7 +111,7 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	if err := free(second); err != nil {
 		t.Error(err)
 	}
-	vm, _, err = l.agents[0].guests.At(t.Context(), 291)
+	vm, _, err = l.agents[0].guests.FindAnyVM(t.Context(), 291)
 	if err != nil {
 		t.Fatalf("At: %v", err)
 	}

@@ -70,7 +70,7 @@ of the work succeeded, or that the Kubernetes API does not respond.`,
 	addTakeOverFlag(cmd, &o.takeOver)
 	cmd.Flags().BoolVar(&newCluster, "new-cluster", false, "replace a lost cluster with a new, empty cluster")
 	cmd.Flags().StringVar(&o.confirm, "confirm", "", "the name of the Spec, to confirm --new-cluster")
-	newSpecFlag(cmd, &o.newSpec)
+	addNewSpecFlag(cmd, &o.newSpec)
 	cmd.MarkFlagsMutuallyExclusive("prune", "new-cluster")
 	return cmd
 }

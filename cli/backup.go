@@ -34,15 +34,15 @@ To also copy backups to a folder or a bucket, set backups in any Spec.`,
 
 // createdBackupDoc is a new backup in JSON.
 type createdBackupDoc struct {
-	Name     string           `json:"name"`
-	Bytes    int64            `json:"bytes"`
-	Snapshot string           `json:"snapshot"`
-	Places   []backupPlaceDoc `json:"places"`
+	Name     string                 `json:"name"`
+	Bytes    int64                  `json:"bytes"`
+	Snapshot string                 `json:"snapshot"`
+	Places   []backupDestinationDoc `json:"places"`
 	// Snapshots are all etcd snapshots in the backup. Snapshot is the first of them.
 	Snapshots []string `json:"snapshots"`
 }
 
-type backupPlaceDoc struct {
+type backupDestinationDoc struct {
 	Kind   string   `json:"kind"`
 	Place  string   `json:"place"`
 	Hosts  []string `json:"hosts"`
@@ -70,7 +70,7 @@ Exit codes: 0 all copies were written, 1 nothing was written, 3 a destination fa
 				return err
 			}
 
-			doc := createdBackupDoc{resp.GetFile().GetName(), resp.GetFile().GetBytes(), resp.GetSnapshot(), []backupPlaceDoc{}, []string{}}
+			doc := createdBackupDoc{resp.GetFile().GetName(), resp.GetFile().GetBytes(), resp.GetSnapshot(), []backupDestinationDoc{}, []string{}}
 			if len(resp.GetSnapshots()) == 0 && resp.GetSnapshot() != "" { // from an older controller
 				resp.Snapshots = []*homelabv1.Snapshot{{Name: resp.GetSnapshot()}}
 			}
@@ -78,13 +78,13 @@ Exit codes: 0 all copies were written, 1 nothing was written, 3 a destination fa
 				doc.Snapshots = append(doc.Snapshots, snap.GetName())
 			}
 			for _, p := range resp.GetPlaces() {
-				doc.Places = append(doc.Places, backupPlaceDoc{problem.BackupPlaces[p.GetKind()], p.GetPlace(), append([]string{}, p.GetHosts()...), p.GetFailed()})
+				doc.Places = append(doc.Places, backupDestinationDoc{problem.BackupDestinations[p.GetKind()], p.GetPlace(), append([]string{}, p.GetHosts()...), p.GetFailed()})
 			}
 
 			if err := env.Print(doc, func() { showCreatedBackup(env.Terminal, resp) }); err != nil {
 				return err
 			}
-			if slices.ContainsFunc(doc.Places, func(p backupPlaceDoc) bool { return p.Failed != "" }) {
+			if slices.ContainsFunc(doc.Places, func(p backupDestinationDoc) bool { return p.Failed != "" }) {
 				return &exit.Error{Code: exit.Partial}
 			}
 			return nil
@@ -102,21 +102,21 @@ func showCreatedBackup(term *terminal.Terminal, resp *controllerv1.CreateBackupR
 	}
 	for _, p := range resp.GetPlaces() {
 		if p.GetFailed() != "" {
-			term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(backupPlaceText(p)+": "+p.GetFailed(), 2))
+			term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(backupDestinationText(p)+": "+p.GetFailed(), 2))
 		} else if p.GetName() >= resp.GetFile().GetName() {
-			term.Println("  copy verified: " + backupPlaceText(p))
+			term.Println("  copy verified: " + backupDestinationText(p))
 		}
 	}
 }
 
-func backupPlaceText(p *controllerv1.BackupStatus) string {
+func backupDestinationText(p *controllerv1.BackupStatus) string {
 	switch {
 	case p.GetPlace() != "":
 		return p.GetPlace()
 	case len(p.GetHosts()) > 0 && p.GetFailed() == "":
 		return strings.Join(p.GetHosts(), " and ")
 	}
-	return "the " + problem.BackupPlaces[p.GetKind()]
+	return "the " + problem.BackupDestinations[p.GetKind()]
 }
 
 // backupsText names the backup destinations, for doctor.
@@ -127,7 +127,7 @@ func backupsText(places []*controllerv1.BackupStatus) string {
 
 	var names []string
 	for _, p := range places {
-		names = append(names, backupPlaceText(p))
+		names = append(names, backupDestinationText(p))
 	}
 	return "etcd and homelab's own state, without volumes: " + strings.Join(names, ", ")
 }
@@ -164,7 +164,7 @@ Exit code 0, whatever it shows.`,
 			doc := backupsDoc{Backups: []backupCopyDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 			for _, c := range resp.GetCopies() {
 				f := backup.FileOf(c.GetFile())
-				doc.Backups = append(doc.Backups, backupCopyDoc{f.Name, terminal.TimeOrNull(f.At()), f.Bytes, problem.BackupPlaces[c.GetKind()], c.GetPlace()})
+				doc.Backups = append(doc.Backups, backupCopyDoc{f.Name, terminal.TimeOrNull(f.At()), f.Bytes, problem.BackupDestinations[c.GetKind()], c.GetPlace()})
 			}
 			return env.Print(doc, func() {
 				showUnreachableHosts(env.Terminal, resp.GetUnknown())
@@ -197,6 +197,6 @@ func showBackups(term *terminal.Terminal, copies []backupCopyDoc) {
 		}
 		rows = append(rows, terminal.PlainRow(c.Name, human.Size(c.Bytes), place))
 	}
-	term.Table([]string{"NAME", "SIZE", "DESTINATIONS"}, rows)
+	term.PrintTable([]string{"NAME", "SIZE", "DESTINATIONS"}, rows)
 	term.Println("\nBackups contain the controller's state and etcd snapshots, but no VM disks.")
 }

@@ -191,7 +191,7 @@ Exit codes: 0 intact, 1 damaged, from another fleet, or not found.`,
 
 			doc := verifiedBackupDoc{
 				name, c.Fleet, c.Controller, terminal.TimeOrNull(c.Written), c.Spec.Name, len(c.Agents), len(c.Records),
-				c.Snapshot.GetName(), terminal.TimestampOrNull(c.Snapshot.GetAt()), terminal.List(c.SpecNames), []string{},
+				c.Snapshot.GetName(), terminal.TimestampOrNull(c.Snapshot.GetAt()), terminal.EmptyIfNil(c.SpecNames), []string{},
 			}
 			for _, snap := range c.Snapshots() {
 				doc.Snapshots = append(doc.Snapshots, snap.GetName())

@@ -45,7 +45,7 @@ something was skipped, refused or failed, and something else was done or is heal
 	}
 
 	env.Groups = groups
-	env.Guesses = guesses
+	env.Suggestions = commandSuggestions
 	env.Prepare(root)
 	root.Flags().Bool("version", false, "show the version of hlctl") // no shorthand -v, which people take for --verbose
 
@@ -57,7 +57,7 @@ something was skipped, refused or failed, and something else was done or is heal
 		backupCommand(env), specCommand(env), whyCommand(env), volumesCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
 		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)
-	for _, path := range lists {
+	for _, path := range listCommands {
 		list, _, _ := root.Find(strings.Fields(path))
 		list.AddCommand(lsSubcommand(list, path))
 	}
@@ -67,8 +67,8 @@ something was skipped, refused or failed, and something else was done or is heal
 	return root
 }
 
-// lists are the commands that list something, and so get a subcommand ls.
-var lists = []string{"hosts", "guests", "images", "runs", "volumes", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
+// listCommands are the commands that list something, and so get a subcommand ls.
+var listCommands = []string{"hosts", "guests", "images", "runs", "volumes", "orphans", "audit", "trust", "k3s members", "dashboard sessions"}
 
 // groups are the commands by purpose. Each command directly below hlctl is in one of them.
 var groups = []command.Group{

@@ -56,7 +56,7 @@ func TestSecondsInJSONAreToTheMillisecond(t *testing.T) {
 func TestApplyIsNotSentWithoutConfirmation(t *testing.T) {
 	r := newRig(t)
 	scenes["partial"](r.Fake)
-	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
+	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Wants(t, r.Run("apply"), 1, "nothing was done", "--yes")
 	clitest.Wants(t, r.Run("apply", "-o", "json"), 1, "nothing was done", "--yes")
 }
@@ -64,14 +64,14 @@ func TestApplyIsNotSentWithoutConfirmation(t *testing.T) {
 func TestCtrlCAtTheQuestion(t *testing.T) {
 	r := newRig(t)
 	scenes["partial"](r.Fake)
-	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
+	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	ctx, cancel := context.WithCancel(t.Context())
 	never, w := io.Pipe() // nobody types
 	defer w.Close()
 
 	got := r.RunWith(ctx, never, func(a *command.Env) {
 		a.InIsTerm = true
-		a.ErrOut.(*clitest.Buffer).Tell = func(all string) {
+		a.ErrOut.(*clitest.Buffer).OnWrite = func(all string) {
 			if strings.HasSuffix(all, "[y/N] ") {
 				cancel()
 			}
@@ -87,13 +87,13 @@ func TestCtrlCInARunNamesTheRunningSteps(t *testing.T) {
 	r := newRig(t)
 	scenes["partial"](r.Fake)
 	ctx, cancel := context.WithCancel(t.Context())
-	r.Hold = func(call context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(call context.Context, part *controllerv1.ApplyResponse) {
 		if part.GetEvent().GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE && part.GetEvent().GetStep() == "boot/pve4/k3s-4" {
 			<-call.Done() // it would take for ever
 		}
 	}
 	got := r.RunWith(ctx, strings.NewReader(""), func(a *command.Env) {
-		a.Out.(*clitest.Buffer).Tell = func(all string) {
+		a.Out.(*clitest.Buffer).OnWrite = func(all string) {
 			if strings.Contains(all, "cloud-init running") {
 				cancel()
 			}
@@ -114,7 +114,7 @@ func TestCtrlCWhileReadingStandardInput(t *testing.T) {
 func TestControllerThatDiesInARun(t *testing.T) {
 	r := newRig(t)
 	scenes["partial"](r.Fake)
-	r.Hold = func(_ context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(_ context.Context, part *controllerv1.ApplyResponse) {
 		if part.GetEvent().GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS {
 			panic("dies")
 		}
@@ -254,7 +254,7 @@ func utf16(text string) string {
 }
 
 // The Spec, its key file and hlctl's configuration are read in the encodings that editors write.
-func TestFilesAreReadAsPeopleSaveThem(t *testing.T) {
+func TestInputFilesMayHaveEditorEncodings(t *testing.T) {
 	r := newRig(t)
 	file := func(name string) string { return clitest.ReadFile(t, r.Path(name)) }
 
@@ -333,7 +333,7 @@ func TestApplyExitCodes(t *testing.T) {
 		"refused alone":              {&homelabv1.Summary{Refused: 1}, 1},
 		"API silent":                 {&homelabv1.Summary{Unchanged: 5, ApiSilent: true}, 3},
 	} {
-		if got := exit.Code(show.ApplyExit(c.sum)); got != c.want {
+		if got := exit.Code(show.ApplyExitError(c.sum)); got != c.want {
 			t.Errorf("%s: exit %d, want %d", name, got, c.want)
 		}
 	}
@@ -360,7 +360,7 @@ func TestEveryCommandHasHelpAndExamples(t *testing.T) {
 }
 
 // Scripts rely on these commands. The test fails if a command was removed or renamed.
-func TestCommandsOfTheContract(t *testing.T) {
+func TestReleasedCommandsStillExist(t *testing.T) {
 	var got []string
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -402,7 +402,7 @@ func TestCompletion(t *testing.T) {
 	clitest.Wants(t, r.Run("__complete", "hosts", "-o", ""), 0, "json\n", "yaml\n")
 
 	scenes["fleet"](r.Fake)
-	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "good"}}}
+	r.SnapshotList = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "good"}}}
 	for line, want := range map[string]string{"guests delete": "old", "hosts drain": "pve1", "k3s restore": "good", "k3s snapshot rm": "good", "apply --destroy": "old"} {
 		clitest.Wants(t, r.Run(slices.Concat([]string{"__complete"}, strings.Fields(line), []string{""})...), 0, want+"\n", ":4\n")
 	}

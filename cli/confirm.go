@@ -55,8 +55,8 @@ func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string
 	switch {
 	case !asks && len(unconfirmed) > 0 && onlyDestroys && o.command != "":
 		return nil, fmt.Errorf("nothing was done: the destruction of %s must be confirmed by name:\n  %s --yes --destroy %s",
-			human.Abbreviate(unconfirmed, fewNames), o.command, strings.Join(slices.Concat(o.destroy, unconfirmed), ","))
-	case asks && len(unconfirmed) > fewNames && onlyDestroys:
+			human.Abbreviate(unconfirmed, maxTypedNames), o.command, strings.Join(slices.Concat(o.destroy, unconfirmed), ","))
+	case asks && len(unconfirmed) > maxTypedNames && onlyDestroys:
 		return slices.Concat(o.destroy, unconfirmed), c.confirmNamesByCount(ctx, unconfirmed)
 	case o.yes && len(unconfirmed) > 0 && consequences[unconfirmed[0]] != "":
 		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
@@ -95,8 +95,8 @@ func (c confirmer) askYesNo(ctx context.Context, question, flags string) error {
 	return err
 }
 
-// fewNames is how many names a person types one by one.
-const fewNames = 2
+// maxTypedNames is how many names a person types one by one.
+const maxTypedNames = 2
 
 // confirmNamesByCount lists the names, and has them confirmed together by their number.
 func (c confirmer) confirmNamesByCount(ctx context.Context, names []string) error {

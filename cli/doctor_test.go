@@ -36,7 +36,7 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 func TestReportFlagDoesNotChangeDoctorOutput(t *testing.T) {
 	r := newRig(t)
 	r.Fleet = healthyStatus()
-	r.Kept = []*controllerv1.RunRecord{{Run: 9, State: "done"}, {Run: 8, State: "partial", What: "apply", Summary: &homelabv1.Summary{Failed: 1}}, {Run: 7, State: "failed"}}
+	r.RunRecords = []*controllerv1.RunRecord{{Run: 9, State: "done"}, {Run: 8, State: "partial", What: "apply", Summary: &homelabv1.Summary{Failed: 1}}, {Run: 7, State: "failed"}}
 	check := func(want string) {
 		t.Helper()
 		for _, format := range []string{"table", "json"} {

@@ -42,7 +42,7 @@ interrupted, run it again.` + operationExits,
 		},
 	}
 
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.Migrate, "migrate", false, "migrate guests to other hosts of the Proxmox cluster where possible")
 	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, "stop the guest that serves `STORAGE`, although VMs on other hosts have disks there")
 	cmd.Flags().BoolVar(&op.WithoutQuorum, "without-quorum", false, "drain even if Kubernetes will be down until the host is back")
@@ -95,6 +95,6 @@ guests back. It waits until their nodes are Ready, and uncordons them.` + operat
 		},
 	}
 
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	return cmd
 }

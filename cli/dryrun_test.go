@@ -16,7 +16,7 @@ func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 	// These need more than a controller's plan, and have their own tests, in cli/hosts and test/e2e too.
 	ownPlan := map[string]bool{"hosts remove": true, "k3s snapshot rm": true, "recover": true, "selftest": true}
 	r := newRig(t)
-	r.Planned = namedPlan("plan", step("destroy/pve1/k3s-1", "a reason"))
+	r.Planned = operationPlan("plan", step("destroy/pve1/k3s-1", "a reason"))
 	r.Planned.ByName = []string{"k3s-1"}
 	plan := r.Run("plan", "-o", "json")
 
@@ -92,7 +92,7 @@ func TestDryRunHasTheExitCodesOfPlan(t *testing.T) {
 // The fake cannot delete snapshots, so an attempt would fail.
 func TestClientSidePlanHasOnlyFieldsOfPlanJSON(t *testing.T) {
 	r := newRig(t)
-	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "old", Host: "pve1"}}}
+	r.SnapshotList = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{{Name: "old", Host: "pve1"}}}
 	got := r.Run("k3s", "snapshot", "rm", "old", "--yes", "--dry-run", "-o", "json")
 	clitest.Wants(t, got, 2, "delete-snapshot/pve1/old", "may be the last snapshot")
 	decoder := json.NewDecoder(strings.NewReader(got.Out))
@@ -102,10 +102,10 @@ func TestClientSidePlanHasOnlyFieldsOfPlanJSON(t *testing.T) {
 	}
 }
 
-// movedDefault is a controller whose default Spec somebody else has changed.
-type movedDefault struct{ *clitest.Fake }
+// changedDefaultController is a controller whose default Spec somebody else has changed.
+type changedDefaultController struct{ *clitest.Fake }
 
-func (movedDefault) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
+func (changedDefaultController) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
 	if req.GetToConfirm() {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "name one with --spec")
 	}
@@ -114,7 +114,7 @@ func (movedDefault) Plan(_ context.Context, req *controllerv1.PlanRequest) (*con
 
 func TestApplyAsksForTheSpecBeforeItShowsAPlan(t *testing.T) {
 	r := clitest.NewRig(t, rootCommand)
-	r.Configure(r.Serve("controller", movedDefault{r.Fake}))
+	r.Configure(r.Serve("controller", changedDefaultController{r.Fake}))
 	got := r.Run("apply", "--yes")
 	clitest.Fails(t, got, "name one with --spec")
 	if got.Out != "" {

@@ -37,7 +37,7 @@ var eventWords = map[homelabv1.EventKind]string{
 func (t *eventLog) printEvent(e *homelabv1.Event) {
 	word, ok := eventWords[e.GetKind()]
 	switch {
-	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE, e.GetNote() == action.Needless:
+	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE, e.GetNote() == action.SkippedNote:
 		word = e.GetNote()
 	case !ok:
 		word = human.Word(e.GetKind(), "EVENT_KIND_")
@@ -50,12 +50,12 @@ func (t *eventLog) printEvent(e *homelabv1.Event) {
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
 		text = oldtext.WaitReason(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		t.throttle.Begin(e)
+		t.throttle.RecordLine(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:
-		if strings.HasPrefix(e.GetStep(), "fetch/") && t.throttle.Left(e) > 0 {
+		if strings.HasPrefix(e.GetStep(), "fetch/") && t.throttle.Remaining(e) > 0 {
 			return
 		}
-		t.throttle.Begin(e)
+		t.throttle.RecordLine(e)
 		text = strings.TrimSpace(e.GetPhase() + "  " + text)
 		if t.last[e.GetStep()] == text {
 			return
@@ -69,7 +69,7 @@ func (t *eventLog) printEvent(e *homelabv1.Event) {
 	name := cmp.Or(e.GetGuest(), e.GetHost())
 	if e.GetTook() != nil && e.GetKind() != homelabv1.EventKind_EVENT_KIND_CALL {
 		took := e.GetTook().AsDuration()
-		text += "  " + show.Brief(took)
+		text += "  " + show.ShortDuration(took)
 	}
 	start := fmt.Sprintf("%s  %-9s  %-8s  ", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name)
 	t.term.Println(show.LogLine(t.term, e, start, text))

@@ -115,7 +115,7 @@ func guestArgv(args []string) ([]string, error) {
 }
 
 func readStdin(ctx context.Context, term *terminal.Terminal) ([]byte, error) {
-	data, err := terminal.UntilDone(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(term.In, maxStdin+1)) })
+	data, err := terminal.RunInterruptibly(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(term.In, maxStdin+1)) })
 	if err == nil && len(data) > maxStdin {
 		err = fmt.Errorf("the input is larger than %s; copy it to a file in the guest instead", human.Size(maxStdin))
 	}

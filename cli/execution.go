@@ -97,7 +97,7 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 			return err
 		}
 
-		if len(show.Awaited(e.plan)) > 0 {
+		if len(show.AwaitedGuests(e.plan)) > 0 {
 			if !waited {
 				left++
 				waited = true
@@ -154,7 +154,7 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 			return nil, e.reconnect(ctx, req.GetGoalId(), out)
 		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.mayHaveNextPhase()):
 			e.ended = true
-			return nil, show.ApplyExit(out.summaryForExitCode())
+			return nil, show.ApplyExitError(out.summaryForExitCode())
 		case err != nil:
 			out.close()
 			return nil, e.lostRunError(req.GetGoalId(), err, out.state)
@@ -178,11 +178,11 @@ func (e *execution) lostRunError(goalID string, err error, s *show.RunState) err
 	switch {
 	case errors.Is(err, io.EOF):
 		return fmt.Errorf("the controller did not report how the run ended; to see what was done: hlctl runs show\n%s", toContinue)
-	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable) && s.Begun() && e.controller.Program.GetKnowsSpecs():
+	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable) && s.HasBegun() && e.controller.Program.GetKnowsSpecs():
 		return fmt.Errorf("%w\n  the controller continues without hlctl, even after a restart\n  to watch the run: hlctl runs follow; to see what is left: hlctl status", err)
 	case goalID != "" && errors.Is(err, errdefs.ErrUnavailable):
 		return fmt.Errorf("%w\n  if the controller is still running, it continues without hlctl; to watch the run: hlctl runs follow\n  if the run was interrupted, run the same command again", err)
-	case !s.Begun(), goalID != "" && errors.Is(err, errdefs.ErrRefused):
+	case !s.HasBegun(), goalID != "" && errors.Is(err, errdefs.ErrRefused):
 		return err
 	}
 	return fmt.Errorf("%w\n  no new steps will start\n  %s\n%s", err, describeRunning(s), toContinue)

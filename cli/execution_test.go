@@ -59,18 +59,18 @@ func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalR
 }
 
 func forgetPlan() *homelabv1.Plan {
-	p := namedPlan("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
+	p := operationPlan("forget", step("clean/pve1/k3s-1", "it belongs to the old cluster"))
 	p.ForgetsCluster = true
 	p.ByName = []string{"homelab"}
 	return p
 }
 
 func restorePlan() *homelabv1.Plan {
-	return namedPlan("restore", step("restore/pve1/k3s-1", "first server"))
+	return operationPlan("restore", step("restore/pve1/k3s-1", "first server"))
 }
 
 func renamePlan() *homelabv1.Plan {
-	p := namedPlan("rename", step("adopt/pve1/files", "it was nas until now"))
+	p := operationPlan("rename", step("adopt/pve1/files", "it was nas until now"))
 	p.Steps[0].Was = "nas"
 	return p
 }
@@ -84,8 +84,8 @@ func TestRestoreIsOneRequestWithOneQuestion(t *testing.T) {
 
 	got := r.RunWith(t.Context(), strings.NewReader("homelab\n"), onTerminal, "k3s", "restore", "before")
 	clitest.Wants(t, got, 0, "Phase 1 of 2", "Phase 2 of 2", "The cluster was restored from snapshot before.")
-	if len(r.Asked) != 1 {
-		t.Errorf("requests for a plan = %v, want 1", len(r.Asked))
+	if len(r.PlanRequests) != 1 {
+		t.Errorf("requests for a plan = %v, want 1", len(r.PlanRequests))
 	}
 	if g.applies != 1 {
 		t.Errorf("applies = %v, want 1", g.applies)
@@ -145,7 +145,7 @@ func TestLostConnectionDoesNotStopTheGoal(t *testing.T) {
 
 func TestConfirmationNamesWhatTheSecondPhaseDestroys(t *testing.T) {
 	r := newRig(t)
-	preview := namedPlan("later", step("stop/pve1/files", "it hangs"), step("destroy/pve1/files", "", "stop/pve1/files"), step("create/pve1/files", "", "destroy/pve1/files"))
+	preview := operationPlan("later", step("stop/pve1/files", "it hangs"), step("destroy/pve1/files", "", "stop/pve1/files"), step("create/pve1/files", "", "destroy/pve1/files"))
 	preview.ByName = []string{"files"}
 	withGoal(r, renamePlan(), preview, &homelabv1.NextPart{Preview: preview})
 	got := r.Run("apply", "--yes")
@@ -156,10 +156,10 @@ func TestConfirmationNamesWhatTheSecondPhaseDestroys(t *testing.T) {
 
 func TestYesDoesNotConfirmASecondPhaseThatNowDestroysMore(t *testing.T) {
 	r := newRig(t)
-	withGoal(r, namedPlan("shown", step("start/pve1/k3s-1", "")), restorePlan(), &homelabv1.NextPart{Recreates: []string{"k3s-2"}})
-	now := namedPlan("now", step("start/pve1/k3s-1", ""))
+	withGoal(r, operationPlan("shown", step("start/pve1/k3s-1", "")), restorePlan(), &homelabv1.NextPart{Recreates: []string{"k3s-2"}})
+	now := operationPlan("now", step("start/pve1/k3s-1", ""))
 	now.Next = &homelabv1.NextPart{Recreates: []string{"k3s-2", "k3s-3"}}
-	r.Drifts = []*homelabv1.Plan{now}
+	r.ChangedPlans = []*homelabv1.Plan{now}
 	got := r.Run("guests", "recreate", "--outdated", "--yes")
 	clitest.Wants(t, got, 1, "After that, k3s-2 is recreated")
 	clitest.Fails(t, got, "destroys more than you confirmed (affects k3s-3)")
@@ -167,7 +167,7 @@ func TestYesDoesNotConfirmASecondPhaseThatNowDestroysMore(t *testing.T) {
 
 func TestManyDeletionsAreConfirmedTogether(t *testing.T) {
 	r := newRig(t)
-	r.Planned = namedPlan("shrink", step("destroy/pve1/w-3", ""), step("destroy/pve1/w-2", ""), step("destroy/pve1/w-1", ""))
+	r.Planned = operationPlan("shrink", step("destroy/pve1/w-3", ""), step("destroy/pve1/w-2", ""), step("destroy/pve1/w-1", ""))
 	r.Planned.ByName = []string{"w-1", "w-2", "w-3"}
 	clitest.Fails(t, r.Run("apply", "--yes", "--no-restart", "--destroy", "w-2"), " --no-restart --yes --destroy w-2,w-1,w-3\n")
 	typing := func(answer string) clitest.Result {
@@ -179,7 +179,7 @@ func TestManyDeletionsAreConfirmedTogether(t *testing.T) {
 
 func TestOlderControllerDoesNotIgnorePrune(t *testing.T) {
 	r := newRig(t)
-	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
+	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Fails(t, r.Run("apply", "--prune", "--yes"), "does not know --prune")
 	clitest.Fails(t, r.Run("plan", "--prune"), "does not know --prune")
 }

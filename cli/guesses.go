@@ -4,7 +4,7 @@ import "github.com/homeiac/homelab/cli/command"
 
 // commandSuggestions lists what hlctl suggests for an unknown command. Commands that delete or revoke something are omitted on
 // purpose.
-var guesses = command.Suggestions{
+var commandSuggestions = command.Suggestions{
 	Reading: []string{
 		"audit", "backup", "backup get", "backup ls", "backup verify", "completion", "completion bash", "completion fish", "completion powershell", "completion zsh",
 		"dashboard", "dashboard sessions", "doctor", "guests", "guests ip", "guests logs", "guests show", "help", "hosts", "images", "import",
@@ -17,7 +17,7 @@ var guesses = command.Suggestions{
 		"k3s defrag", "k3s join", "k3s snapshot", "k3s upgrade", "notify test", "pause", "resume", "selftest", "ssh",
 		"token create", "trust add", "trust renew", "update",
 	},
-	OtherWords: map[string][]string{
+	Synonyms: map[string][]string{
 		"init":              {"install", "setup", "bootstrap"},
 		"plan":              {"diff", "preview", "dry-run"},
 		"apply":             {"up", "create", "deploy", "sync", "repair", "fix", "heal"},

@@ -23,12 +23,12 @@ type guestDoc struct {
 	Generation *int32 `json:"generation"`
 	// Since and Signal say since when and why the guest is unhealthy. Until is the deadline of a guest that is
 	// starting.
-	Since   *string `json:"since"`
-	Signal  string  `json:"signal"`
-	Until   *string `json:"until"`
-	Parked  string  `json:"parked"`
-	Policy  string  `json:"policy"`
-	Adopted bool    `json:"adopted"`
+	Since           *string `json:"since"`
+	Signal          string  `json:"signal"`
+	Until           *string `json:"until"`
+	RepairSuspended string  `json:"parked"`
+	Policy          string  `json:"policy"`
+	Adopted         bool    `json:"adopted"`
 	// Outdated means that the guest waits for a new system disk, for a newer image or for settings such as cloudInit.
 	Outdated bool `json:"outdated"`
 	// ImageUnknown means that the guest may have an outdated image, whatever Outdated says.
@@ -67,13 +67,13 @@ func disksOf(g *controllerv1.GuestStatus) []guestDiskDoc {
 func guestJSON(g *controllerv1.GuestStatus) guestDoc {
 	return guestDoc{
 		Name: g.GetName(), Host: g.GetHost(), VMID: numberOrNull(g.GetVmid()), UUID: g.GetUuid(),
-		Power: show.PowerWord(g.GetPower()), Health: healthWord(g.GetHealth()), Reason: g.GetReason(), Addresses: terminal.List(g.GetAddresses()),
+		Power: show.PowerWord(g.GetPower()), Health: healthWord(g.GetHealth()), Reason: g.GetReason(), Addresses: terminal.EmptyIfNil(g.GetAddresses()),
 		Role: roleWord(g.GetRole()), Node: g.GetNodeName(), Generation: numberOrNull(g.GetGeneration()),
 		Since: terminal.TimestampOrNull(g.GetSince()), Signal: g.GetSignal(), Until: terminal.TimestampOrNull(g.GetUntil()),
-		Parked: g.GetParked(), Policy: g.GetPolicy(), Adopted: g.GetAdopted(), Outdated: g.GetOutdated(), Dropped: g.GetDropped(),
+		RepairSuspended: g.GetParked(), Policy: g.GetPolicy(), Adopted: g.GetAdopted(), Outdated: g.GetOutdated(), Dropped: g.GetDropped(),
 		CPUs: numberOrNull(g.GetHardware().GetCpus()), MemoryBytes: numberOrNull(g.GetHardware().GetMemoryBytes()), Disks: disksOf(g),
 		ImageUnknown: g.GetImageUnknown(), Volumes: volumesJSON(g.GetVolumes()),
-		User: g.GetUser(), HostKeys: terminal.List(g.GetHostKeys()), Packages: show.PackagesJSON(g.GetLook().GetPackages()),
+		User: g.GetUser(), HostKeys: terminal.EmptyIfNil(g.GetHostKeys()), Packages: show.PackagesJSON(g.GetLook().GetPackages()),
 	}
 }
 

@@ -30,7 +30,7 @@ func showGuests(term *terminal.Terminal, guests []*controllerv1.GuestStatus, exp
 		}
 		rows = append(rows, row)
 	}
-	term.Table([]string{"GUEST", "HOST", "VMID", "POWER", "HEALTH", "ROLE", "ADDRESS", ""}, rows)
+	term.PrintTable([]string{"GUEST", "HOST", "VMID", "POWER", "HEALTH", "ROLE", "ADDRESS", ""}, rows)
 }
 
 func guestRow(term *terminal.Terminal, g *controllerv1.GuestStatus) []terminal.Cell {
@@ -53,7 +53,7 @@ func guestRow(term *terminal.Terminal, g *controllerv1.GuestStatus) []terminal.C
 		text = ""
 	}
 	if g.GetParked() != "" {
-		text = human.Join("\n", text, "repair is suspended: "+oldtext.ParkedReason(g))
+		text = human.Join("\n", text, "repair is suspended: "+oldtext.RepairSuspendedReason(g))
 	}
 
 	return []terminal.Cell{
@@ -77,13 +77,13 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	term.Printf("%s  on %s\n", g.GetName(), cmp.Or(g.GetHost(), "no host yet"))
 	line("health", human.Join(": ", term.Paint(healthColours[health], health), reasonText(g)))
 	line("signal", g.GetSignal())
-	line("since", terminal.Ago(terminal.Time(g.GetSince()), term.Now()))
+	line("since", terminal.FormatPast(terminal.Time(g.GetSince()), term.Now()))
 	if g.GetUntil().AsTime().After(term.Now()) {
-		line("until", terminal.UpTo(g.GetUntil().AsTime(), term.Now())+" at the latest")
+		line("until", terminal.FormatFuture(g.GetUntil().AsTime(), term.Now())+" at the latest")
 	}
 	line("onUnhealthy", words.Policy(g))
 	if g.GetParked() != "" {
-		line("repair", "suspended: "+oldtext.ParkedReason(g))
+		line("repair", "suspended: "+oldtext.RepairSuspendedReason(g))
 	}
 
 	line("power", power)
@@ -115,16 +115,16 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	}
 	line("node", words.Node(g))
 
-	look := g.GetLook()
-	if look == nil {
+	probe := g.GetLook()
+	if probe == nil {
 		return
 	}
-	line("hostname", look.GetHostname())
-	line("machine-id", look.GetMachineId())
-	line("ssh", factText(look.GetSsh()))
-	line("guest agent", factText(look.GetGuestAgent()))
-	line("cloud-init", factText(look.GetCloudInit()))
-	line("k3s", look.GetK3S().GetVersion())
+	line("hostname", probe.GetHostname())
+	line("machine-id", probe.GetMachineId())
+	line("ssh", factText(probe.GetSsh()))
+	line("guest agent", factText(probe.GetGuestAgent()))
+	line("cloud-init", factText(probe.GetCloudInit()))
+	line("k3s", probe.GetK3S().GetVersion())
 }
 
 func healthWord(h controllerv1.Health) string {
@@ -151,10 +151,10 @@ func reasonText(g *controllerv1.GuestStatus) string {
 func conditionText(term *terminal.Terminal, g *controllerv1.GuestStatus) string {
 	text := reasonText(g)
 	if g.GetSince() != nil {
-		text = human.Join(": ", "since "+terminal.Ago(g.GetSince().AsTime(), term.Now()), text)
+		text = human.Join(": ", "since "+terminal.FormatPast(g.GetSince().AsTime(), term.Now()), text)
 	}
 	if g.GetUntil().AsTime().After(term.Now()) {
-		text = human.Join("; ", text, "times out at "+terminal.UpTo(g.GetUntil().AsTime(), term.Now()))
+		text = human.Join("; ", text, "times out at "+terminal.FormatFuture(g.GetUntil().AsTime(), term.Now()))
 	}
 	return text
 }

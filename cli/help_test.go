@@ -133,8 +133,8 @@ func TestEachHelpFitsTheTerminalAndBreaksNoCommand(t *testing.T) {
 	}
 }
 
-// deleting are the commands that delete, replace or revoke something.
-var deleting = []string{
+// destructiveCommands are the commands that delete, replace or revoke something.
+var destructiveCommands = []string{
 	"destroy", "recover", "guests delete", "guests recreate", "guests undo", "hosts remove", "images prune",
 	"k3s remove", "k3s rejoin", "k3s restore", "k3s snapshot rm",
 	"dashboard revoke", "token revoke", "trust revoke", "trust rotate-ca", "trust rotate-gossip",
@@ -143,7 +143,7 @@ var deleting = []string{
 func TestEachCommandHasOneRisk(t *testing.T) {
 	root := wholeTree(t)
 	count := map[string]int{}
-	for _, path := range slices.Concat(guesses.Reading, guesses.Changing, deleting) {
+	for _, path := range slices.Concat(commandSuggestions.Reading, commandSuggestions.Changing, destructiveCommands) {
 		count[path]++
 	}
 
@@ -158,12 +158,12 @@ func TestEachCommandHasOneRisk(t *testing.T) {
 		t.Errorf("these are no commands: %v", count)
 	}
 
-	for line := range guesses.OtherWords {
+	for line := range commandSuggestions.Synonyms {
 		c, _, err := root.Find(strings.Fields(line))
 		if err != nil {
 			t.Fatalf("Find(%q): %v", line, err)
 		}
-		if slices.Contains(deleting, strings.Join(wordsOf(c), " ")) {
+		if slices.Contains(destructiveCommands, strings.Join(wordsOf(c), " ")) {
 			t.Errorf("%s deletes, so it must not be suggested", line)
 		}
 	}
@@ -193,16 +193,16 @@ func TestMistypedCommandSuggestsNothingRiskier(t *testing.T) {
 			lines = append(lines, append(wordsOf(parent), typo))
 		}
 
-		reads := slices.Contains(guesses.Reading, strings.Join(wordsOf(c), " "))
+		reads := slices.Contains(commandSuggestions.Reading, strings.Join(wordsOf(c), " "))
 		for _, line := range lines {
 			if _, rest, _ := c.Root().Find(line); len(rest) == 0 {
 				continue // it is a command
 			}
 			for _, s := range suggestedCommands(t, line...) {
-				if slices.Contains(deleting, s) {
+				if slices.Contains(destructiveCommands, s) {
 					t.Errorf("%s, for %s, suggests %s, want no command that deletes", line, c.CommandPath(), s)
 				}
-				if reads && !slices.Contains(guesses.Reading, s) {
+				if reads && !slices.Contains(commandSuggestions.Reading, s) {
 					t.Errorf("%s, for %s, suggests %s, want a command that only reads", line, c.CommandPath(), s)
 				}
 			}

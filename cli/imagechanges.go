@@ -47,7 +47,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	f.StringVar(&op.Host, "host", "", "only this host, even if none of its guests needs the image")
 	f.BoolVar(&op.Newest, "newest", false, "check the source for a newer file, and use that file")
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	return cmd
 }
 
@@ -75,7 +75,7 @@ Exit codes: 0 done or nothing to do, 1 failed or nothing was done, 3 partial.`,
 		},
 	}
 
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	cmd.Flags().Lookup("dry-run").Usage = "only show what would be deleted"
 	return cmd
 }
@@ -90,7 +90,7 @@ func showPrunePreview(ctx context.Context, env *command.Env, q *request, verbose
 	p := resp.GetPlan()
 	return env.Print(planJSON(p), func() {
 		if n := show.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
-			env.Verbose(verbose).ShowPlan(p, env.Line(remediation.PruneImages))
+			env.Verbose(verbose).ShowPlan(p, env.CommandLine(remediation.PruneImages))
 			return
 		}
 		env.ShowUnchanged(show.NewRunState(p))

@@ -111,7 +111,7 @@ func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *
 	case resp.GetFleet() == "":
 		env.Println("There are no images yet.  hlctl images fetch -f homelab.yaml")
 	default:
-		env.Println("No reachable host has an image.  " + env.Line(remediation.FetchImages))
+		env.Println("No reachable host has an image.  " + env.CommandLine(remediation.FetchImages))
 	}
 
 	for _, h := range resp.GetHosts() {
@@ -122,8 +122,8 @@ func showImageFiles(env *command.Env, images []*controllerv1.ImageStatus, resp *
 		}
 
 		text := h.GetName() + " " + words.HostState(hosts.State(h))
-		if t := hosts.TroubledSince(h); !t.IsZero() {
-			text += " since " + terminal.Ago(t, env.Now())
+		if t := hosts.UnhealthySince(h); !t.IsZero() {
+			text += " since " + terminal.FormatPast(t, env.Now())
 		}
 		env.Printf("%s %s\n", env.Paint(terminal.Red, "!"), env.Wrap(text+"; its images are not shown", 2))
 	}
@@ -156,7 +156,7 @@ func showImageTable(term *terminal.Terminal, images []*controllerv1.ImageStatus)
 		})
 	}
 
-	term.Table([]string{"NAME", "HOST", "STORAGE", "TYPE", "FORMAT", "SIZE", "DONE", "SHA256", "VERIFIED", "TEMPLATE", ""}, rows)
+	term.PrintTable([]string{"NAME", "HOST", "STORAGE", "TYPE", "FORMAT", "SIZE", "DONE", "SHA256", "VERIFIED", "TEMPLATE", ""}, rows)
 }
 
 // formatText returns the format with its compression, such as raw.xz.

@@ -107,7 +107,7 @@ func clonePlan() *homelabv1.Plan {
 	return p
 }
 
-func TestImageOperationsAskForWhatIsTyped(t *testing.T) {
+func TestImageCommandsSendTheirArguments(t *testing.T) {
 	const fetch, prune = controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, controllerv1.OperationKind_OPERATION_KIND_PRUNE_IMAGES
 	for command, want := range map[string]*controllerv1.Operation{
 		"images fetch":                                {Kind: fetch},
@@ -118,13 +118,13 @@ func TestImageOperationsAskForWhatIsTyped(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			r := newRig(t)
 			r.Planned = imageFetchPlan()
-			r.Hold = func(context.Context, *controllerv1.ApplyResponse) {
+			r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) {
 				t.Error("it was carried out without being confirmed")
 			}
 			clitest.Wants(t, r.Run(strings.Fields(command)...), 1, "nothing was done", "--yes")
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "-o", "json")...), 1, "nothing was done", "--yes")
 
-			r.Hold = nil
+			r.BeforeSend = nil
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "--yes")...), 0, "4 done")
 			got := r.lastPlanRequest()
 			if diff := cmp.Diff(want, got.GetOperation(), protocmp.Transform()); diff != "" {
@@ -140,7 +140,7 @@ func TestImageOperationsAskForWhatIsTyped(t *testing.T) {
 func TestDryPruneReachesNoHost(t *testing.T) {
 	r := newRig(t)
 	scenes["prune"](r.Fake)
-	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
+	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Wants(t, r.Run("images", "prune", "--dry-run", "--yes"), 0, "1 template to remove, 2 image files to remove.   hlctl images prune")
 	r.Planned = &homelabv1.Plan{Notes: prunePlan().GetNotes()}
 	clitest.Wants(t, r.Run("images", "prune", "--dry-run"), 0, "pve3: template 9001 of noble stays", "Nothing to remove.")
@@ -152,17 +152,17 @@ func TestPruneOfMoreThanWasShownIsNotConfirmed(t *testing.T) {
 	less := prunePlan()
 	less.Digest = "less"
 	less.Steps = less.GetSteps()[1:2]
-	r.Planned, r.Drifts = less, []*homelabv1.Plan{prunePlan()}
+	r.Planned, r.ChangedPlans = less, []*homelabv1.Plan{prunePlan()}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 1, "destroys more than you confirmed (affects image 0123456789ab on pve2 and template 9000 of noble on pve1)")
 	r.Planned = prunePlan()
-	r.Drifts = []*homelabv1.Plan{less}
+	r.ChangedPlans = []*homelabv1.Plan{less}
 	clitest.Wants(t, r.Run("images", "prune", "--yes"), 0, "image noble  removed on pve2")
 }
 
 // A transfer reports its progress every second, which is too often for a log.
 func TestTransferProgressIsThrottledInALog(t *testing.T) {
 	var out clitest.Buffer
-	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.Noon }, Columns: 80, Format: "table"}}
+	a := show.Printer{Terminal: &terminal.Terminal{Out: &out, Now: func() time.Time { return clitest.StartTime }, Columns: 80, Format: "table"}}
 	p := imageFetchPlan()
 	s := show.NewRunState(p)
 	l := a.NewView(s)
@@ -171,12 +171,12 @@ func TestTransferProgressIsThrottledInALog(t *testing.T) {
 	for second := range 26 {
 		e := &homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: "fetch/pve1/noble", Host: "pve1", Phase: "fetching",
-			Time: timestamppb.New(clitest.Noon.Add(time.Duration(second) * time.Second)), Text: fmt.Sprintf("%d MiB of 512 MiB", second*20),
+			Time: timestamppb.New(clitest.StartTime.Add(time.Duration(second) * time.Second)), Text: fmt.Sprintf("%d MiB of 512 MiB", second*20),
 		}
 		if second == 0 {
 			e.Kind = homelabv1.EventKind_EVENT_KIND_STEP_STARTED
 		}
-		l.Event(e, s.Event(e, clitest.Noon))
+		l.ShowEvent(e, s.RecordEvent(e, clitest.StartTime))
 	}
 
 	const want = `14:02:00         pve1  fetching noble
@@ -190,7 +190,7 @@ func TestTransferProgressIsThrottledInALog(t *testing.T) {
 
 func TestInterruptedFetchNamesTheImage(t *testing.T) {
 	s := show.NewRunState(imageFetchPlan())
-	s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: "fetch/pve3/noble", Host: "pve3"}, clitest.Noon)
+	s.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: "fetch/pve3/noble", Host: "pve3"}, clitest.StartTime)
 	if diff := cmp.Diff([]string{"image noble on pve3 (fetching)"}, s.ActiveGuests()); diff != "" {
 		t.Errorf("ActiveGuests (-want +got):\n%s", diff)
 	}
@@ -205,7 +205,7 @@ func TestInterruptedPruneNamesTheRunningStep(t *testing.T) {
 	}}
 	s := show.NewRunState(p)
 	tell := func(kind homelabv1.EventKind, step int) {
-		s.Event(&homelabv1.Event{Kind: kind, Step: p.GetSteps()[step].GetId(), Host: "pve1"}, clitest.Noon)
+		s.RecordEvent(&homelabv1.Event{Kind: kind, Step: p.GetSteps()[step].GetId(), Host: "pve1"}, clitest.StartTime)
 	}
 
 	tell(homelabv1.EventKind_EVENT_KIND_STEP_STARTED, 0)
@@ -225,7 +225,7 @@ func TestInterruptedPruneNamesTheRunningStep(t *testing.T) {
 func TestFetchIsNotReportedAsBusyAfterTheWait(t *testing.T) {
 	r := newRig(t)
 	r.Planned = &homelabv1.Plan{Digest: "none", Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "", "pve1", "step fetch/pve1/noble is in flight")}}
-	r.Drifts = []*homelabv1.Plan{{Digest: "none", Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_UNCHANGED, "", "pve1", "holds image noble already")}}}
+	r.ChangedPlans = []*homelabv1.Plan{{Digest: "none", Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_UNCHANGED, "", "pve1", "holds image noble already")}}}
 	got := r.Run("images", "fetch", "--yes")
 	clitest.Wants(t, got, 0, "pve1: holds image noble already", "Nothing to do.")
 	clitest.Lacks(t, got.Out, "busy", "skipped")

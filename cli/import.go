@@ -117,7 +117,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 		return err
 	}
 
-	vms, left, err := importer.Choose(resp, file.Imported(), do.vmid, do.host)
+	vms, left, err := importer.ChooseVMs(resp, file.SpecWithoutUnchecked(), do.vmid, do.host)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 	}
 	vms = slices.DeleteFunc(vms, func(vm importer.VM) bool { return file.GuestOf(vm) != "" && !fact.IsYes(vm.K3s.GetLooked()) })
 	if len(vms) == 0 && do.vmid != 0 {
-		_, _, err := importer.Choose(resp, file.Spec, do.vmid, do.host) // the error names the entry
+		_, _, err := importer.ChooseVMs(resp, file.Spec, do.vmid, do.host) // the error names the entry
 		return err
 	}
 
@@ -152,13 +152,13 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 func fetchInventory(ctx context.Context, env *command.Env, do importOptions) (importer.Inventory, error) {
 	if do.api.URL == "" {
 		status, err := env.Status(ctx, true, false)
-		return importer.OfFleet(status), err
+		return importer.FleetInventory(status), err
 	}
 	read, err := do.api.Read(ctx, env, env.SSHOptions(do.login))
 	if err != nil {
 		return importer.Inventory{}, err
 	}
-	return importer.OfCluster(read.Cluster), nil
+	return importer.ClusterInventory(read.Cluster), nil
 }
 
 // inspectK3s reads the k3s in the VMs to import, and in the servers that the file has already.
@@ -210,7 +210,7 @@ func printImport(term *terminal.Terminal, from importer.Inventory, file importer
 	case term.Format == "json":
 		docs := []importDoc{}
 		for _, g := range im.Guests {
-			docs = append(docs, importDoc{g.Name, g.VM.Host.GetName(), g.VM.GetVmid(), terminal.List(g.Notes), g.Entry()})
+			docs = append(docs, importDoc{g.Name, g.VM.Host.GetName(), g.VM.GetVmid(), terminal.EmptyIfNil(g.Notes), g.Entry()})
 		}
 		return term.Print(docs, nil)
 	default:
@@ -227,7 +227,7 @@ func printImport(term *terminal.Terminal, from importer.Inventory, file importer
 // one.
 func showImportNextSteps(term *terminal.Terminal, im *importer.Import, do importOptions, whole bool) {
 	say := func(format string, args ...any) { fmt.Fprintf(term.ErrOut, format+"\n", args...) }
-	switch line := im.Line(); {
+	switch line := im.InsertionLine(); {
 	case do.write:
 		say("%s now has %s.", do.file, terminal.Plural(len(im.Guests), "more guest", "more guests"))
 	case whole:
@@ -241,7 +241,7 @@ func showImportNextSteps(term *terminal.Terminal, im *importer.Import, do import
 	for _, line := range im.Findings {
 		say("%s", term.Wrap(line, 0))
 	}
-	if im.Open() {
+	if im.HasFaults() {
 		say("First resolve the comments, then check the file: hlctl validate -f %s", do.file)
 	}
 

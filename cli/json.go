@@ -41,11 +41,11 @@ type retainedDiskDoc struct {
 	// Held says why the disk does not expire.
 	Held string `json:"held,omitempty"`
 	// Fixes is set only in a status.
-	WaysOut []fixDoc `json:"waysOut,omitempty"`
+	Fixes []fixDoc `json:"waysOut,omitempty"`
 }
 
 func retainedDiskJSON(k *homelabv1.KeptDisk) retainedDiskDoc {
-	return retainedDiskDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimestampOrNull(k.GetUntil()), k.GetHeld(), fixesJSON(remediation.Of(k.GetWaysOut()))}
+	return retainedDiskDoc{k.GetGuest(), k.GetHost(), k.GetVmid(), k.GetStorage(), k.GetSizeBytes(), terminal.TimestampOrNull(k.GetUntil()), k.GetHeld(), fixesJSON(remediation.FromProtos(k.GetWaysOut()))}
 }
 
 // unknownDoc is a host that could not be asked, with the reason.
@@ -77,15 +77,15 @@ type fixDoc struct {
 	Next  *fixDoc  `json:"next,omitempty"`
 }
 
-func fixesJSON(ways []remediation.Way) []fixDoc {
+func fixesJSON(fixes []remediation.Fix) []fixDoc {
 	docs := []fixDoc{}
-	for _, w := range ways {
+	for _, w := range fixes {
 		docs = append(docs, fixJSON(w))
 	}
 	return docs
 }
 
-func fixJSON(w remediation.Way) fixDoc {
+func fixJSON(w remediation.Fix) fixDoc {
 	doc := fixDoc{
 		Kind: human.Word(w.Kind, "WAY_KIND_"), Purpose: w.Purpose, Because: w.Because, Args: w.Argv(),
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value, Until: terminal.TimeOrNull(w.Until),

@@ -68,13 +68,13 @@ Exit code 3 if the k3s API does not respond.`,
 				}
 
 				docs := clusterNodesJSON(resp)
-				silent := clusterExitError(resp)
+				unreachable := clusterExitError(resp)
 				err = env.Print(docs, func() {
-					if len(docs) > 0 || silent == nil {
+					if len(docs) > 0 || unreachable == nil {
 						showNodes(env, docs)
 					}
 				})
-				return cmp.Or(err, silent)
+				return cmp.Or(err, unreachable)
 			},
 		},
 		kubeconfigCommand(env),

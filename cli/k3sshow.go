@@ -20,7 +20,7 @@ import (
 
 func showNodes(env *command.Env, docs []clusterNodeDoc) {
 	if len(docs) == 0 {
-		env.Println("No nodes were found.  " + env.Line(remediation.K3sStatus))
+		env.Println("No nodes were found.  " + env.CommandLine(remediation.K3sStatus))
 		return
 	}
 
@@ -56,7 +56,7 @@ func showNodes(env *command.Env, docs []clusterNodeDoc) {
 		}
 		rows = append(rows, row)
 	}
-	env.Table(heading, rows)
+	env.PrintTable(heading, rows)
 }
 
 // fsyncCell shows how long an etcd member waits for its disk. seconds is nil if that is unknown.
@@ -97,12 +97,12 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 				rows[i] = slices.Delete(rows[i], 1, 2)
 			}
 		}
-		term.Table(heading, rows)
+		term.PrintTable(heading, rows)
 	}
 
 	term.Printf("\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
-		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.OnClock(at, term.Now()), cmp.Or(human.Enumerate(c.GetLastSnapshotOn()), "a removed host"))
+		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.FormatTime(at, term.Now()), cmp.Or(human.Enumerate(c.GetLastSnapshotOn()), "a removed host"))
 		term.Println(term.Wrap(text, 0))
 	}
 }

@@ -79,7 +79,7 @@ func TestCommonFirstGuessesWorkOrGetSuggestions(t *testing.T) {
 }
 
 // With an endpoint in the Spec, another kubeconfig would have the same address.
-func TestOnlyAKubeconfigOfOneServerIsWorthRepeating(t *testing.T) {
+func TestKubeconfigSuggestsRefetchOnlyWithoutEndpoint(t *testing.T) {
 	status := healthyStatus()
 	node := status.GetCluster().GetNodes()[0]
 	node.Name = "k3s-1"

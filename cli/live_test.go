@@ -122,13 +122,13 @@ func eventually(seen func() bool) bool {
 }
 
 // terminalSession is hlctl running on a terminal of a given size.
-type screenOf struct {
+type terminalSession struct {
 	screen
 	keys *os.File
 	done chan int
 }
 
-func (r *rig) onTerminal(ctx context.Context, rows, columns uint16, args ...string) *screenOf {
+func (r *rig) onTerminal(ctx context.Context, rows, columns uint16, args ...string) *terminalSession {
 	r.T.Helper()
 	r.T.Chdir(r.Dir)
 	r.T.Setenv("TERM", "xterm-256color")
@@ -140,7 +140,7 @@ func (r *rig) onTerminal(ctx context.Context, rows, columns uint16, args ...stri
 		r.T.Fatal(err)
 	}
 
-	term := &screenOf{keys: master, done: make(chan int, 1)}
+	term := &terminalSession{keys: master, done: make(chan int, 1)}
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
@@ -166,7 +166,7 @@ func (r *rig) onTerminal(ctx context.Context, rows, columns uint16, args ...stri
 	return term
 }
 
-func (t *screenOf) same(tt *testing.T, what, want string) {
+func (t *terminalSession) wantScreen(tt *testing.T, what, want string) {
 	tt.Helper()
 	want = strings.TrimPrefix(want, "\n")
 	if !eventually(func() bool { return t.String() == want }) {
@@ -180,7 +180,7 @@ func (r *rig) pauseAt(kind homelabv1.EventKind, steps ...string) (release func()
 	for _, s := range steps {
 		gates[s] = make(chan struct{})
 	}
-	r.Hold = func(ctx context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(ctx context.Context, part *controllerv1.ApplyResponse) {
 		e := part.GetEvent()
 		if gate := gates[e.GetStep()]; gate != nil && e.GetKind() == kind {
 			select {
@@ -225,7 +225,7 @@ func TestLiveView(t *testing.T) {
 
 	term.waitForText(t, "fetching   48 MiB", 2)
 	r.Clock.Add(3 * time.Second)
-	term.same(t, "while images are fetched", livePlan+`noble  pve1  fetching   48 MiB of 96 MiB, 16 MiB/s, 0:03 left, from pve2   0:03
+	term.wantScreen(t, "while images are fetched", livePlan+`noble  pve1  fetching   48 MiB of 96 MiB, 16 MiB/s, 0:03 left, from pve2   0:03
 noble  pve2  fetching   48 MiB of 96 MiB, 16 MiB/s, 0:03 left, from pve2   0:03
 k3s-1  pve1  waiting    for image noble
 k3s-2  pve1  waiting    for image noble
@@ -237,7 +237,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 	release()
 	term.waitForText(t, "cloud-init running", 3)
 	r.Clock.Add(12 * time.Second)
-	term.same(t, "while guests boot", livePlan+`k3s-1  pve1  booting    guest agent answers, cloud-init running 0:12 / max 1:02
+	term.wantScreen(t, "while guests boot", livePlan+`k3s-1  pve1  booting    guest agent answers, cloud-init running 0:12 / max 1:02
 k3s-2  pve1  booting    guest agent answers, cloud-init running 0:12 / max 1:02
 k3s-3  pve2  booting    guest agent answers, cloud-init running 0:12 / max 1:02
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
@@ -247,7 +247,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 	release()
 	term.waitForText(t, "promoted", 1)
 	r.Clock.Add(9 * time.Second)
-	term.same(t, "while one joins", livePlan+`k3s-1  pve1  created, new cluster                                          0:50
+	term.wantScreen(t, "while one joins", livePlan+`k3s-1  pve1  created, new cluster                                          0:50
 k3s-2  pve1  joining    waiting to be promoted from learner     0:09 / max 0:44
 k3s-3  pve2  waiting    for k3s-2
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
@@ -258,7 +258,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 	if code := <-term.done; code != exit.Partial {
 		t.Errorf("exit code = %d, want %d", code, exit.Partial)
 	}
-	term.same(t, "at the end", livePlan+`image noble  fetched on 2 hosts    0:06
+	term.wantScreen(t, "at the end", livePlan+`image noble  fetched on 2 hosts    0:06
 k3s-1        created, new cluster  0:50   (boot 0:31, new cluster 0:14)
 k3s-2        created and joined    1:12   (boot 0:31, join 0:22)
 k3s-3        created and joined    1:34   (boot 0:31, join 0:22)
@@ -301,7 +301,7 @@ func TestLiveViewIsNotShownWithNothingToDo(t *testing.T) {
 	if code := <-term.done; code != 0 {
 		t.Errorf("exit %d", code)
 	}
-	term.same(t, "all of it", "All 5 guests healthy, nothing to do.  (0.2 s)\n")
+	term.wantScreen(t, "all of it", "All 5 guests healthy, nothing to do.  (0.2 s)\n")
 	if strings.Contains(term.raw.String(), "\x1b") {
 		t.Error("the cursor was moved for nothing")
 	}
@@ -318,7 +318,7 @@ func TestCtrlCClearsTheLiveView(t *testing.T) {
 	if code := <-term.done; code != exit.Failed {
 		t.Errorf("exit %d", code)
 	}
-	term.same(t, "all of it", `
+	term.wantScreen(t, "all of it", `
 k3s-4  on pve4
   ~ start       stopped since 14:02 (qm stop by root@pam)
 k3s-5  on pve5
@@ -358,14 +358,14 @@ k3s-5  on pve5
 Do it? Type k3s-2 to destroy it: k3s-2
 `
 	term.waitForText(t, "destroying", 1)
-	term.same(t, "while it is destroyed", shown+`k3s-2  pve2  destroying                                                    0:00
+	term.wantScreen(t, "while it is destroyed", shown+`k3s-2  pve2  destroying                                                    0:00
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 -- 5 of 10 steps, 0:00
 `)
 
 	release()
 	term.waitForText(t, "promoted", 1)
-	term.same(t, "while it joins", shown+`k3s-2  pve2  joining    waiting to be promoted from learner     0:00 / max 0:44
+	term.wantScreen(t, "while it joins", shown+`k3s-2  pve2  joining    waiting to be promoted from learner     0:00 / max 0:44
 k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 -- 9 of 10 steps, 0:00
 `)
@@ -374,7 +374,7 @@ k3s-5  pve5  skipped    host silent since 13:58 (4 min)
 	if code := <-term.done; code != exit.Partial {
 		t.Errorf("exit code = %d, want %d", code, exit.Partial)
 	}
-	term.same(t, "at the end", shown+`k3s-2  recreated and joined  1:07   (boot 0:31, join 0:22)
+	term.wantScreen(t, "at the end", shown+`k3s-2  recreated and joined  1:07   (boot 0:31, join 0:22)
 k3s-5  skipped                      host silent since 13:58 (4 min)
 1 done, 3 unchanged, 1 skipped in 1:07.
 Partial: run the command again when pve5 is back.
@@ -386,7 +386,7 @@ func TestLiveViewWhileWaitingForAnUnhealthyGuest(t *testing.T) {
 	r := newRig(t)
 	scenes["ripens"](r.Fake)
 	gate := make(chan struct{})
-	r.Hold = func(ctx context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(ctx context.Context, part *controllerv1.ApplyResponse) {
 		if part.GetChangedPlan() != nil {
 			select {
 			case <-gate:
@@ -398,7 +398,7 @@ func TestLiveViewWhileWaitingForAnUnhealthyGuest(t *testing.T) {
 	term := r.onTerminal(t.Context(), 60, 80, "apply")
 	term.waitForText(t, "-- waiting", 1)
 	r.Clock.Add(70 * time.Second)
-	term.same(t, "while it waits", `
+	term.wantScreen(t, "while it waits", `
 k3s-2  pve2  waiting    until 14:05: guest agent and SSH silent since 14:00 ...
 -- waiting: k3s-2 guest agent and SSH silent since 14:00 (2 ... 1:10 / max 3:00
 `)

@@ -18,7 +18,7 @@ func (e *execution) chainRuns(ctx context.Context) error {
 	if err := e.confirmAndRun(ctx); err != nil {
 		return err
 	}
-	if !finishesRecreationFirst(e.plan) && !show.Renames(e.plan) {
+	if !finishesRecreationFirst(e.plan) && !show.RenamesGuest(e.plan) {
 		return nil
 	}
 
@@ -28,7 +28,7 @@ func (e *execution) chainRuns(ctx context.Context) error {
 	}
 	defer next.controller.Close()
 
-	if show.Renames(e.plan) && len(next.plan.GetSteps()) == 0 {
+	if show.RenamesGuest(e.plan) && len(next.plan.GetSteps()) == 0 {
 		return nil
 	}
 	return next.confirmAndRun(ctx)
@@ -40,7 +40,7 @@ func (e *execution) chainClusterRuns(ctx context.Context, apply *request, o appl
 	if err := e.confirmAndRun(ctx); err != nil {
 		return err
 	}
-	showPhaseHeading(e.env.Terminal, "\nPhase 2 of 2: "+e.options.secondPart)
+	showPhaseHeading(e.env.Terminal, "\nPhase 2 of 2: "+e.options.secondPhase)
 	next, err := newExecution(ctx, e.env, apply, o)
 	if err != nil {
 		return err

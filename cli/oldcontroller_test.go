@@ -36,8 +36,8 @@ func TestCommandContinuesAfterFinishingAnInterruptedRecreation(t *testing.T) {
 			later.Cause = cause
 			r.Planned.Notes = append(r.Planned.Notes, later)
 			clitest.Wants(t, r.Run("guests", "recreate", "--outdated", "--yes"), 0, "1 done")
-			if len(r.Asked) != plans {
-				t.Errorf("planned %d times, not %d", len(r.Asked), plans)
+			if len(r.PlanRequests) != plans {
+				t.Errorf("planned %d times, not %d", len(r.PlanRequests), plans)
 			}
 		})
 	}
@@ -48,8 +48,8 @@ func TestHlctlAsksAnOldControllerForEachPhaseOfARestore(t *testing.T) {
 	r.Planned = forgetPlan()
 	clitest.Wants(t, r.Run("k3s", "restore", "before", "--yes", "--confirm", "homelab"), 0, "Phase 1 of 2", "Phase 2 of 2")
 
-	if len(r.Kept) != 2 {
-		t.Errorf("runs = %v, want 2", len(r.Kept))
+	if len(r.RunRecords) != 2 {
+		t.Errorf("runs = %v, want 2", len(r.RunRecords))
 	}
 	if got := r.Applied.GetOperation(); got != nil {
 		t.Errorf("operation of the last run = %v, want nil", got)
@@ -65,7 +65,7 @@ func TestHlctlAsksAnOldControllerForEachPhaseOfARestore(t *testing.T) {
 func TestHlctlAsksAnOldControllerForTheChangesAfterARename(t *testing.T) {
 	r := newRig(t)
 	r.Planned = renamePlan()
-	r.Hold = func(_ context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(_ context.Context, part *controllerv1.ApplyResponse) {
 		if part.GetSummary() != nil {
 			r.Mu.Lock()
 			defer r.Mu.Unlock()
@@ -73,7 +73,7 @@ func TestHlctlAsksAnOldControllerForTheChangesAfterARename(t *testing.T) {
 		}
 	}
 	clitest.Wants(t, r.Run("apply", "--yes"), 0, "1 to rename", "1 to stop")
-	if len(r.Kept) != 2 {
-		t.Errorf("%d runs", len(r.Kept))
+	if len(r.RunRecords) != 2 {
+		t.Errorf("%d runs", len(r.RunRecords))
 	}
 }

@@ -25,13 +25,13 @@ import (
 func (r *rig) lastPlanRequest() *controllerv1.PlanRequest {
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
-	if len(r.Asked) == 0 {
+	if len(r.PlanRequests) == 0 {
 		return nil
 	}
-	return r.Asked[len(r.Asked)-1]
+	return r.PlanRequests[len(r.PlanRequests)-1]
 }
 
-func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
+func TestOperationCommandsSendTheirKind(t *testing.T) {
 	op := func(kind controllerv1.OperationKind, guest string) *controllerv1.Operation {
 		return &controllerv1.Operation{Kind: kind, Guest: guest}
 	}
@@ -56,13 +56,13 @@ func TestOperationsAskForWhatTheyAreNamedAfter(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			r := newRig(t)
 			r.Planned = stopPlan()
-			r.Hold = func(context.Context, *controllerv1.ApplyResponse) {
+			r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) {
 				t.Error("it was carried out without being confirmed")
 			}
 			clitest.Wants(t, r.Run(strings.Fields(command)...), 1, "nothing was done", "--yes")
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "-o", "json")...), 1, "nothing was done", "--yes")
 
-			r.Hold = nil
+			r.BeforeSend = nil
 			clitest.Wants(t, r.Run(append(strings.Fields(command), "--yes", "--destroy", "a,b")...), 0, "1 done")
 			got := r.lastPlanRequest()
 			if diff := cmp.Diff(want, got.GetOperation(), protocmp.Transform()); diff != "" {
@@ -108,30 +108,30 @@ func TestDrainSaysThatItsHostHasTheOnlyController(t *testing.T) {
 // The disk is shown in the plan that retains it, in status, and in the plan that restores it.
 func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	r := newRig(t)
-	kept := &homelabv1.KeptDisk{
+	retained := &homelabv1.KeptDisk{
 		Guest: "web", Host: "pve1", Vmid: 250, Slot: "scsi0", Storage: "local-lvm", SizeBytes: 20 << 30,
 		Until: timestamppb.New(time.Date(2026, 11, 29, 12, 0, 0, 0, time.UTC)),
 	}
-	keeps := func(s *homelabv1.Step) *homelabv1.Step { s.Kept = kept; return s }
-	r.Planned = namedPlan("recreate", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")), step("create/pve1/web", "", "destroy/pve1/web"))
+	keeps := func(s *homelabv1.Step) *homelabv1.Step { s.Kept = retained; return s }
+	r.Planned = operationPlan("recreate", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")), step("create/pve1/web", "", "destroy/pve1/web"))
 	clitest.Wants(t, r.Run("guests", "recreate", "web"), 1, "the old system disk is retained until 2026-11-29", "retain the system disk in VM 250 (20 GiB on local-lvm), destroy VM 201")
-	r.Planned = namedPlan("delete", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")))
+	r.Planned = operationPlan("delete", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")))
 	clitest.Wants(t, r.Run("guests", "delete", "web"), 1, "destroys VM 201; its system disk is retained until 2026-11-29")
-	r.Planned = namedPlan("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
+	r.Planned = operationPlan("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
 		keeps(step("attach/pve1/web", "its system disk of generation 1 comes back", "detach/pve1/web")), step("start/pve1/web", "", "attach/pve1/web"))
 	clitest.Wants(t, r.Run("guests", "undo", "web"), 1, "undo        its system disk of generation 1 comes back", "retain the current system disk in VM 250", "restore\n", "the old system disk from VM 250", "1 guest to roll back to the old system disk.")
-	r.Planned = namedPlan("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
+	r.Planned = operationPlan("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
-	r.Fleet.Kept = []*homelabv1.KeptDisk{kept}
+	r.Fleet.Kept = []*homelabv1.KeptDisk{retained}
 	clitest.Wants(t, r.Run("status"), 0, "2026-11-29  hlctl help guests undo")
-	kept.WaysOut = remediation.Messages([]remediation.Way{remediation.Undo.To("to get it back", "web")})
+	retained.WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Undo.To("to get it back", "web")})
 	clitest.Wants(t, r.Run("status"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
-	kept.WaysOut = remediation.Messages([]remediation.Way{remediation.Apply.To("to create it").Then(remediation.Undo, "web")})
+	retained.WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Apply.To("to create it").Then(remediation.Undo, "web")})
 	clitest.Wants(t, r.Run("status"), 0, "blocked (see below)", "to create it: hlctl apply")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
 }
 
-func TestApplyAndPlanTellWhoIsConfirmedByName(t *testing.T) {
+func TestApplyAndPlanSendConfirmedNames(t *testing.T) {
 	r := newRig(t)
 	scenes["by name"](r.Fake)
 	for _, command := range []string{"plan", "apply"} {
@@ -153,7 +153,7 @@ func TestApplyIsNotSentWithoutTheConfirmedName(t *testing.T) {
 	r := newRig(t)
 	scenes["by name"](r.Fake)
 	r.Planned.ByName = []string{"k3s-2", "media"}
-	r.Hold = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
+	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the destruction of k3s-2 and media must be confirmed by name", "--yes --destroy k3s-2,media")
 	clitest.Wants(t, r.Run("apply", "--yes", "--destroy", "k3s-2"), 1, "the destruction of media must be confirmed by name")
 	typed := func(text string) clitest.Result {
@@ -162,7 +162,7 @@ func TestApplyIsNotSentWithoutTheConfirmedName(t *testing.T) {
 	clitest.Wants(t, typed("k3s-2\nk3s-2\n"), 1, `nothing was done: "k3s-2" is not media`)
 	clitest.Wants(t, typed("k3s-2\n"), 1, `nothing was done: "" is not media`)
 	clitest.Wants(t, typed("yes\n"), 1, `nothing was done: "yes" is not k3s-2`)
-	r.Hold = nil
+	r.BeforeSend = nil
 	clitest.Wants(t, typed("k3s-2\nmedia\n"), 3, "recreated and joined")
 }
 
@@ -171,7 +171,7 @@ func TestNamesAreAskedAgainForAnotherPlan(t *testing.T) {
 	scenes["by name"](r.Fake)
 	other := planConfirmedByName(recreationPlan())
 	other.Digest = "another"
-	r.Drifts = []*homelabv1.Plan{other}
+	r.ChangedPlans = []*homelabv1.Plan{other}
 	got := r.RunWith(t.Context(), strings.NewReader("k3s-2\n\n"), func(a *command.Env) { a.InIsTerm = true }, "apply")
 	clitest.Wants(t, got, 1, "Something changed since the plan was made", `nothing was done: "" is not k3s-2`)
 }
@@ -184,25 +184,25 @@ func TestYesPlansAgainOnce(t *testing.T) {
 	two.Digest = "second"
 	three.Digest = "third"
 	r.Planned = one
-	r.Drifts = []*homelabv1.Plan{two}
+	r.ChangedPlans = []*homelabv1.Plan{two}
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, "Something changed since the plan was made", "recreated and joined")
 	r.Planned = one
-	r.Drifts = []*homelabv1.Plan{two, three}
+	r.ChangedPlans = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
 	r.Planned = recentlyUnreachablePlan()
-	r.Drifts = []*homelabv1.Plan{two, three}
+	r.ChangedPlans = []*homelabv1.Plan{two, three}
 	clitest.Wants(t, r.Run("apply", "--yes"), 3, "The wait is over, and this is the updated plan", "Something changed since the plan was made", "recreated and joined")
 	r.Planned = recentlyUnreachablePlan()
-	r.Drifts = []*homelabv1.Plan{two, three, one}
+	r.ChangedPlans = []*homelabv1.Plan{two, three, one}
 	clitest.Wants(t, r.Run("apply", "--yes"), 1, "the plan kept changing")
 }
 
 // If a controller starts a plan that was not confirmed, hlctl cancels the call before it shows the run.
-func TestRunThatDestroysMoreIsLeft(t *testing.T) {
+func TestRunThatDestroysMoreIsCancelled(t *testing.T) {
 	r := newRig(t)
-	r.Planned, r.Drifts, r.Rash = oneHostOffPlan(), []*homelabv1.Plan{recreationPlan()}, true
+	r.Planned, r.ChangedPlans, r.SkipsConfirmation = oneHostOffPlan(), []*homelabv1.Plan{recreationPlan()}, true
 	left := make(chan struct{})
-	r.Hold = func(ctx context.Context, part *controllerv1.ApplyResponse) {
+	r.BeforeSend = func(ctx context.Context, part *controllerv1.ApplyResponse) {
 		switch {
 		case part.GetPlan() != nil:
 			context.AfterFunc(ctx, func() { close(left) }) // possibly before the first event
@@ -226,7 +226,7 @@ func TestDestroysMore(t *testing.T) {
 		for _, volid := range volids {
 			s.Loss.Volumes = append(s.Loss.Volumes, &homelabv1.Volume{Volid: volid})
 		}
-		return namedPlan("", s)
+		return operationPlan("", s)
 	}
 
 	forget := destroy("pve1", "gone", 0)
@@ -240,22 +240,22 @@ func TestDestroysMore(t *testing.T) {
 		shown, now *homelabv1.Plan
 		want       string
 	}{
-		"nothing":                 {namedPlan(""), namedPlan(""), ""},
-		"the same":                {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 201)), ""},
-		"less":                    {namedPlan("", destroy("pve1", "a", 201)), namedPlan(""), ""},
-		"the rest of the same VM": {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", undo), ""},
+		"nothing":                 {operationPlan(""), operationPlan(""), ""},
+		"the same":                {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", destroy("pve1", "a", 201)), ""},
+		"less":                    {operationPlan("", destroy("pve1", "a", 201)), operationPlan(""), ""},
+		"the rest of the same VM": {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", undo), ""},
 		"one more volume":         {withVolumes("tank:vm-201-disk-0"), withVolumes("tank:vm-201-disk-0", "tank:vm-201-disk-1"), "a"},
-		"one more":                {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
-		"another instead":         {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "b", 202)), "b"},
-		"another VM of the guest": {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve1", "a", 301)), "a"},
-		"on another host":         {namedPlan("", destroy("pve1", "a", 201)), namedPlan("", destroy("pve2", "a", 201)), "a"},
-		"any step that destroys":  {namedPlan(""), namedPlan("", flagged), "b"},
-		"what a wait announced":   {waiting, namedPlan("", destroy("pve1", "a", 201)), ""},
-		"what no wait announced":  {waiting, namedPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
-		"what is only forgotten":  {namedPlan(""), namedPlan("", forget), ""},
-		"what somebody works on":  {&homelabv1.Plan{Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "a", "pve1", "in flight")}}, namedPlan("", destroy("pve1", "a", 201)), ""},
-		"what is only skipped":    {&homelabv1.Plan{Notes: []*homelabv1.Note{unreachableNote("a", "pve1")}}, namedPlan("", destroy("pve1", "a", 201)), "a"},
-		"two":                     {namedPlan(""), namedPlan("", destroy("pve1", "b", 202), destroy("pve1", "a", 201)), "a and b"},
+		"one more":                {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
+		"another instead":         {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", destroy("pve1", "b", 202)), "b"},
+		"another VM of the guest": {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", destroy("pve1", "a", 301)), "a"},
+		"on another host":         {operationPlan("", destroy("pve1", "a", 201)), operationPlan("", destroy("pve2", "a", 201)), "a"},
+		"any step that destroys":  {operationPlan(""), operationPlan("", flagged), "b"},
+		"what a wait announced":   {waiting, operationPlan("", destroy("pve1", "a", 201)), ""},
+		"what no wait announced":  {waiting, operationPlan("", destroy("pve1", "a", 201), destroy("pve1", "b", 202)), "b"},
+		"what is only forgotten":  {operationPlan(""), operationPlan("", forget), ""},
+		"what somebody works on":  {&homelabv1.Plan{Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_BUSY, "a", "pve1", "in flight")}}, operationPlan("", destroy("pve1", "a", 201)), ""},
+		"what is only skipped":    {&homelabv1.Plan{Notes: []*homelabv1.Note{unreachableNote("a", "pve1")}}, operationPlan("", destroy("pve1", "a", 201)), "a"},
+		"two":                     {operationPlan(""), operationPlan("", destroy("pve1", "b", 202), destroy("pve1", "a", 201)), "a and b"},
 	} {
 		if got := show.DestroysMore(c.shown, c.now); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -263,7 +263,7 @@ func TestDestroysMore(t *testing.T) {
 	}
 }
 
-func TestRestartsCanBeLeftForLater(t *testing.T) {
+func TestRestartsCanBeDeferred(t *testing.T) {
 	r := newRig(t)
 	r.Planned = settingsChangePlan()
 	clitest.Wants(t, r.Run("plan", "--no-restart"), 2, "hlctl apply -f homelab.yaml --no-restart")
@@ -298,7 +298,7 @@ func TestEveryActionHasWords(t *testing.T) {
 		if effect == nil {
 			t.Fatalf("%s has no effect, want one", name)
 		}
-		if effect.Mark == "" || effect.Did == "" {
+		if effect.Mark == "" || effect.PastTense == "" {
 			t.Errorf("%s: effect = %+v, want Mark and Did set", name, effect)
 		}
 		if len(effect.Word) > 11 {
@@ -311,7 +311,7 @@ func TestEveryActionHasWords(t *testing.T) {
 		if kind == homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED || kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED {
 			continue
 		}
-		if show.Notes[kind].Word == "" {
+		if show.NoteStyles[kind].Word == "" {
 			t.Errorf("%s has no word", name)
 		}
 	}
@@ -365,7 +365,7 @@ func TestEffectOfAGuestsSteps(t *testing.T) {
 }
 
 // A snapshot step may have no guest, and a step may destroy an empty placeholder VM.
-func TestStepsOfNoGuest(t *testing.T) {
+func TestStepsWithoutAGuest(t *testing.T) {
 	r := newRig(t)
 	r.Planned = snapshotPlan()
 	r.Planned.Steps[0].Guest = ""
@@ -374,7 +374,7 @@ func TestStepsOfNoGuest(t *testing.T) {
 	placeholder := step("destroy/pve3/k3s-3", "it holds nothing")
 	placeholder.Vmid = 9003
 	placeholder.HolderVmid = 9003
-	r.Planned = namedPlan("holder", placeholder)
+	r.Planned = operationPlan("holder", placeholder)
 	got := r.Run("orphans", "--delete")
 	clitest.Wants(t, got, 1, "destroys the empty placeholder VM 9003")
 	if strings.Contains(got.Out, "system disk") {
@@ -383,11 +383,11 @@ func TestStepsOfNoGuest(t *testing.T) {
 }
 
 // A guest that is gone is forgotten, and nothing is destroyed.
-func TestDeletionOfWhatIsGone(t *testing.T) {
+func TestDeletionOfAMissingGuest(t *testing.T) {
 	r := newRig(t)
 	s := step("destroy/pve2/k3s-2", "there is no VM of it; what is remembered of it is forgotten")
 	s.Destroys = false
-	r.Planned = planConfirmedByName(namedPlan("gone", s))
+	r.Planned = planConfirmedByName(operationPlan("gone", s))
 	got := r.Run("guests", "delete", "k3s-2", "--yes", "--destroy", "k3s-2")
 	clitest.Wants(t, got, 0, "! delete      there is no VM of it", "k3s-2  deleted")
 	if strings.Contains(got.Out, "destroys") {
@@ -395,7 +395,7 @@ func TestDeletionOfWhatIsGone(t *testing.T) {
 	}
 }
 
-func TestOperationThatIsNothingToDoSaysWhy(t *testing.T) {
+func TestOperationWithoutStepsSaysWhy(t *testing.T) {
 	r := newRig(t)
 	r.Planned = &homelabv1.Plan{Digest: "x", Notes: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-2", "pve2", "it runs already")}}
 	got := r.Run("guests", "start", "k3s-2")
@@ -406,7 +406,7 @@ func TestOperationThatIsNothingToDoSaysWhy(t *testing.T) {
 }
 
 // A plan without steps is not shown before it is carried out.
-func TestApplyWithNothingToDoSaysWhatIsLeftAsItIs(t *testing.T) {
+func TestApplyWithoutStepsShowsNotes(t *testing.T) {
 	const drift, told = "differs from the Spec: memory 4 GiB, wanted 5 GiB", "k3s-2: differs from the Spec: memory 4 GiB, wanted 5 GiB\n"
 	r := newRig(t)
 	r.Planned = healthyPlan()

@@ -20,10 +20,10 @@ import (
 
 // orphansDoc is the JSON output of hlctl orphans.
 type orphansDoc struct {
-	Orphans []orphanDoc       `json:"orphans"`
-	Holders []placeholderDoc  `json:"holders"`
-	Kept    []retainedDiskDoc `json:"kept"`
-	Unknown []unknownDoc      `json:"unknown"`
+	Orphans      []orphanDoc       `json:"orphans"`
+	Placeholders []placeholderDoc  `json:"holders"`
+	Retained     []retainedDiskDoc `json:"kept"`
+	Unknown      []unknownDoc      `json:"unknown"`
 }
 
 // orphanDoc is a volume without a VM. Ours is null if the owner is unknown.
@@ -48,7 +48,7 @@ type placeholderDoc struct {
 }
 
 func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
-	doc := orphansDoc{Orphans: []orphanDoc{}, Holders: []placeholderDoc{}, Kept: []retainedDiskDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
+	doc := orphansDoc{Orphans: []orphanDoc{}, Placeholders: []placeholderDoc{}, Retained: []retainedDiskDoc{}, Unknown: unknownJSON(resp.GetUnknown())}
 	for _, o := range resp.GetOrphans() {
 		doc.Orphans = append(doc.Orphans, orphanDoc{
 			Host: o.GetHost(), Volume: o.GetVolid(), VMID: numberOrNull(o.GetVmid()), Storage: o.GetStorage(), Bytes: numberOrNull(o.GetSizeBytes()),
@@ -61,11 +61,11 @@ func orphansJSON(resp *controllerv1.OrphansResponse) orphansDoc {
 		for _, d := range h.GetDisks() {
 			placeholder.Disks = append(placeholder.Disks, diskDoc{d.GetSlot(), d.GetStorage(), numberOrNull(d.GetSizeBytes())})
 		}
-		doc.Holders = append(doc.Holders, placeholder)
+		doc.Placeholders = append(doc.Placeholders, placeholder)
 	}
 
 	for _, k := range resp.GetKept() {
-		doc.Kept = append(doc.Kept, retainedDiskJSON(k))
+		doc.Retained = append(doc.Retained, retainedDiskJSON(k))
 	}
 	return doc
 }
@@ -168,29 +168,29 @@ func showOrphanFixes(env *command.Env, resp *controllerv1.OrphansResponse) {
 	switch {
 	case needed == len(resp.GetHolders())+len(resp.GetKept()):
 	case needed > 0:
-		env.Println("\nTo delete one of the other VMs with its disks: " + env.Line(remediation.ClearOrphans, "VMID"))
+		env.Println("\nTo delete one of the other VMs with its disks: " + env.CommandLine(remediation.ClearOrphans, "VMID"))
 	default:
-		env.Println("\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete one: " + env.Line(remediation.ClearOrphans, "VMID"))
+		env.Println("\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete one: " + env.CommandLine(remediation.ClearOrphans, "VMID"))
 	}
 }
 
-func showRetainedDisks(term *terminal.Terminal, kept []*homelabv1.KeptDisk) {
+func showRetainedDisks(term *terminal.Terminal, retained []*homelabv1.KeptDisk) {
 	term.Println()
 	var rows [][]terminal.Cell
-	for _, k := range kept {
+	for _, k := range retained {
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
 			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, k.GetUntil().AsTime().Format(time.DateOnly)), terminal.Plain(k.GetHeld()),
 		})
 	}
-	term.Table([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", ""}, rows)
+	term.PrintTable([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", ""}, rows)
 }
 
 func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatus) {
 	env.Println()
 	var rows [][]terminal.Cell
 	for _, h := range placeholders {
-		text := "nothing; to delete the VM: " + env.Line(remediation.ClearOrphans)
+		text := "nothing; to delete the VM: " + env.CommandLine(remediation.ClearOrphans)
 		if h.GetNeeded() {
 			text = "nothing, but a volume has its VMID"
 		}
@@ -214,7 +214,7 @@ func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatu
 			"hl-holder-"+h.GetGuest(), h.GetHost(), fmt.Sprint(h.GetVmid()), text,
 		))
 	}
-	env.Table([]string{"PLACEHOLDER VM", "HOST", "VMID", "HOLDS"}, rows)
+	env.PrintTable([]string{"PLACEHOLDER VM", "HOST", "VMID", "HOLDS"}, rows)
 }
 
 func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
@@ -241,9 +241,9 @@ func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 		rows = append(rows, []terminal.Cell{terminal.Plain(o.GetHost()), terminal.Plain(o.GetVolid()), terminal.Plain(size), terminal.Plain(vmid), whose, terminal.Plain(o.GetOurs().GetReason())})
 	}
 
-	env.Table([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
+	env.PrintTable([]string{"HOST", "VOLUME", "SIZE", "VMID", "OURS", "WHY"}, rows)
 	if ours > 0 {
-		env.Printf("\n%s to homelab and can be deleted.   %s\n", terminal.Plural(ours, "volume belongs", "volumes belong"), env.Line(remediation.ClearOrphans))
+		env.Printf("\n%s to homelab and can be deleted.   %s\n", terminal.Plural(ours, "volume belongs", "volumes belong"), env.CommandLine(remediation.ClearOrphans))
 	}
 	if ours < len(orphans) {
 		env.Println("\nhomelab never deletes volumes that it may not own, because they may hold data.\nProxmox lists them under VM Disks of each storage.")

@@ -31,8 +31,8 @@ Ctrl-C, pause does not start the guests that the command has stopped.`,
 				env.Println(env.Wrap("Paused: "+resp.GetPaused(), 0))
 				for _, ended := range resp.GetEnded() {
 					env.Println(env.Wrap("Cancelled: "+ended.GetWhat()+". It will not continue after the pause.", 0))
-					for _, way := range remediation.Of(ended.GetWaysOut()) {
-						env.Println("  " + env.Wrap(way.String(), 2))
+					for _, fix := range remediation.FromProtos(ended.GetWaysOut()) {
+						env.Println("  " + env.Wrap(fix.String(), 2))
 					}
 				}
 			})

@@ -59,20 +59,20 @@ type settingDoc struct {
 }
 
 type stepDoc struct {
-	ID         string   `json:"id"`
-	Action     string   `json:"action"`
-	Guest      string   `json:"guest"`
-	Host       string   `json:"host"`
-	After      []string `json:"after"`
-	Reason     string   `json:"reason"`
-	VMID       *int32   `json:"vmid"`
-	UUID       string   `json:"uuid"`
-	Image      string   `json:"image"`
-	Generation int32    `json:"generation"`
-	Through    string   `json:"through"`
-	Destroys   bool     `json:"destroys"`
-	HolderVMID *int32   `json:"holderVmid"`
-	Slots      []string `json:"slots"`
+	ID              string   `json:"id"`
+	Action          string   `json:"action"`
+	Guest           string   `json:"guest"`
+	Host            string   `json:"host"`
+	After           []string `json:"after"`
+	Reason          string   `json:"reason"`
+	VMID            *int32   `json:"vmid"`
+	UUID            string   `json:"uuid"`
+	Image           string   `json:"image"`
+	Generation      int32    `json:"generation"`
+	Through         string   `json:"through"`
+	Destroys        bool     `json:"destroys"`
+	PlaceholderVMID *int32   `json:"holderVmid"`
+	Slots           []string `json:"slots"`
 	// For steps that involve images:
 	ImageSHA256  string `json:"imageSha256"`
 	Storage      string `json:"storage"`
@@ -85,7 +85,7 @@ type stepDoc struct {
 	// Packages is what the step downloads or installs.
 	Packages *show.PackagesDoc `json:"packages,omitempty"`
 	// Retained is the old system disk that the step retains, restores or frees.
-	Kept *retainedDiskDoc `json:"kept,omitempty"`
+	Retained *retainedDiskDoc `json:"kept,omitempty"`
 	// Loss is everything that the step may destroy. Only a step that destroys a VM has it.
 	Loss *lossDoc `json:"loss,omitempty"`
 }
@@ -105,7 +105,7 @@ type volumeDoc struct {
 }
 
 func lossJSON(l *homelabv1.Loss) *lossDoc {
-	doc := &lossDoc{Volumes: []volumeDoc{}, Incoming: []diskDoc{}, Snapshots: terminal.List(l.GetSnapshots()), Claims: terminal.List(l.GetClaims())}
+	doc := &lossDoc{Volumes: []volumeDoc{}, Incoming: []diskDoc{}, Snapshots: terminal.EmptyIfNil(l.GetSnapshots()), Claims: terminal.EmptyIfNil(l.GetClaims())}
 	for _, v := range l.GetVolumes() {
 		doc.Volumes = append(doc.Volumes, volumeDoc{v.GetVolid(), v.GetSlot(), numberOrNull(v.GetSizeBytes())})
 	}
@@ -124,12 +124,12 @@ type changeDoc struct {
 }
 
 type noteDoc struct {
-	Kind    string   `json:"kind"`
-	Guest   string   `json:"guest"`
-	Host    string   `json:"host"`
-	Text    string   `json:"text"`
-	Until   *string  `json:"until"`
-	WaysOut []fixDoc `json:"waysOut"`
+	Kind  string   `json:"kind"`
+	Guest string   `json:"guest"`
+	Host  string   `json:"host"`
+	Text  string   `json:"text"`
+	Until *string  `json:"until"`
+	Fixes []fixDoc `json:"waysOut"`
 }
 
 // decisionDoc is what a plan does with one guest, in the same word as on the screen.
@@ -147,11 +147,11 @@ func cloneWord(c homelabv1.CloneKind) string {
 }
 
 func planJSON(p *homelabv1.Plan) planDoc {
-	doc := planDoc{Digest: p.GetDigest(), Steps: []stepDoc{}, Notes: []noteDoc{}, ByName: terminal.List(p.GetByName())}
+	doc := planDoc{Digest: p.GetDigest(), Steps: []stepDoc{}, Notes: []noteDoc{}, ByName: terminal.EmptyIfNil(p.GetByName())}
 	doc.Spec = p.GetSpec()
 	doc.Impacts = show.ImpactsJSON(p.GetImpacts())
 	if c := p.GetSpecChange(); c != nil {
-		doc.SpecChange = &specChangeDoc{c.GetName(), c.GetReplaces(), terminal.List(c.GetMissing()), nil}
+		doc.SpecChange = &specChangeDoc{c.GetName(), c.GetReplaces(), terminal.EmptyIfNil(c.GetMissing()), nil}
 		for _, s := range c.GetSettings() {
 			doc.SpecChange.Settings = append(doc.SpecChange.Settings, settingDoc{s.GetKey(), s.GetText(), s.GetAsks()})
 		}
@@ -164,8 +164,8 @@ func planJSON(p *homelabv1.Plan) planDoc {
 
 	doc.Recreates = p.GetNext().GetRecreates()
 	preview := p.GetNext().GetPreview()
-	if parts := p.GetNext().GetParts(); len(parts) > 0 {
-		preview = show.Joined(parts) // only the phases name the packages
+	if phases := p.GetNext().GetParts(); len(phases) > 0 {
+		preview = show.MergePhases(phases) // only the phases name the packages
 	}
 	if len(preview.GetSteps()) > 0 {
 		next := planJSON(preview)
@@ -175,9 +175,9 @@ func planJSON(p *homelabv1.Plan) planDoc {
 	for _, s := range p.GetSteps() {
 		step := stepDoc{
 			ID: s.GetId(), Action: human.Word(s.GetAction(), "ACTION_"), Guest: s.GetGuest(), Host: s.GetHost(),
-			After: terminal.List(s.GetAfter()), Reason: s.GetReason(), VMID: numberOrNull(s.GetVmid()), UUID: s.GetUuid(),
+			After: terminal.EmptyIfNil(s.GetAfter()), Reason: s.GetReason(), VMID: numberOrNull(s.GetVmid()), UUID: s.GetUuid(),
 			Image: s.GetImage(), Generation: s.GetGeneration(),
-			Through: s.GetThrough(), Destroys: show.Destroys(s), HolderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.List(s.GetSlots()),
+			Through: s.GetThrough(), Destroys: show.Destroys(s), PlaceholderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.EmptyIfNil(s.GetSlots()),
 			ImageSHA256: s.GetImageSha256(), Storage: s.GetStorage(), Clone: cloneWord(s.GetClone()), TemplateVMID: numberOrNull(s.GetTemplateVmid()),
 		}
 		step.Deletes = s.GetDeletes()
@@ -186,8 +186,8 @@ func planJSON(p *homelabv1.Plan) planDoc {
 			step.Changes = append(step.Changes, changeDoc{c.GetSetting(), c.GetFrom(), c.GetTo(), human.Word(c.GetCost(), "CHANGE_COST_")})
 		}
 		if k := s.GetKept(); k != nil {
-			kept := retainedDiskJSON(k)
-			step.Kept = &kept
+			retained := retainedDiskJSON(k)
+			step.Retained = &retained
 		}
 		if s.GetDestroys() && s.GetLoss() != nil {
 			step.Loss = lossJSON(s.GetLoss())
@@ -197,7 +197,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 
 	for _, n := range p.GetNotes() {
 		doc.Notes = append(doc.Notes, noteDoc{
-			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimestampOrNull(n.GetUntil()), fixesJSON(remediation.Of(n.GetWaysOut())),
+			human.Word(n.GetKind(), "NOTE_KIND_"), n.GetGuest(), n.GetHost(), n.GetText(), terminal.TimestampOrNull(n.GetUntil()), fixesJSON(remediation.FromProtos(n.GetWaysOut())),
 		})
 	}
 	effects := words.Of(p)

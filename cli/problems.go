@@ -22,8 +22,8 @@ type problemDoc struct {
 	// CommandHost is where to type the command. It is empty for a command of hlctl.
 	CommandHost string `json:"commandHost"`
 	// Spec is set for a problem of one of several Specs.
-	Spec    string   `json:"spec,omitempty"`
-	WaysOut []fixDoc `json:"waysOut"`
+	Spec  string   `json:"spec,omitempty"`
+	Fixes []fixDoc `json:"waysOut"`
 }
 
 func problemsJSON(list problem.List) []problemDoc {
@@ -33,7 +33,7 @@ func problemsJSON(list problem.List) []problemDoc {
 		doc := problemDoc{
 			ID: p.ID(), Kind: p.Kind, SubjectType: p.Subject.Type, Subject: p.Subject.Name, Severity: p.Severity.String(),
 			Since: terminal.TimeOrNull(p.Since), Intended: p.Intended, Text: p.Text(), Command: first.Line(), CommandHost: first.Host, Spec: p.Spec,
-			WaysOut: fixesJSON(p.Ways()),
+			Fixes: fixesJSON(p.Fixes()),
 		}
 		if p.Cause != "" {
 			doc.Cause = &p.Cause
@@ -58,7 +58,7 @@ func showProblemEntry(term *terminal.Terminal, e problem.Entry, label string) {
 	}
 
 	if !e.Since.IsZero() {
-		e.Title += ", since " + terminal.Ago(e.Since, term.Now())
+		e.Title += ", since " + terminal.FormatPast(e.Since, term.Now())
 	}
 	mark := term.Paint(terminal.Red, "!")
 	text := e.Text()

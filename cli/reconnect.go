@@ -52,7 +52,7 @@ func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput
 		out.run = record.GetRun()
 		until = e.env.Now().Add(controllerReturnTimeout)
 		if record.GetNextRun() == 0 && record.GetState() != interruptedRun {
-			return show.ApplyExit(out.summaryForExitCode())
+			return show.ApplyExitError(out.summaryForExitCode())
 		}
 	}
 

@@ -28,11 +28,11 @@ func replaceCluster(ctx context.Context, env *command.Env, op *controllerv1.Oper
 
 	firstPart := "remove the old cluster"
 	both.consequence = "discard the old cluster"
-	both.secondPart = "start a new, empty cluster"
+	both.secondPhase = "start a new, empty cluster"
 	if o.snapshot != "" {
 		firstPart = "stop the cluster, and remove its state from the nodes"
 		both.consequence = "restore snapshot " + o.snapshot
-		both.secondPart = "restore snapshot " + o.snapshot + ", and join the nodes"
+		both.secondPhase = "restore snapshot " + o.snapshot + ", and join the nodes"
 	}
 
 	e, err := newExecution(ctx, env, &q, both)

@@ -146,7 +146,7 @@ func requestPlan(ctx context.Context, env *command.Env, q *request) (*client.Con
 	}
 
 	p := resp.GetPlan()
-	applyWarns := q.operation == nil && (q.verbose || p.GetSpecChange() != nil || show.Creates(p) || show.ChangesManifests(p))
+	applyWarns := q.operation == nil && (q.verbose || p.GetSpecChange() != nil || show.CreatesVM(p) || show.ChangesManifests(p))
 	applyFollows := p.GetForgetsCluster() && p.GetNext() != nil
 	if env.Format == "table" && (applyWarns || applyFollows) {
 		q.warnOnce(env.Terminal, p)

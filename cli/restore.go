@@ -18,7 +18,7 @@ func k3sRestoreCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore SNAPSHOT", Short: "Restore the cluster from an etcd snapshot", Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return errors.New("name one snapshot; to see them: " + env.Line(remediation.Snapshots))
+				return errors.New("name one snapshot; to see them: " + env.CommandLine(remediation.Snapshots))
 			}
 			return nil
 		},
@@ -57,7 +57,7 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 
 	addSpecFlag(cmd, &file)
 	addApplyFlags(cmd, &o)
-	newSpecFlag(cmd, &o.newSpec)
+	addNewSpecFlag(cmd, &o.newSpec)
 	cmd.Flags().Var(&confirmed, "confirm", "the name of the Spec, to confirm the restore")
 	cmd.Flags().StringSliceVar(&despite, "despite", nil, "treat this `SERVER` outside the Spec as stopped")
 	cmd.Flags().Lookup("destroy").Usage = "confirm by name that an unhealthy guest is recreated"

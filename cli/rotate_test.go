@@ -17,7 +17,7 @@ import (
 
 func TestRotationReplacesTheRoot(t *testing.T) {
 	r := newRig(t)
-	c := r.Rotating("")
+	c := r.SetUpRotation("")
 	old := r.CA.Certificate()
 	// Signed under the old root until that root is removed.
 	var err error
@@ -67,13 +67,13 @@ func TestRotationReplacesTheRoot(t *testing.T) {
 
 func TestRotationResumesWithTheSameRoot(t *testing.T) {
 	r := newRig(t)
-	c := r.Rotating("")
+	c := r.SetUpRotation("")
 	c.Fail = errdefs.Errorf(errdefs.ErrUnavailable, "not all controllers answer: controller-2")
 	clitest.Wants(t, r.Run("trust", "rotate-ca"), 1, "controller-2")
 	first := c.Offered
 
 	// A viewer still needs a new certificate.
-	c.Waits = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
+	c.PendingUsers = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
 	got := r.Run("trust", "rotate-ca", "-o", "json")
 	var doc struct {
 		Root           struct{ SHA256 string }
@@ -133,11 +133,11 @@ func TestRotationResumesAnInterruptedRename(t *testing.T) {
 	for _, cut := range []string{"after the key", "before its certificate was written"} {
 		t.Run(cut, func(t *testing.T) {
 			r := newRig(t)
-			c := r.Rotating("")
+			c := r.SetUpRotation("")
 			if cut == "after the key" {
-				c.Waits = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
+				c.PendingUsers = []*controllerv1.TrustHolder{{Holder: "viewer@tv", State: controllerv1.TrustState_TRUST_STATE_PERSON}}
 				clitest.Wants(t, r.Run("trust", "rotate-ca"), 3, "still trusted")
-				c.Waits = nil
+				c.PendingUsers = nil
 				// Restore the old certificate, and give the new certificate its temporary name again.
 				if err := os.Rename(r.Path("root-ca.pem"), r.Path("root-ca-next.pem")); err != nil {
 					t.Fatal(err)
@@ -160,7 +160,7 @@ func TestRotationResumesAnInterruptedRename(t *testing.T) {
 
 func TestRotationSignsNothingWithoutTheFleetKey(t *testing.T) {
 	r := newRig(t)
-	c := r.Rotating("")
+	c := r.SetUpRotation("")
 	clitest.Wants(t, r.Run("trust", "rotate-ca", "--fleet-key", r.Path("elsewhere")), 1, "elsewhere does not exist", "--fleet-key")
 	c.Key = []byte("guessed")
 	clitest.Wants(t, r.Run("trust", "rotate-ca"), 1, "not with the fleet key")
@@ -169,9 +169,9 @@ func TestRotationSignsNothingWithoutTheFleetKey(t *testing.T) {
 	}
 }
 
-func TestTheNewRootHasThePassphraseOfTheOldOne(t *testing.T) {
+func TestRotationKeepsThePassphrase(t *testing.T) {
 	r := newRig(t)
-	r.Rotating("correct horse")
+	r.SetUpRotation("correct horse")
 	got := r.RunWith(t.Context(), strings.NewReader("correct horse\n"), nil, "trust", "rotate-ca")
 	clitest.Wants(t, got, 0, "no longer trusted")
 	if _, err := pki.LoadCA(r.Path("root-ca.pem"), r.Path("root-ca.key"), nil); errdefs.KindOf(err) != errdefs.ErrDenied {
@@ -184,7 +184,7 @@ func TestTheNewRootHasThePassphraseOfTheOldOne(t *testing.T) {
 
 func TestRotationWorksWithoutTheOldRootKey(t *testing.T) {
 	r := newRig(t)
-	c := r.Rotating("")
+	c := r.SetUpRotation("")
 	if err := os.Remove(r.Path("root-ca.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -197,13 +197,13 @@ func TestRotationWorksWithoutTheOldRootKey(t *testing.T) {
 // The rotation was started on another machine, whose files this machine does not have.
 func TestRotationCannotFinishWithOnlyTheOldRoot(t *testing.T) {
 	r := newRig(t)
-	c := r.Rotating("")
+	c := r.SetUpRotation("")
 	next, err := pki.NextCA(r.CA.Certificate(), time.Hour, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Offered = next.Certificate()
-	c.Tell(r.CA.Certificate(), c.Offered)
+	c.ReportRoots(r.CA.Certificate(), c.Offered)
 
 	got := r.Run("trust", "rotate-ca", "--finish")
 	clitest.Fails(t, got, "the root that is to stay is not trusted")
@@ -213,7 +213,7 @@ func TestRotationCannotFinishWithOnlyTheOldRoot(t *testing.T) {
 // The controller was revoked but not removed, so its address is still in the configuration.
 func TestRotationNamesTheUnreachableAddress(t *testing.T) {
 	r := newRig(t)
-	r.Rotating("")
+	r.SetUpRotation("")
 	const gone = "127.0.0.1:9" // discard: nothing listens there
 	conf, err := os.ReadFile(r.Path("hlctl.yaml"))
 	if err != nil {

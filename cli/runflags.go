@@ -27,7 +27,7 @@ type applyOptions struct {
 	command     string // the command line, for a hint that confirms several names; may be empty
 	consequence string // what typing a name confirms; empty is "destroy it"
 	nameFlag    string // the flag that confirms by name; empty is --destroy
-	secondPart  string // what follows after the old cluster is retired
+	secondPhase string // what follows after the old cluster is retired
 	snapshot    string // the etcd snapshot that is restored
 }
 
@@ -41,23 +41,23 @@ func (o applyOptions) withConfirm() applyOptions {
 
 // nextPhaseText returns the sentence that follows the plan of a first phase, or "".
 func (o applyOptions) nextPhaseText() string {
-	if o.secondPart == "" {
+	if o.secondPhase == "" {
 		return ""
 	}
-	return "Phase 2 will then " + o.secondPart + "."
+	return "Phase 2 will then " + o.secondPhase + "."
 }
 
-// runFlags adds the flags of every command that starts a run.
-func runFlags(cmd *cobra.Command, o *applyOptions) {
+// addRunFlags adds the flags of every command that starts a run.
+func addRunFlags(cmd *cobra.Command, o *applyOptions) {
 	f := cmd.Flags()
 	f.BoolVarP(&o.yes, "yes", "y", false, "answer yes; this does not confirm prompts that require typing a name")
-	command.DryRunFlag(cmd, &o.dryRun)
+	command.AddDryRunFlag(cmd, &o.dryRun)
 	f.BoolVar(&o.verbose, "verbose", false, "show all steps and reasons, and each command on the hosts")
 }
 
 // addApplyFlags adds the flags of a command whose run can destroy guests.
 func addApplyFlags(cmd *cobra.Command, o *applyOptions) {
-	runFlags(cmd, o)
+	addRunFlags(cmd, o)
 	cmd.Flags().StringSliceVar(&o.destroy, "destroy", nil, "confirm by name what is destroyed: a guest, an object, or the whole Spec")
 }
 
@@ -100,10 +100,10 @@ func typedCommand(cmd *cobra.Command) string {
 			words = append(words, name)
 		}
 	})
-	return sh.Typed(words)
+	return sh.ReadableLine(words)
 }
 
-func newSpecFlag(cmd *cobra.Command, name *string) {
+func addNewSpecFlag(cmd *cobra.Command, name *string) {
 	cmd.Flags().StringVar(name, "new-spec", "", "confirm the name of a new Spec, which gets its own cluster")
 }
 

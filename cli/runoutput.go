@@ -15,12 +15,12 @@ import (
 
 // runOutput shows the responses of one Apply call: one run, or one run for each phase of a goal.
 type runOutput struct {
-	printer show.Printer
-	options applyOptions
-	named   bool // the current phase is an operation, not an apply
-	start   time.Time
-	plan    *homelabv1.Plan // of the current phase; nil until the controller has planned a later phase
-	shown   *homelabv1.Plan // the plan of the current phase as it was printed; nil if it was not
+	printer     show.Printer
+	options     applyOptions
+	isOperation bool // the current phase is an operation, not an apply
+	start       time.Time
+	plan        *homelabv1.Plan // of the current phase; nil until the controller has planned a later phase
+	shown       *homelabv1.Plan // the plan of the current phase as it was printed; nil if it was not
 	// previewed is set when the confirmed plan has shown all steps of the current phase.
 	previewed bool
 	summary   *homelabv1.Summary // of the current phase; nil until it has ended
@@ -53,7 +53,7 @@ func (all *remarks) addToSummary(sum *homelabv1.Summary) {
 }
 
 func newRunOutput(e *execution) *runOutput {
-	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, named: e.request.operation != nil, start: e.start, remarks: &e.remarks}
+	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, isOperation: e.request.operation != nil, start: e.start, remarks: &e.remarks}
 	o.isMaintenance = e.request.outlastsController
 	if isShown(e.plan) {
 		o.shown = e.plan
@@ -68,8 +68,8 @@ func (o *runOutput) followPlan(p *homelabv1.Plan) {
 	o.state = show.NewRunState(p)
 	o.state.Tried = o.tried
 	o.state.Shown = o.shown
-	o.state.Named = o.named
-	if !o.named {
+	o.state.IsOperation = o.isOperation
+	if !o.isOperation {
 		o.state.Snapshot = o.options.snapshot
 	}
 	if beginsParts := o.isMaintenance && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
@@ -97,7 +97,7 @@ func (o *runOutput) openView() {
 func (o *runOutput) abortPhase() {
 	o.close()
 	if o.maintenance != nil && o.summary == nil {
-		o.maintenance.Add(o.state, nil)
+		o.maintenance.AddPhase(o.state, nil)
 		o.state = show.NewRunState(nil)
 	}
 }
@@ -117,7 +117,7 @@ func (o *runOutput) mayHaveNextPhase() bool {
 
 // summaryForExitCode returns the summary that gives the exit code.
 func (o *runOutput) summaryForExitCode() *homelabv1.Summary {
-	if show.ApplyExit(o.summary) != nil {
+	if show.ApplyExitError(o.summary) != nil {
 		return o.summary
 	}
 	return cmp.Or(o.earlier, o.summary)
@@ -125,12 +125,14 @@ func (o *runOutput) summaryForExitCode() *homelabv1.Summary {
 
 // keepResult makes the phase that has ended count for the exit code.
 func (o *runOutput) keepResult() {
-	if o.earlier == nil && show.ApplyExit(o.summary) != nil {
+	if o.earlier == nil && show.ApplyExitError(o.summary) != nil {
 		o.earlier = o.summary
 	}
 }
 
-func (o *runOutput) showEvent(e *homelabv1.Event) { o.view.Event(e, o.state.Event(e, o.printer.Now())) }
+func (o *runOutput) showEvent(e *homelabv1.Event) {
+	o.view.ShowEvent(e, o.state.RecordEvent(e, o.printer.Now()))
+}
 
 // endPhase shows the summary of a phase. For an update or a reboot, people get one report after the last phase.
 func (o *runOutput) endPhase(sum *homelabv1.Summary) {
@@ -138,10 +140,10 @@ func (o *runOutput) endPhase(sum *homelabv1.Summary) {
 	o.view.Close()
 	took := o.printer.Now().Sub(o.start)
 	if o.maintenance == nil {
-		o.view.Summary(sum, took)
+		o.view.ShowSummary(sum, took)
 		return
 	}
-	o.maintenance.Add(o.state, sum)
+	o.maintenance.AddPhase(o.state, sum)
 	if !sum.GetContinues() {
 		o.maintenance.Report(o.summaryForExitCode(), &o.remarks.Summary, took)
 	}
@@ -173,7 +175,7 @@ func (o *runOutput) add(resp *controllerv1.ApplyResponse) {
 	case *controllerv1.ApplyResponse_Summary:
 		o.remarks.addToSummary(part.Summary)
 		o.endPhase(part.Summary)
-		if advice := show.KubectlAdvice(o.plan); show.ApplyExit(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
+		if advice := show.KubectlAdvice(o.plan); show.ApplyExitError(part.Summary) == nil && o.printer.Format == "table" && advice != "" {
 			o.printer.Println(advice)
 		}
 	}
@@ -213,16 +215,16 @@ func (o *runOutput) startNextPhase() {
 		o.previewed = true
 		o.keepResult()
 	case ended.GetForgetsCluster():
-		showPhaseHeading(o.printer.Terminal, "\nPhase 2 of 2: "+o.options.secondPart)
-		o.named = false
+		showPhaseHeading(o.printer.Terminal, "\nPhase 2 of 2: "+o.options.secondPhase)
+		o.isOperation = false
 	case len(ended.GetNext().GetSpecs()) > 0:
 		showPhaseHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
 		o.previewed = true
 		o.keepResult()
-	case show.Renames(ended):
+	case show.RenamesGuest(ended):
 		showPhaseHeading(o.printer.Terminal, "\nAfter the rename: the remaining changes")
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
-	case show.TakesBack(ended):
+	case show.ReclaimsGuest(ended):
 		showPhaseHeading(o.printer.Terminal, "\nAfter restoring access: the remaining changes")
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showPhaseHeading(o.printer.Terminal, "\nThat did not help. Trying the next repair")

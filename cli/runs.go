@@ -98,17 +98,17 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 	var rows [][]terminal.Cell
 	for _, r := range runs {
 		// Next to TOOK, an age without "ago" reads as a duration.
-		started := strings.Replace(terminal.Ago(terminal.Time(r.GetStarted()), term.Now()), ")", " ago)", 1)
+		started := strings.Replace(terminal.FormatPast(terminal.Time(r.GetStarted()), term.Now()), ")", " ago)", 1)
 		took := ""
 		if r.GetEnded() != nil {
-			took = show.Brief(r.GetEnded().AsTime().Sub(terminal.Time(r.GetStarted())))
+			took = show.ShortDuration(r.GetEnded().AsTime().Sub(terminal.Time(r.GetStarted())))
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(started),
 			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+stepCountsText(r.GetSummary()), ": ")),
 		})
 	}
-	term.Table([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
+	term.PrintTable([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
 }
 
 // stepCountsText counts the steps of a run by their result.
@@ -147,9 +147,9 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 		case *controllerv1.FollowRunResponse_Event:
 			if env.Format == "table" {
 				log.printEvent(part.Event)
-				line.Event(part.Event)
+				line.RecordEvent(part.Event)
 			} else {
-				js.Event(part.Event, true)
+				js.ShowEvent(part.Event, true)
 			}
 		case *controllerv1.FollowRunResponse_Record:
 			if env.Format == "table" {
@@ -158,7 +158,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 				}
 				showRecord(env.Terminal, part.Record)
 			} else {
-				js.Line(map[string]runDoc{"run": runJSON(part.Record)})
+				js.PrintDoc(map[string]runDoc{"run": runJSON(part.Record)})
 			}
 		}
 	}
@@ -167,7 +167,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
 	text := fmt.Sprintf("run %d by %s: %s", r.GetRun(), r.GetBy(), r.GetState())
 	if r.GetEnded() != nil && r.GetStarted() != nil {
-		text += " in " + show.Brief(r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()))
+		text += " in " + show.ShortDuration(r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()))
 	}
 	if sum := stepCountsText(r.GetSummary()); sum != "" {
 		text += " (steps: " + sum + ")"

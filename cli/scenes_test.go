@@ -31,9 +31,11 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned = newFleetPlan()
 		f.Fails = map[string]string{"fetch/pve1/noble": "fetch image noble on pve1: it has another SHA-256 than the Spec gives; correct that, then hlctl plan"}
 	},
-	"api silent":  func(f *clitest.Fake) { f.Planned, f.Silent, f.Fleet = healthyPlan(), true, unreachableAPIStatus() },
-	"changed":     func(f *clitest.Fake) { f.Planned, f.Drifts = oneHostOffPlan(), []*homelabv1.Plan{healthyPlan()} },
-	"changed bad": func(f *clitest.Fake) { f.Planned, f.Drifts = oneHostOffPlan(), []*homelabv1.Plan{mixedPlan()} },
+	"api silent": func(f *clitest.Fake) {
+		f.Planned, f.APIUnreachable, f.Fleet = healthyPlan(), true, unreachableAPIStatus()
+	},
+	"changed":     func(f *clitest.Fake) { f.Planned, f.ChangedPlans = oneHostOffPlan(), []*homelabv1.Plan{healthyPlan()} },
+	"changed bad": func(f *clitest.Fake) { f.Planned, f.ChangedPlans = oneHostOffPlan(), []*homelabv1.Plan{mixedPlan()} },
 	"recreation":  func(f *clitest.Fake) { f.Planned, f.Fleet = recreationPlan(), healthyStatus() },
 	"recreations": func(f *clitest.Fake) { f.Planned = twoRecreationsPlan() },
 	"recreation failed": func(f *clitest.Fake) {
@@ -43,7 +45,7 @@ var scenes = map[string]func(*clitest.Fake){
 	"trust":   setUpTrustScene,
 	"by name": func(f *clitest.Fake) { f.Planned = planConfirmedByName(recreationPlan()) },
 	"ripens": func(f *clitest.Fake) {
-		f.Planned, f.Drifts, f.Before = recentlyUnreachablePlan(), []*homelabv1.Plan{recreationPlan()}, recentlyUnreachableEvents()
+		f.Planned, f.ChangedPlans, f.Before = recentlyUnreachablePlan(), []*homelabv1.Plan{recreationPlan()}, recentlyUnreachableEvents()
 	},
 	"waits":  func(f *clitest.Fake) { f.Planned, f.Before = recentlyUnreachablePlan(), recentlyUnreachableEvents() },
 	"delete": func(f *clitest.Fake) { f.Planned = deletePlan() },
@@ -66,7 +68,7 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab"}
 	},
 	"lost cluster": func(f *clitest.Fake) {
-		f.Planned = namedPlan("forget", step("halt/pve4/k3s-4", "its the current cluster is replaced"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
+		f.Planned = operationPlan("forget", step("halt/pve4/k3s-4", "its the current cluster is replaced"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
 		f.Planned.ForgetsCluster = true
 		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", "the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims")}
@@ -99,11 +101,11 @@ var scenes = map[string]func(*clitest.Fake){
 	"remove":   func(f *clitest.Fake) { f.Planned = removePlan() },
 	"rejoin":   func(f *clitest.Fake) { f.Planned = rejoinPlan() },
 	"foreign":  func(f *clitest.Fake) { f.Planned = foreignVMPlan() },
-	"snapshot": func(f *clitest.Fake) { f.Planned, f.Snaps = snapshotPlan(), snapshots() },
-	"orphans":  func(f *clitest.Fake) { f.Planned, f.Leftover = clearPlan(), orphansResponse() },
+	"snapshot": func(f *clitest.Fake) { f.Planned, f.SnapshotList = snapshotPlan(), snapshots() },
+	"orphans":  func(f *clitest.Fake) { f.Planned, f.OrphanList = clearPlan(), orphansResponse() },
 	"clean": func(f *clitest.Fake) {
-		f.Leftover = new(controllerv1.OrphansResponse)
-		f.Snaps = new(controllerv1.ListSnapshotsResponse)
+		f.OrphanList = new(controllerv1.OrphansResponse)
+		f.SnapshotList = new(controllerv1.ListSnapshotsResponse)
 	},
 	"import": func(f *clitest.Fake) {
 		f.Fleet = mixedStatus()
@@ -122,14 +124,14 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned = imageFetchPlan()
 		f.Fails = map[string]string{"fetch/pve2/noble": "fetch image noble on pve2: 212 MiB of 512 MiB came from https://mirror.example.org/noble.img, then it ended"}
 	},
-	"sick":    func(f *clitest.Fake) { f.Fleet, f.Tales = unhealthyStatus(), whyResponses() },
+	"sick":    func(f *clitest.Fake) { f.Fleet, f.WhyResponses = unhealthyStatus(), whyResponses() },
 	"fleet":   func(f *clitest.Fake) { f.Fleet = mixedStatus() },
 	"nothing": func(*clitest.Fake) {},
 	"ran": func(f *clitest.Fake) {
 		f.Planned = oneHostOffPlan()
-		events, sum := f.Play(f.Planned, clitest.Noon)
+		events, sum := f.SimulateRun(f.Planned, clitest.StartTime)
 		f.Events = events
-		f.Kept = []*controllerv1.RunRecord{
+		f.RunRecords = []*controllerv1.RunRecord{
 			{Run: 2, By: "admin@laptop", State: "running", Started: timestampAgo(time.Minute)},
 			{Run: 1, By: "admin@laptop", State: "partial", Started: timestampAgo(time.Hour), Ended: timestampAgo(58 * time.Minute), Summary: sum},
 		}

@@ -54,7 +54,7 @@ Exit codes: 0 all checks passed, 1 none passed, 3 some failed or were skipped.`,
 	f.StringVar(&o.to, "to", "", "test the upgrade from your k3s version to this version")
 	f.StringVar(&o.report, "report", "", "also write a report without secrets to this Markdown file")
 	f.BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation")
-	command.DryRunFlag(cmd, &o.dryRun)
+	command.AddDryRunFlag(cmd, &o.dryRun)
 	_ = cmd.MarkFlagFilename("file", "yaml", "yml")
 	return cmd
 }
@@ -81,7 +81,7 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 		return dryRunSelftest(ctx, env, t, hosts, o.to)
 	}
 
-	reserved, release, err := t.Hold(ctx)
+	reserved, release, err := t.Reserve(ctx)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func removeLeftovers(ctx context.Context, env *command.Env, t *selftest.Test, sc
 	}
 
 	screen.Begin(selftest.Row{Check: selftest.CleanUp})
-	err = t.Remove(ctx, left)
+	err = t.RemoveLeftovers(ctx, left)
 	screen.clearLine()
 	if err != nil {
 		return fmt.Errorf("%w\n  once that is corrected, run the same command again", err)
@@ -212,7 +212,7 @@ func dryRunSelftest(ctx context.Context, env *command.Env, t *selftest.Test, hos
 		return err
 	}
 
-	var p command.OwnPlan
+	var p command.ClientPlan
 	if left.Any() {
 		text := "Another selftest has left " + leftoversText(left) + ". Unless that test is still running, selftest deletes these leftovers first."
 		if env.Format == "table" {
@@ -234,7 +234,7 @@ func dryRunSelftest(ctx context.Context, env *command.Env, t *selftest.Test, hos
 			p.Skip(h.Name, h.Skip)
 			continue
 		}
-		needs := fmt.Sprintf("at most %s, %s of memory and %s on %s", terminal.Plural(h.Guests, "guest", "guests"), human.Size(h.Memory), human.Size(h.Disk), h.On())
+		needs := fmt.Sprintf("at most %s, %s of memory and %s on %s", terminal.Plural(h.Guests, "guest", "guests"), human.Size(h.Memory), human.Size(h.Disk), h.StoragesText())
 		p.Add(command.Step{Action: "selftest", Host: h.Name, Reason: needs})
 	}
 
@@ -243,7 +243,7 @@ func dryRunSelftest(ctx context.Context, env *command.Env, t *selftest.Test, hos
 			p.Skip("", string(check)+": "+reason)
 		}
 	}
-	for _, change := range layout.Lasting {
+	for _, change := range layout.PermanentChanges {
 		p.Warn("permanent change: " + change)
 	}
 	return env.EndDryRun(p)

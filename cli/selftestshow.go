@@ -27,13 +27,13 @@ type selftestRowDoc struct {
 	State   selftest.State `json:"state"`
 	Seconds float64        `json:"seconds"`
 	Text    string         `json:"text"`
-	WaysOut []fixDoc       `json:"waysOut"`
+	Fixes   []fixDoc       `json:"waysOut"`
 }
 
 func selftestJSON(rows []selftest.Row) (doc selftestDoc) {
 	counts := map[selftest.State]int{}
 	for _, r := range rows {
-		row := selftestRowDoc{Check: r.Check, State: r.State, Seconds: r.Took.Round(time.Millisecond).Seconds(), Text: r.Text, WaysOut: fixesJSON(r.Ways)}
+		row := selftestRowDoc{Check: r.Check, State: r.State, Seconds: r.Took.Round(time.Millisecond).Seconds(), Text: r.Text, Fixes: fixesJSON(r.Fixes)}
 		if r.Host != "" {
 			row.Host = &r.Host
 		}
@@ -49,14 +49,14 @@ func selftestJSON(rows []selftest.Row) (doc selftestDoc) {
 // selftestScreen shows a selftest. On a terminal, the last line has the present step. Elsewhere, a row that takes long gets a
 // line on standard error now and then.
 type selftestScreen struct {
-	term        *terminal.Terminal
-	row         selftest.Row
-	began, told time.Time
+	term               *terminal.Terminal
+	row                selftest.Row
+	began, lastPrinted time.Time
 }
 
 const (
 	// selftestProgressInterval is the minimum time between two lines of progress without a terminal.
-	selftestQuiet = 20 * time.Second
+	selftestProgressInterval = 20 * time.Second
 	// selftestIndent is where the text of a row begins.
 	selftestIndent = 37
 )
@@ -72,18 +72,18 @@ func (s *selftestScreen) clearLine() {
 func (s *selftestScreen) Begin(r selftest.Row) {
 	s.row = r
 	s.began = s.term.Now().Add(-r.Took)
-	s.told = s.term.Now()
-	s.Doing("")
+	s.lastPrinted = s.term.Now()
+	s.ShowStep("")
 }
 
-func (s *selftestScreen) Doing(what string) {
+func (s *selftestScreen) ShowStep(what string) {
 	now := s.term.Now()
-	switch line := fmt.Sprintf("%-21s %-7s %6s %s", s.row.Title(), "...", terminal.Clock(now.Sub(s.began)), what); {
+	switch line := fmt.Sprintf("%-21s %-7s %6s %s", s.row.Title(), "...", terminal.FormatElapsed(now.Sub(s.began)), what); {
 	case s.isLive():
 		s.clearLine()
 		s.term.Printf("%.*s", max(s.term.Columns-1, selftestIndent), line)
-	case now.Sub(s.told) >= selftestQuiet:
-		s.told = now
+	case now.Sub(s.lastPrinted) >= selftestProgressInterval:
+		s.lastPrinted = now
 		fmt.Fprintln(s.term.ErrOut, line)
 	}
 }
@@ -96,7 +96,7 @@ func (s *selftestScreen) End(r selftest.Row) {
 	}
 
 	colour := terminal.Green
-	took := show.Brief(r.Took)
+	took := show.ShortDuration(r.Took)
 	switch r.State {
 	case selftest.Failed:
 		colour = terminal.Red
@@ -108,7 +108,7 @@ func (s *selftestScreen) End(r selftest.Row) {
 
 	state := s.term.Paint(colour, fmt.Sprintf("%-7s", r.State))
 	fmt.Fprintf(out, "%-21s %s %6s %s\n", r.Title(), state, took, s.term.Wrap(r.Text, selftestIndent))
-	for _, w := range r.Ways {
+	for _, w := range r.Fixes {
 		fmt.Fprintln(out, "  "+s.term.Wrap(w.String(), 2))
 	}
 }
@@ -121,7 +121,7 @@ func (s *selftestScreen) showLayout(l *selftest.Layout, from string) {
 	}
 
 	term.Println(term.Wrap("This creates the guests hl-selftest-*, tests them, and deletes them. No other guest is changed. The settings are from "+from+":", 0))
-	line := func(label, text string) { term.Println(term.After(fmt.Sprintf("  %-11s", label), text)) }
+	line := func(label, text string) { term.Println(term.WrapAfter(fmt.Sprintf("  %-11s", label), text)) }
 	line("image", l.Image)
 	line("addresses", cmp.Or(l.Addresses.String(), "by DHCP, because the network has no range"))
 	switch skip := l.Skips[selftest.Create]; {
@@ -132,8 +132,8 @@ func (s *selftestScreen) showLayout(l *selftest.Layout, from string) {
 	default:
 		line("k3s", l.First)
 	}
-	if len(l.Lasting) > 0 {
-		line("permanent", strings.Join(l.Lasting, "; ")+" (your own guests need this too)")
+	if len(l.PermanentChanges) > 0 {
+		line("permanent", strings.Join(l.PermanentChanges, "; ")+" (your own guests need this too)")
 	}
 
 	var rows [][]terminal.Cell
@@ -143,11 +143,11 @@ func (s *selftestScreen) showLayout(l *selftest.Layout, from string) {
 			continue
 		}
 		rows = append(rows, terminal.PlainRow(
-			h.Name, strconv.Itoa(h.Guests), human.Size(h.Memory), human.Size(h.Disk)+" on "+h.On(),
+			h.Name, strconv.Itoa(h.Guests), human.Size(h.Memory), human.Size(h.Disk)+" on "+h.StoragesText(),
 		))
 	}
 
 	term.Println("\nThe test needs at most:")
-	term.Table([]string{"HOST", "GUESTS", "MEMORY", "DISKS"}, rows)
+	term.PrintTable([]string{"HOST", "GUESTS", "MEMORY", "DISKS"}, rows)
 	term.Println()
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	arithmetic = "3 voters, 3 healthy -> 2 of 2 stay healthy, 2 needed"
-	leaves     = "its etcd member, Node and node password must be gone before a new one joins (" + arithmetic + ")"
+	quorumReason = "3 voters, 3 healthy -> 2 of 2 stay healthy, 2 needed"
+	leaveReason  = "its etcd member, Node and node password must be gone before a new one joins (" + quorumReason + ")"
 )
 
 // viaOtherServer changes a step so that the host of another server runs it.
@@ -31,7 +31,7 @@ func recreationSteps() []*homelabv1.Step {
 		step("save/pve2/k3s-2", "before it is destroyed", "snapshot/pve1/k3s-2"),
 		viaOtherServer(step("drain/pve1/k3s-2", "its pods go elsewhere", "save/pve2/k3s-2"), "k3s-1"),
 		step("stop/pve2/k3s-2", "stopped since 14:02 (qmstop by root@pam)", "drain/pve1/k3s-2"),
-		viaOtherServer(step("leave/pve1/k3s-2", leaves, "stop/pve2/k3s-2"), "k3s-1"),
+		viaOtherServer(step("leave/pve1/k3s-2", leaveReason, "stop/pve2/k3s-2"), "k3s-1"),
 		step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk", "leave/pve1/k3s-2"),
 		step("create/pve2/k3s-2", "recreated", "destroy/pve2/k3s-2"),
 		step("start/pve2/k3s-2", "it is to run", "create/pve2/k3s-2"),
@@ -86,19 +86,19 @@ func twoRecreationsPlan() *homelabv1.Plan {
 // recentlyUnreachablePlan returns a plan in which a guest has not been unreachable for long enough.
 func recentlyUnreachablePlan() *homelabv1.Plan {
 	n := note(homelabv1.NoteKind_NOTE_KIND_WAITING, "k3s-2", "pve2", "guest agent and SSH silent since 14:00 (2 min)")
-	n.Until = timestamppb.New(clitest.Noon.Add(3 * time.Minute))
+	n.Until = timestamppb.New(clitest.StartTime.Add(3 * time.Minute))
 	return &homelabv1.Plan{Digest: "ripening", Notes: []*homelabv1.Note{unchangedNote("k3s-1", "pve1"), unchangedNote("k3s-3", "pve3"), n}}
 }
 
 func recentlyUnreachableEvents() []*homelabv1.Event {
 	return []*homelabv1.Event{{
-		Time: timestamppb.New(clitest.Noon), Run: 7, Kind: homelabv1.EventKind_EVENT_KIND_WAITING,
+		Time: timestamppb.New(clitest.StartTime), Run: 7, Kind: homelabv1.EventKind_EVENT_KIND_WAITING,
 		Text: "waiting: k3s-2 guest agent and SSH silent since 14:00 (2 min)", Limit: durationpb.New(3 * time.Minute),
 	}}
 }
 
 // operationPlan returns the plan of an operation with the given steps.
-func namedPlan(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
+func operationPlan(digest string, steps ...*homelabv1.Step) *homelabv1.Plan {
 	return &homelabv1.Plan{Digest: digest, Steps: steps}
 }
 
@@ -106,7 +106,7 @@ func deletePlan() *homelabv1.Plan {
 	detach := step("detach/pve2/k3s-2", "its data disks outlive it", "leave/pve1/k3s-2")
 	detach.HolderVmid = 9002
 	detach.Slots = []string{"scsi1", "scsi2"}
-	p := namedPlan("delete", append(recreationSteps()[:5], detach, step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk, for good", "detach/pve2/k3s-2"))...)
+	p := operationPlan("delete", append(recreationSteps()[:5], detach, step("destroy/pve2/k3s-2", "destroys VM 202 and its system disk, for good", "detach/pve2/k3s-2"))...)
 	p.Steps[3].Reason = "deletion asked for by name"
 	p.Steps[6].Vmid = 202
 	p.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "k3s-2", "pve2", "2 voters stay: the loss of either stops the cluster")}
@@ -118,7 +118,7 @@ func adoptPlan() *homelabv1.Plan {
 		"scsi0 32 GiB and scsi1 2 TiB on local-zfs, MAC BC:24:11:00:00:17 on vmbr0")
 	s.Vmid = 117
 	s.Generation = 0
-	p := namedPlan("adopt", s)
+	p := operationPlan("adopt", s)
 	p.Notes = []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_INFO, "media", "pve2", "the Spec wants 16 GiB memory; the VM has 8 GiB and keeps them"),
 		note(homelabv1.NoteKind_NOTE_KIND_INFO, "media", "pve2", "its policy will be report"),
@@ -127,7 +127,7 @@ func adoptPlan() *homelabv1.Plan {
 }
 
 func stopPlan() *homelabv1.Plan {
-	p := namedPlan("stop", step("stop/pve2/k3s-2", "asked for by name"))
+	p := operationPlan("stop", step("stop/pve2/k3s-2", "asked for by name"))
 	p.Notes = []*homelabv1.Note{
 		note(homelabv1.NoteKind_NOTE_KIND_WARNING, "k3s-2", "pve2", "it is a voter: 3 voters, 3 healthy -> 2 healthy, 2 needed: none may fail until it is back"),
 	}
@@ -135,7 +135,7 @@ func stopPlan() *homelabv1.Plan {
 }
 
 func restartPlan() *homelabv1.Plan {
-	return namedPlan("restart", step("stop/pve2/k3s-2", "asked for by name"), step("start/pve2/k3s-2", "it is to run", "stop/pve2/k3s-2"),
+	return operationPlan("restart", step("stop/pve2/k3s-2", "asked for by name"), step("start/pve2/k3s-2", "it is to run", "stop/pve2/k3s-2"),
 		step("boot/pve2/k3s-2", "wait until it has booted", "start/pve2/k3s-2"))
 }
 
@@ -152,7 +152,7 @@ func settingsChangePlan() *homelabv1.Plan {
 	stop := step("stop/pve2/k3s-2", "memory 4 GiB -> 8 GiB", "drain/pve1/k3s-2")
 	drain.Restarts = true
 	stop.Restarts = true
-	return namedPlan("changes",
+	return operationPlan("changes",
 		change("k3s-2", &homelabv1.Change{Setting: "memory", From: "4 GiB", To: "8 GiB", Cost: restart}, &homelabv1.Change{Setting: "scsi0", From: "8 GiB", To: "10 GiB", Cost: live}),
 		change("media", &homelabv1.Change{Setting: "options.balloon", To: "1024", Cost: live},
 			&homelabv1.Change{Setting: "tags", From: "films gpu living-room", To: "films gpu living-room music photographs", Cost: live}),
@@ -165,8 +165,8 @@ func settingsChangePlan() *homelabv1.Plan {
 }
 
 func removePlan() *homelabv1.Plan {
-	return namedPlan("remove", viaOtherServer(step("drain/pve1/k3s-2", "its pods go elsewhere"), "k3s-1"), step("halt/pve2/k3s-2", "it leaves", "drain/pve1/k3s-2"),
-		viaOtherServer(step("leave/pve1/k3s-2", "asked for by name ("+arithmetic+")", "halt/pve2/k3s-2"), "k3s-1"), step("clean/pve2/k3s-2", "it left", "leave/pve1/k3s-2"))
+	return operationPlan("remove", viaOtherServer(step("drain/pve1/k3s-2", "its pods go elsewhere"), "k3s-1"), step("halt/pve2/k3s-2", "it leaves", "drain/pve1/k3s-2"),
+		viaOtherServer(step("leave/pve1/k3s-2", "asked for by name ("+quorumReason+")", "halt/pve2/k3s-2"), "k3s-1"), step("clean/pve2/k3s-2", "it left", "leave/pve1/k3s-2"))
 }
 
 func rejoinPlan() *homelabv1.Plan {
@@ -184,7 +184,7 @@ func foreignVMPlan() *homelabv1.Plan {
 }
 
 func snapshotPlan() *homelabv1.Plan {
-	return namedPlan("snapshot", viaOtherServer(step("snapshot/pve1/k3s-1", "asked for by name; 3 voters, 3 healthy"), "k3s-1"))
+	return operationPlan("snapshot", viaOtherServer(step("snapshot/pve1/k3s-1", "asked for by name; 3 voters, 3 healthy"), "k3s-1"))
 }
 
 func snapshots() *controllerv1.ListSnapshotsResponse {
@@ -230,7 +230,7 @@ func orphansResponse() *controllerv1.OrphansResponse {
 func clearPlan() *homelabv1.Plan {
 	s := step("rollback/pve1/k3s-2", "frees local-zfs:vm-202-disk-0, left by its creation that was cut off at 13:40")
 	s.Vmid = 202
-	return namedPlan("clear", s)
+	return operationPlan("clear", s)
 }
 
 // unhealthyStatus returns a status with every problem that a guest and a cluster can have.
@@ -270,7 +270,7 @@ func unhealthyStatus() *controllerv1.StatusResponse {
 		like("k3s-3", "pve3", 203, func(g *controllerv1.GuestStatus) {
 			g.Health = controllerv1.Health_HEALTH_BOOTING
 			g.Reason = "cloud-init runs"
-			g.Until = timestamppb.New(clitest.Noon.Add(8 * time.Minute))
+			g.Until = timestamppb.New(clitest.StartTime.Add(8 * time.Minute))
 		}),
 		like("media", "pve1", 117, func(g *controllerv1.GuestStatus) {
 			g.Health = controllerv1.Health_HEALTH_UNWELL
@@ -290,7 +290,7 @@ func unhealthyStatus() *controllerv1.StatusResponse {
 			g.Since = timestampAgo(time.Minute)
 			g.Signal = "stopped"
 			g.StoppedOnPurpose = true
-			g.ToStart = remediation.Messages([]remediation.Way{remediation.Start.To("to start it", g.GetName())})
+			g.ToStart = remediation.ToProtos([]remediation.Fix{remediation.Start.To("to start it", g.GetName())})
 			g.NodeName = ""
 			g.Role = homelabv1.Role_ROLE_UNSPECIFIED
 		}),

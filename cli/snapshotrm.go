@@ -39,7 +39,7 @@ Exit codes: 0 deleted, 1 nothing was done, 3 a host may still have a copy.`,
 	}
 
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation")
-	command.DryRunFlag(cmd, &o.dryRun)
+	command.AddDryRunFlag(cmd, &o.dryRun)
 	return cmd
 }
 
@@ -54,24 +54,24 @@ func removeSnapshots(ctx context.Context, env *command.Env, names []string, o ap
 	if err != nil {
 		return err
 	}
-	going, staying, err := selectSnapshots(list, names)
+	selected, remaining, err := selectSnapshots(list, names)
 	if err != nil {
 		return err
 	}
 
-	warnings := removalWarnings(list, going, staying)
+	warnings := removalWarnings(list, selected, remaining)
 	if env.Format == "table" {
-		showRemoval(env.Terminal, going, warnings)
+		showRemoval(env.Terminal, selected, warnings)
 	}
 	if o.dryRun {
-		return env.EndDryRun(removalPlan(going, warnings))
+		return env.EndDryRun(removalPlan(selected, warnings))
 	}
 	if err := (confirmer{env.Printer, o}).askYesNo(ctx, "Do it?", ""); err != nil {
 		return err
 	}
 
 	req := new(controllerv1.DeleteSnapshotsRequest)
-	for _, r := range going {
+	for _, r := range selected {
 		req.Snapshots = append(req.Snapshots, r.Snapshot)
 	}
 	resp, err := c.DeleteSnapshots(ctx, req) // the controller limits the wait for each host
@@ -91,7 +91,7 @@ func removeSnapshots(ctx context.Context, env *command.Env, names []string, o ap
 }
 
 // selectSnapshots divides the snapshots into those that are named and the rest. Each name must mean one snapshot.
-func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (going, staying []snapshot.Row, err error) {
+func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (selected, remaining []snapshot.Row, err error) {
 	rows := snapshot.Rows(list.GetSnapshots(), list.GetSpecs())
 	named := map[int]bool{}
 	for _, name := range names {
@@ -116,23 +116,23 @@ func selectSnapshots(list *controllerv1.ListSnapshotsResponse, names []string) (
 
 	for i, r := range rows {
 		if named[i] {
-			going = append(going, r)
+			selected = append(selected, r)
 		} else {
-			staying = append(staying, r)
+			remaining = append(remaining, r)
 		}
 	}
-	return going, staying, nil
+	return selected, remaining, nil
 }
 
-func removalWarnings(list *controllerv1.ListSnapshotsResponse, going, staying []snapshot.Row) (warnings []string) {
+func removalWarnings(list *controllerv1.ListSnapshotsResponse, selected, remaining []snapshot.Row) (warnings []string) {
 	warn := func(text string) { warnings = append(warnings, text) }
 	told := map[string]bool{}
-	for _, r := range going {
+	for _, r := range selected {
 		id := r.GetCluster()
 		switch {
 		case id == "":
 			warn(r.GetName() + " may be the last snapshot of its cluster, which is unknown")
-		case told[id] || slices.ContainsFunc(staying, func(s snapshot.Row) bool { return s.GetCluster() == id }):
+		case told[id] || slices.ContainsFunc(remaining, func(s snapshot.Row) bool { return s.GetCluster() == id }):
 		case list.GetSpecs()[id] != "":
 			warn(r.GetName() + " is the last snapshot of cluster " + r.Label + ", which cannot be restored until a new snapshot is taken")
 		default:
@@ -147,17 +147,17 @@ func removalWarnings(list *controllerv1.ListSnapshotsResponse, going, staying []
 	return warnings
 }
 
-func showRemoval(term *terminal.Terminal, going []snapshot.Row, warnings []string) {
-	showSnapshots(term, going, true)
+func showRemoval(term *terminal.Terminal, selected []snapshot.Row, warnings []string) {
+	showSnapshots(term, selected, true)
 	term.Println()
 	for _, text := range warnings {
 		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(text, 2))
 	}
-	term.Printf("%s to delete.\n", terminal.Plural(len(going), "snapshot", "snapshots"))
+	term.Printf("%s to delete.\n", terminal.Plural(len(selected), "snapshot", "snapshots"))
 }
 
-func removalPlan(going []snapshot.Row, warnings []string) (p command.OwnPlan) {
-	for _, r := range going {
+func removalPlan(selected []snapshot.Row, warnings []string) (p command.ClientPlan) {
+	for _, r := range selected {
 		for _, host := range r.Hosts {
 			p.Add(command.Step{Action: "delete-snapshot", Host: host, Object: r.GetName(), Reason: "you requested it", Destroys: true})
 		}
@@ -180,6 +180,6 @@ func showRemoved(env *command.Env, resp *controllerv1.DeleteSnapshotsResponse, n
 		term.Printf("%s %s\n", term.Paint(terminal.Red, "!"), term.Wrap(n.GetHost()+" may still have a copy: "+n.GetText(), 2))
 	}
 	if len(resp.GetLeft()) > 0 {
-		term.Printf("  to try again later: %s\n", env.Line(remediation.Snapshot, append([]string{"rm"}, names...)...))
+		term.Printf("  to try again later: %s\n", env.CommandLine(remediation.Snapshot, append([]string{"rm"}, names...)...))
 	}
 }

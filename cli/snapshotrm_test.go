@@ -10,7 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func TestSnapshotRmSaysWhenAClusterLosesItsLast(t *testing.T) {
+func TestSnapshotRmWarnsAboutAClustersLastSnapshot(t *testing.T) {
 	list := &controllerv1.ListSnapshotsResponse{Specs: map[string]string{"h": "home"}, Snapshots: []*homelabv1.Snapshot{
 		{Name: "b", Cluster: "h", Host: "pve1"}, {Name: "a", Cluster: "h", Host: "pve1"}, {Name: "a", Cluster: "h", Host: "pve2"},
 		{Name: "t", Cluster: "t", Spec: "trial", Host: "pve1"}, {Name: "old", Host: "pve3"},

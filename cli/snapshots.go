@@ -71,7 +71,7 @@ Exit code 0, whatever it shows.`,
 				showUnreachableHosts(env.Terminal, resp.GetUnknown())
 				rows := snapshot.Rows(resp.GetSnapshots(), resp.GetSpecs())
 				if len(rows) == 0 {
-					env.Println("There are no snapshots yet.  " + env.Line(remediation.Snapshot))
+					env.Println("There are no snapshots yet.  " + env.CommandLine(remediation.Snapshot))
 				} else {
 					showSnapshots(env.Terminal, rows, snapshot.SeveralClusters(rows))
 				}
@@ -93,7 +93,7 @@ func showSnapshots(term *terminal.Terminal, snapshots []snapshot.Row, withCluste
 			size = human.Size(s.GetBytes())
 		}
 		row := terminal.PlainRow(
-			s.GetName(), strings.Join(s.Hosts, ", "), terminal.OnClock(terminal.Time(s.GetAt()), term.Now()),
+			s.GetName(), strings.Join(s.Hosts, ", "), terminal.FormatTime(terminal.Time(s.GetAt()), term.Now()),
 			size, s.GetK3SVersion(),
 		)
 		if withClusters {
@@ -101,5 +101,5 @@ func showSnapshots(term *terminal.Terminal, snapshots []snapshot.Row, withCluste
 		}
 		rows = append(rows, row[:len(heading)])
 	}
-	term.Table(heading, rows)
+	term.PrintTable(heading, rows)
 }

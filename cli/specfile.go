@@ -78,31 +78,31 @@ func readSpec(ctx context.Context, term *terminal.Terminal, path string) (*specF
 		return nil, err
 	}
 
-	readFile := func(name string) ([]byte, error) { return textfile.Read(client.BesideFile(beside, name)) }
+	readFile := func(name string) ([]byte, error) { return textfile.Read(client.ResolvePath(beside, name)) }
 	listFolder := func(name string) ([]string, error) {
-		entries, err := os.ReadDir(client.BesideFile(beside, name))
+		entries, err := os.ReadDir(client.ResolvePath(beside, name))
 		names := make([]string, len(entries))
 		for i, e := range entries {
 			names[i] = filepath.Join(name, e.Name())
 		}
 		return names, err
 	}
-	inlined, missing, leftOut, faults := spec.InlineFiles(path, data, readFile, listFolder)
+	inlined, missing, skipped, faults := spec.InlineFiles(path, data, readFile, listFolder)
 
 	// A file that could not be inlined leaves its name in the text, which Parse then reports as an invalid key.
 	// Keep one fault for each position.
-	said := map[[2]int]bool{}
+	reported := map[[2]int]bool{}
 	for _, fault := range append(slices.Clone(faults), missing...) {
-		said[[2]int{fault.Line, fault.Column}] = true
+		reported[[2]int{fault.Line, fault.Column}] = true
 	}
 	s, more := spec.Parse(path, inlined)
 	for _, fault := range more {
-		if !said[[2]int{fault.Line, fault.Column}] {
+		if !reported[[2]int{fault.Line, fault.Column}] {
 			faults = append(faults, fault)
 		}
 	}
 	if s != nil {
-		s.Warnings = append(s.Warnings, leftOut...)
+		s.Warnings = append(s.Warnings, skipped...)
 	}
 
 	f.text = inlined

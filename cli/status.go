@@ -26,9 +26,9 @@ type statusDoc struct {
 	// Paused says why all changes are paused. It is empty if they are not.
 	Paused string `json:"paused"`
 	// Expiring are certificates that should have been renewed by now.
-	Ending []trust.CertificateDoc `json:"ending"`
+	Expiring []trust.CertificateDoc `json:"ending"`
 	// Retained are the system disks that guests had before they were recreated or deleted.
-	Kept []retainedDiskDoc `json:"kept"`
+	Retained []retainedDiskDoc `json:"kept"`
 	// Dropped are managed VMs that are no longer in the Spec.
 	Dropped []guestDoc `json:"dropped"`
 	// Problems has the most severe root causes first, each followed by the problems below it.
@@ -41,12 +41,12 @@ type statusDoc struct {
 
 // otherSpecDoc is one more Spec in JSON.
 type otherSpecDoc struct {
-	Spec    string            `json:"spec"`
-	Guests  []guestDoc        `json:"guests"`
-	Cluster *clusterDoc       `json:"cluster"`
-	Kept    []retainedDiskDoc `json:"kept"`
-	Dropped []guestDoc        `json:"dropped"`
-	Window  *windowDoc        `json:"window,omitempty"`
+	Spec     string            `json:"spec"`
+	Guests   []guestDoc        `json:"guests"`
+	Cluster  *clusterDoc       `json:"cluster"`
+	Retained []retainedDiskDoc `json:"kept"`
+	Dropped  []guestDoc        `json:"dropped"`
+	Window   *windowDoc        `json:"window,omitempty"`
 }
 
 func statusCommand(env *command.Env) *cobra.Command {
@@ -95,8 +95,8 @@ func statusJSON(resp *controllerv1.StatusResponse, problems problem.List) status
 	doc := statusDoc{
 		Fleet: resp.GetFleet(), At: terminal.TimestampOrNull(resp.GetAt()), Hosts: hosts.Docs(resp.GetHosts()),
 		Guests: guestsJSON(resp.GetGuests()), Dropped: guestsJSON(resp.GetDropped()), Cluster: clusterJSON(resp),
-		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Ending: trust.CertificatesJSON(resp.GetEnding()),
-		Kept: retainedDisksJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),
+		Paused: resp.GetPaused(), Run: numberOrNull(resp.GetRun()), Expiring: trust.CertificatesJSON(resp.GetEnding()),
+		Retained: retainedDisksJSON(resp), Problems: problemsJSON(problems), Spec: problem.NameAmongSeveral(resp),
 		Window: windowJSON(resp, resp.GetSpecState()),
 	}
 	for _, s := range resp.GetOtherSpecs() {

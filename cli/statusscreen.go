@@ -65,8 +65,8 @@ func (sc statusScreen) show() {
 	sc.showFleet()
 	sc.showRetainedDisks()
 
-	if text, way := problem.PendingUpdates(resp); text != "" {
-		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". "+way.String(), 0))
+	if text, fix := problem.PendingUpdates(resp); text != "" {
+		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". "+fix.String(), 0))
 	}
 	if text := problem.PendingReleases(resp); text != "" {
 		sc.term.Printf("\n%s\n", sc.term.Wrap(text+". homelab does not install a new major release: make a backup, then upgrade manually.", 0))
@@ -99,17 +99,17 @@ func (sc statusScreen) showRetainedDisks() {
 	}
 	if len(rows) > 0 {
 		sc.term.Println()
-		sc.term.Table([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", "TO RESTORE", ""}, rows)
+		sc.term.PrintTable([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", "TO RESTORE", ""}, rows)
 	}
 }
 
 func retainedDiskRow(k *homelabv1.KeptDisk) []terminal.Cell {
 	var back, below string
-	switch ways := remediation.Of(k.GetWaysOut()); {
-	case len(ways) == 0:
+	switch fixes := remediation.FromProtos(k.GetWaysOut()); {
+	case len(fixes) == 0:
 		back = "hlctl help guests undo"
-	case ways[0].IsPlain(remediation.Undo):
-		back = ways[0].Line()
+	case fixes[0].IsPlain(remediation.Undo):
+		back = fixes[0].Line()
 	default:
 		back = "blocked (see below)"
 		below = fixesText(k.GetWaysOut())
@@ -117,7 +117,7 @@ func retainedDiskRow(k *homelabv1.KeptDisk) []terminal.Cell {
 
 	return []terminal.Cell{
 		terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, terminal.Day(terminal.Time(k.GetUntil()), false)),
+		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, terminal.FormatDate(terminal.Time(k.GetUntil()), false)),
 		terminal.Plain(back), terminal.Plain(human.Join("\n", k.GetHeld(), below)),
 	}
 }
@@ -130,12 +130,12 @@ func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
 }
 
 // fixesText formats the planner's fixes. Without any, it points to the status.
-func fixesText(ways []*homelabv1.WayOut) string {
-	if len(ways) == 0 {
+func fixesText(fixes []*homelabv1.WayOut) string {
+	if len(fixes) == 0 {
 		return remediation.Status.To("see").String()
 	}
 	var lines []string
-	for _, w := range remediation.Of(ways) {
+	for _, w := range remediation.FromProtos(fixes) {
 		lines = append(lines, w.Explained().String())
 	}
 	return strings.Join(lines, "\n")
@@ -151,17 +151,17 @@ func (sc statusScreen) showFleet() {
 		memory := ""
 		since := ""
 		if o.GetMemoryBytes() > 0 {
-			memory = terminal.Used(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
+			memory = terminal.FormatUsage(o.GetMemoryUsedBytes(), o.GetMemoryBytes())
 		}
 		if o != nil && o.GetCpuLoad() >= 0 {
 			cpu = fmt.Sprintf("%.0f%%", o.GetCpuLoad()*100)
 		}
-		if t := hosts.TroubledSince(h); !t.IsZero() {
-			since = terminal.Short(sc.term.Now().Sub(t))
+		if t := hosts.UnhealthySince(h); !t.IsZero() {
+			since = terminal.FormatCompactDuration(sc.term.Now().Sub(t))
 		} else if h.GetOnlineSince() != nil && state == "online" {
-			since = terminal.Short(sc.term.Now().Sub(h.GetOnlineSince().AsTime()))
+			since = terminal.FormatCompactDuration(sc.term.Now().Sub(h.GetOnlineSince().AsTime()))
 		}
-		if !problem.Answers(h) {
+		if !problem.IsReachable(h) {
 			// The figures are outdated.
 			cpu = ""
 			memory = ""
@@ -177,7 +177,7 @@ func (sc statusScreen) showFleet() {
 	}
 
 	sc.term.Println()
-	sc.term.Table([]string{"HOST", "STATE", "SINCE", "CPU", "MEMORY", "GUESTS"}, rows)
+	sc.term.PrintTable([]string{"HOST", "STATE", "SINCE", "CPU", "MEMORY", "GUESTS"}, rows)
 	if len(allGuests(resp)) > 0 {
 		sc.term.Println()
 		showSpecs(sc.term, resp, (*controllerv1.GuestStatus).GetDropped) // the problems explain the others

@@ -16,7 +16,7 @@ import (
 
 // setUpTrustScene sets up a fleet with a host that is enrolled and one that was revoked.
 func setUpTrustScene(f *clitest.Fake) {
-	at := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(clitest.Noon.Add(d)) }
+	at := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(clitest.StartTime.Add(d)) }
 	const days = 24 * time.Hour
 	cert := func(role, name, serial string, end time.Duration, how string) *controllerv1.CertificateStatus {
 		return &controllerv1.CertificateStatus{
@@ -63,7 +63,7 @@ func TestRevokeMentionsTheIssuingCAOfAController(t *testing.T) {
 	clitest.Wants(t, r.Run("trust", "revoke", "controller@controller-1"), 0, "signed the certificates of admin@laptop and agent@pve1.", "hlctl trust rotate-ca", "hlctl trust revoke controller@controller-1")
 	clitest.Lacks(t, r.Run("trust", "revoke", "agent@pve1").Out, "issuing")
 
-	ca.Revoked = timestamppb.New(clitest.Noon)
+	ca.Revoked = timestamppb.New(clitest.StartTime)
 	got := r.Run("trust", "revoke", "controller@controller-1")
 	clitest.Succeeds(t, got)
 	clitest.Lacks(t, got.Out, "issuing")
@@ -80,7 +80,7 @@ func TestRevokeOfTheOwnCertificateReportsSuccess(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.OnRevoke = func() {
-				if _, err := r.GoesBy.SetRevocations(list.PEM()); err != nil {
+				if _, err := r.ControllerCredentials.SetRevocations(list.PEM()); err != nil {
 					t.Error(err)
 				}
 			}
@@ -113,7 +113,7 @@ func TestRenewIssuesACertificateWithTheRootKey(t *testing.T) {
 	if err := r.CA.Write(r.Path("root-ca.pem"), r.Path("root-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	rpctest.Seal(t, r.Path("root-ca.key"), []byte("correct horse"))
+	rpctest.EncryptKeyFile(t, r.Path("root-ca.key"), []byte("correct horse"))
 
 	got := r.Run("version")
 	clitest.Contains(t, got.Out+got.Err, "hlctl trust renew", "hl-controller issue-admin")
@@ -307,7 +307,7 @@ func TestRenewWithoutTheRootNamesTheAlternatives(t *testing.T) {
 	clitest.Fails(t, r.Run("trust", "renew", "--root-cert", r.Path("gone.pem")), "gone.pem: no such file", "--root-cert", "--root-key", "hl-controller issue-admin --out DIR")
 }
 
-func TestInitWithoutAControllerSaysHowItIsUsed(t *testing.T) {
+func TestInitWithoutAControllerShowsUsage(t *testing.T) {
 	r := newRig(t)
 	clitest.Fails(t, r.Run("init", "home"), `"controller" not set`, "hlctl init --help")
 }

@@ -16,13 +16,13 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// recording is a controller that lists the certificates of its callers, as the real one does.
-type recording struct {
+// recordingController is a controller that lists the certificates of its callers, as the real one does.
+type recordingController struct {
 	*clitest.Fake
 	seen []*controllerv1.CertificateStatus
 }
 
-func (c *recording) Version(ctx context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
+func (c *recordingController) Version(ctx context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
 	p, _ := peer.FromContext(ctx)
 	c.Mu.Lock()
 	c.seen = append(c.seen, &controllerv1.CertificateStatus{Serial: pki.Serial(rpc.CertificateOf(p))})
@@ -30,17 +30,17 @@ func (c *recording) Version(ctx context.Context, req *controllerv1.VersionReques
 	return c.Fake.Version(ctx, req)
 }
 
-func (c *recording) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1.TrustResponse, error) {
+func (c *recordingController) Trust(context.Context, *controllerv1.TrustRequest) (*controllerv1.TrustResponse, error) {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	return &controllerv1.TrustResponse{Certificates: c.seen}, nil
 }
 
 // newRigWithRootKey returns a rig that has the root key beside the configuration.
-func ownersRig(t *testing.T) *rig {
+func newRigWithRootKey(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
-	r.Configure(r.Serve("controller", &recording{Fake: r.Fake}))
+	r.Configure(r.Serve("controller", &recordingController{Fake: r.Fake}))
 	if err := r.CA.Write(r.Path("root-ca.pem"), r.Path("root-ca.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +57,7 @@ func contentOf(t *testing.T, path string) string {
 }
 
 func TestAccessFolderWorksWhereverItIsUnpacked(t *testing.T) {
-	r := ownersRig(t)
+	r := newRigWithRootKey(t)
 	var err error
 	if r.Revoked, err = r.CA.SignRevocations(3, map[string]time.Time{"abc": time.Now()}, time.Now()); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,7 @@ func TestAccessFolderWorksWhereverItIsUnpacked(t *testing.T) {
 }
 
 func TestAccessHasItsRoleAndLifetime(t *testing.T) {
-	r := ownersRig(t)
+	r := newRigWithRootKey(t)
 	got := r.Run("trust", "add", "kim", "--role", "admin", "--valid", "10m", "--out", t.TempDir(), "-o", "json")
 	var doc struct {
 		Config, Revoke string
@@ -111,7 +111,7 @@ func TestAccessHasItsRoleAndLifetime(t *testing.T) {
 }
 
 func TestRefusedAccessLeavesNoFiles(t *testing.T) {
-	r := ownersRig(t)
+	r := newRigWithRootKey(t)
 	other, err := pki.NewCA("homelab", time.Hour, time.Now())
 	if err == nil {
 		err = other.Write(r.Path("other.pem"), r.Path("other.key"))
@@ -143,7 +143,7 @@ func TestRefusedAccessLeavesNoFiles(t *testing.T) {
 }
 
 func TestRenewingForAnotherNameKeepsTheOwnersKey(t *testing.T) {
-	r := ownersRig(t)
+	r := newRigWithRootKey(t)
 	own := func() string { return contentOf(t, r.Path("admin.key")) + contentOf(t, r.Path("admin.pem")) }
 	before := own()
 	clitest.Wants(t, r.Run("trust", "renew", "--name", "ci", "--role", "viewer"), 0, "You are still admin@laptop", "hlctl --config ci/hlctl.yaml status")

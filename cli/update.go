@@ -45,7 +45,7 @@ upgrade to a new major release, or runs Ceph.` + maintenanceExitCodes,
 		},
 	}
 
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	cmd.Flags().BoolVar(&op.All, "hosts", false, "update all hosts too")
 	cmd.Flags().StringSliceVar(&op.Despite, "despite", nil, despiteUsage)
 	cmd.Flags().BoolVar(&noRestart, "no-restart", false, "install the updates, but do not reboot")
@@ -76,7 +76,7 @@ lacks a DKMS module for its next kernel.` + maintenanceExitCodes,
 		},
 	}
 
-	runFlags(cmd, &o)
+	addRunFlags(cmd, &o)
 	cmd.Flags().StringSliceVar(&despite, "despite", nil, despiteUsage)
 	return cmd
 }

@@ -25,25 +25,25 @@ func hostStep(a homelabv1.Action, host string) *homelabv1.Step {
 // rest only in its records.
 type updateController struct {
 	*goalController
-	parts  []*homelabv1.Plan
+	phases []*homelabv1.Plan
 	lostAt string
 }
 
 func withUpdate(r *rig) *updateController {
-	u := &updateController{goalController: &goalController{Fake: r.Fake}, parts: []*homelabv1.Plan{
+	u := &updateController{goalController: &goalController{Fake: r.Fake}, phases: []*homelabv1.Plan{
 		titledPlan("Update the guests", step("install/pve2/web", "curl")),
 		titledPlan("Update and reboot pve1", hostStep(homelabv1.Action_ACTION_HOST_INSTALL, "pve1"), step("stop/pve1/k3s-1", ""), hostStep(homelabv1.Action_ACTION_REBOOT, "pve1")),
 		titledPlan("Wait for pve1", step("join/pve1/k3s-1", "")),
 	}}
-	r.Planned = u.parts[0]
-	r.Planned.Next = &homelabv1.NextPart{Parts: u.parts[1:2], Preview: show.Joined(u.parts[1:2])}
+	r.Planned = u.phases[0]
+	r.Planned.Next = &homelabv1.NextPart{Parts: u.phases[1:2], Preview: show.MergePhases(u.phases[1:2])}
 	r.Configure(r.Serve("controller", u))
 	return u
 }
 
 func (u *updateController) run(i int) (events []*homelabv1.Event, sum *homelabv1.Summary) {
 	sum = &homelabv1.Summary{SomethingHealthy: true}
-	for _, s := range u.parts[i].GetSteps() {
+	for _, s := range u.phases[i].GetSteps() {
 		end := homelabv1.EventKind_EVENT_KIND_STEP_DONE
 		if u.Fails[s.GetId()] != "" {
 			end = homelabv1.EventKind_EVENT_KIND_STEP_FAILED
@@ -53,9 +53,9 @@ func (u *updateController) run(i int) (events []*homelabv1.Event, sum *homelabv1
 			events = append(events, &homelabv1.Event{Run: int64(i + 1), Kind: kind, Step: s.GetId(), Guest: s.GetGuest(), Host: s.GetHost(), Text: u.Fails[s.GetId()]})
 		}
 	}
-	if sum.GetFailed() == 0 && i+1 < len(u.parts) {
+	if sum.GetFailed() == 0 && i+1 < len(u.phases) {
 		sum.Continues = true
-		sum.NextTitle = u.parts[i+1].GetTitle()
+		sum.NextTitle = u.phases[i+1].GetTitle()
 	}
 	return events, sum
 }
@@ -63,11 +63,11 @@ func (u *updateController) run(i int) (events []*homelabv1.Event, sum *homelabv1
 func (u *updateController) Apply(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
 	u.Mu.Lock()
 	defer u.Mu.Unlock()
-	for i, p := range u.parts {
+	for i, p := range u.phases {
 		events, sum := u.run(i)
 		if p.GetTitle() == u.lostAt {
 			u.Events = events
-			u.Kept = []*controllerv1.RunRecord{{Run: int64(i + 1), GoalId: req.GetGoalId(), Summary: sum}}
+			u.RunRecords = []*controllerv1.RunRecord{{Run: int64(i + 1), GoalId: req.GetGoalId(), Summary: sum}}
 			return errdefs.Errorf(errdefs.ErrUnavailable, "connection reset")
 		}
 		_ = stream.Send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
@@ -111,7 +111,7 @@ func TestSummaryOfAFailedUpdateNamesWhatWasNotReached(t *testing.T) {
 func TestConnectionLostBetweenLaterPhasesIsNotASuccess(t *testing.T) {
 	r := newRig(t)
 	u := withUpdate(r)
-	u.parts = append(u.parts, titledPlan("Update pve2"))
+	u.phases = append(u.phases, titledPlan("Update pve2"))
 	u.lostAt = "Update pve2"
 	clitest.Wants(t, r.Run(updateArgs...), 1, "So far:\nweb    updated\n", "hlctl runs follow")
 }

@@ -106,7 +106,7 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 
 	return env.Print(docs, func() {
 		if len(rows) > 0 {
-			env.Table([]string{"CLAIM", "NODE", "HOST", "DISK", "BACKUP", ""}, rows)
+			env.PrintTable([]string{"CLAIM", "NODE", "HOST", "DISK", "BACKUP", ""}, rows)
 		} else if current {
 			env.Println("There are no persistent volumes.")
 		}

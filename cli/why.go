@@ -90,7 +90,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 	text = strings.TrimSpace(text + " " + more)
 	switch {
 	case now.GetParked() != "":
-		text += "\nrepair is suspended: " + oldtext.ParkedReason(now)
+		text += "\nrepair is suspended: " + oldtext.RepairSuspendedReason(now)
 	case health == "unhealthy" && now.GetPolicy() != "":
 		text += "; policy " + now.GetPolicy()
 	case health == "healthy":

@@ -20,7 +20,7 @@ func step(id, reason string, after ...string) *homelabv1.Step {
 	s := &homelabv1.Step{Id: id, Host: host, Guest: what, Reason: reason, After: after, Vmid: 201, Generation: 1}
 	s.Action = homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(word)])
 	s.Destroys = word == "destroy" || word == "rollback"
-	if show.OnImage(s) {
+	if show.IsImageStep(s) {
 		s.Guest = ""
 		s.Image = what
 		s.Vmid = 0
@@ -106,7 +106,7 @@ func oneHostOffPlan() *homelabv1.Plan {
 func yesFact() *homelabv1.Fact { return &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES} }
 
 func timestampAgo(ago time.Duration) *timestamppb.Timestamp {
-	return timestamppb.New(clitest.Noon.Add(-ago))
+	return timestamppb.New(clitest.StartTime.Add(-ago))
 }
 
 // mixedStatus returns a status with an example of every state. The controller may set since where the JSON contract has none, and
@@ -151,7 +151,7 @@ func mixedStatus() *controllerv1.StatusResponse {
 	cold := server(5, 205, "k3s-cold", "pve1")
 	cold.Outdated = true
 	two.Outdated = true
-	two.ToRenew = remediation.Messages([]remediation.Way{remediation.Renew.To("to recreate it", two.GetName())})
+	two.ToRenew = remediation.ToProtos([]remediation.Fix{remediation.RecreateOutdated.To("to recreate it", two.GetName())})
 	cold.Power = homelabv1.Power_POWER_STOPPED
 	cold.Health = controllerv1.Health_HEALTH_STANDBY
 	cold.Addresses = nil
@@ -162,8 +162,8 @@ func mixedStatus() *controllerv1.StatusResponse {
 	node := func(name, version string, ready homelabv1.Truth, server bool) *homelabv1.Node {
 		return &homelabv1.Node{Name: name, Version: version, Server: server, Ready: &homelabv1.Fact{Truth: ready}, Address: "127.9.1.101"}
 	}
-	silent := member("3c", "k3s-3-c0ffee", "k3s-3", false)
-	silent.Member.Healthy = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "no answer"}
+	unreachable := member("3c", "k3s-3-c0ffee", "k3s-3", false)
+	unreachable.Member.Healthy = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "no answer"}
 	old := &controllerv1.GuestStatus{
 		Name: "old", Host: "pve1", Vmid: 208, Power: homelabv1.Power_POWER_RUNNING, Health: controllerv1.Health_HEALTH_UNKNOWN, Policy: "report",
 		Reason: "no longer in the Spec, and left alone; to delete it: hlctl guests delete old", Dropped: true,
@@ -194,7 +194,7 @@ func mixedStatus() *controllerv1.StatusResponse {
 				node("k3s-3", "v1.35.0+k3s1", homelabv1.Truth_TRUTH_UNKNOWN, true), node("left-over", "v1.35.0+k3s1", homelabv1.Truth_TRUTH_YES, false),
 			},
 			Members: []*controllerv1.MemberStatus{
-				member("1a", "k3s-1-abcdef", "k3s-1", false), member("2b", "k3s-2-abcdef", "k3s-2", false), silent, member("4d", "k3s-9-abcdef", "", true),
+				member("1a", "k3s-1-abcdef", "k3s-1", false), member("2b", "k3s-2-abcdef", "k3s-2", false), unreachable, member("4d", "k3s-9-abcdef", "", true),
 			},
 		},
 	}
@@ -227,13 +227,13 @@ func unreachableAPIStatus() *controllerv1.StatusResponse {
 // advice returns the planner's advice for the problems that the tests give this fleet.
 func advice() map[string]*controllerv1.Advice {
 	all := map[string]*controllerv1.Advice{}
-	repair := []remediation.Way{remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", "k3s-2")}
-	for id, ways := range map[string][]remediation.Way{
+	repair := []remediation.Fix{remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", "k3s-2")}
+	for id, fixes := range map[string][]remediation.Fix{
 		"guest-hangs:k3s-2": repair, "k3s-down:k3s-2": repair, "guest-stopped:k3s-2": {remediation.Start.To("to start it", "k3s-2")},
-		"guest-absent:k3s-4": {remediation.Apply.To("to create what is missing")}, "images-outdated": {remediation.Renew.To("to recreate what is outdated")},
+		"guest-absent:k3s-4": {remediation.Apply.To("to create what is missing")}, "images-outdated": {remediation.RecreateOutdated.To("to recreate what is outdated")},
 		"host-drained:pve2": {remediation.Undrain.To("to start its guests", "pve2")},
 	} {
-		all[id] = &controllerv1.Advice{WaysOut: remediation.Messages(ways)}
+		all[id] = &controllerv1.Advice{WaysOut: remediation.ToProtos(fixes)}
 	}
 	return all
 }

@@ -42,7 +42,7 @@ func TestAgentAdviceNamesTheSpecLiveAndStored(t *testing.T) {
 	}
 
 	stream := must(c.client.Exec(t.Context(), &controllerv1.ExecRequest{Guest: "nobody", Argv: []string{"true"}}))
-	if _, err := stream.Recv(); len(remediation.In(err)) != 1 {
+	if _, err := stream.Recv(); len(remediation.FixesIn(err)) != 1 {
 		t.Errorf("a client gets no value with: %v", err)
 	}
 }

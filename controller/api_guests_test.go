@@ -18,7 +18,7 @@ import (
 
 type statusRequest = controllerv1.StatusRequest
 
-func (r *running) pauseNow(t *testing.T, reason string) string {
+func (r *testController) pauseNow(t *testing.T, reason string) string {
 	t.Helper()
 	resp, err := r.client.Pause(t.Context(), &controllerv1.PauseRequest{Reason: reason})
 	if err != nil {
@@ -27,7 +27,7 @@ func (r *running) pauseNow(t *testing.T, reason string) string {
 	return resp.GetPaused()
 }
 
-func (r *running) resumeNow(t *testing.T, guest string) string {
+func (r *testController) resumeNow(t *testing.T, guest string) string {
 	t.Helper()
 	resp, err := r.client.Resume(t.Context(), &controllerv1.ResumeRequest{Guest: guest})
 	if err != nil {
@@ -37,7 +37,7 @@ func (r *running) resumeNow(t *testing.T, guest string) string {
 }
 
 // whyEvents returns the kind and text of each entry in the response of Why.
-func (r *running) whyEvents(t *testing.T, guest string) (entries []string, now *controllerv1.GuestStatus) {
+func (r *testController) whyEvents(t *testing.T, guest string) (entries []string, now *controllerv1.GuestStatus) {
 	t.Helper()
 	resp, err := r.viewer.Why(t.Context(), &controllerv1.WhyRequest{Guest: guest})
 	if err != nil {
@@ -50,7 +50,7 @@ func (r *running) whyEvents(t *testing.T, guest string) (entries []string, now *
 }
 
 // mustContainInOrder fails the test unless the entries contain all parts in that order.
-func inOrder(t *testing.T, entries []string, parts ...string) {
+func mustContainInOrder(t *testing.T, entries []string, parts ...string) {
 	t.Helper()
 	i := 0
 	for _, e := range entries {
@@ -63,7 +63,7 @@ func inOrder(t *testing.T, entries []string, parts ...string) {
 	}
 }
 
-func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
+func TestWhyListsFullHistoryOfGuest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
@@ -77,9 +77,9 @@ func TestWhyTellsTheWholeStoryOfAGuest(t *testing.T) {
 		t.Errorf("now.Signal = %q, want stopped", now.GetSignal())
 	}
 
-	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 	entries, now := c.whyEvents(t, "k3s-2")
-	inOrder(t, entries, "planned run 1 by admin@admin-1: create, start, boot, join", "done ", "seen healthy",
+	mustContainInOrder(t, entries, "planned run 1 by admin@admin-1: create, start, boot, join", "done ", "seen healthy",
 		"seen unwell (stopped): ", "planned run 2 by admin@admin-1: ", "done stop k3s-2 on pve2", "done destroy k3s-2 on pve2", "done join k3s-2 on pve2", "seen healthy")
 	if now.GetHealth() != controllerv1.Health_HEALTH_HEALTHY {
 		t.Errorf("guest = %v, want it healthy", now)
@@ -128,7 +128,7 @@ func TestResumeClearsFailuresOfGuestWithSuspendedRepair(t *testing.T) {
 		t.Errorf("rec.Attempts = %v, want none", rec.Attempts)
 	}
 	entries, _ := c.whyEvents(t, "k3s-1")
-	inOrder(t, entries, "done resumed by admin@admin-1")
+	mustContainInOrder(t, entries, "done resumed by admin@admin-1")
 
 	if _, err := c.client.Resume(t.Context(), &controllerv1.ResumeRequest{Guest: "nobody"}); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("Resume of an unknown guest: got %v, want not found", err)
@@ -165,7 +165,7 @@ func TestRepairOfGuestThatNeverRecoversIsSuspendedWithOneNotice(t *testing.T) {
 
 	for range 2 {
 		f.clock.advance(2 * time.Second) // the refusal says for how long the guest has been stopped
-		o := c.apply(t.Context(), withDisk(), "", true)
+		o := c.apply(t.Context(), specWithDataDisk(), "", true)
 		o.mustRun(t)
 		if o.summary.GetRefused() != 1 {
 			t.Fatalf("refused = %v, want 1", o.summary.GetRefused())

@@ -16,7 +16,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
+func TestApplyCreatesClusterAndIsIdempotent(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(5)...)
 	c := f.startController()
@@ -105,7 +105,7 @@ func TestApplyMakesAClusterAndTheSecondDoesNothing(t *testing.T) {
 	expect.Contains(t, string(config.GetKubeconfig()), "https://10.0.0.11:6443")
 }
 
-func TestAnotherPlanIsShownAndNotCarriedOut(t *testing.T) {
+func TestChangedPlanIsShownAndNotRun(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.startController()
@@ -154,7 +154,7 @@ func TestConcurrentApplyIsRefused(t *testing.T) {
 	c := f.startController()
 	working := make(chan struct{})
 	goOn := make(chan struct{})
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_CREATE {
 			close(working)
 			<-goOn
@@ -243,9 +243,9 @@ func TestAgentThatRestartsInTheMiddleOfAStepIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
-	c.engine.Timing.Answer = time.Minute // a busy machine needs longer to restart the agent than the rig waits
+	c.engine.Timing.ResponseTimeout = time.Minute // a busy machine needs longer to restart the agent than the rig waits
 	restarted := make(chan struct{})
-	f.at = func(when, host string, s *homelabv1.Step) {
+	f.stepHook = func(when, host string, s *homelabv1.Step) {
 		if when == "after" && s.GetId() == "create/pve2/k3s-2" {
 			select {
 			case <-restarted:
@@ -265,8 +265,8 @@ func TestUnreachableAgentFailsItsStepAndSkipsTheRest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
 	c := f.startController()
-	c.engine.Timing.Answer = 100 * time.Millisecond
-	f.at = func(when, host string, s *homelabv1.Step) {
+	c.engine.Timing.ResponseTimeout = 100 * time.Millisecond
+	f.stepHook = func(when, host string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "create/pve4/k3s-4" {
 			f.stopAgent(host)
 		}
@@ -287,7 +287,7 @@ func TestUnreachableAgentFailsItsStepAndSkipsTheRest(t *testing.T) {
 	expect.Contains(t, failed, "create k3s-4 on pve4", "hlctl status")
 
 	f.startAgent("pve4")
-	f.at = func(string, string, *homelabv1.Step) {}
+	f.stepHook = func(string, string, *homelabv1.Step) {}
 	o = c.apply(t.Context(), fleettest.Spec(4), "", true)
 	o.mustRun(t)
 	if got := o.summary.GetFailed() + o.summary.GetSkipped(); got != 0 {
@@ -303,7 +303,7 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	goOn := make(chan struct{})
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "start/pve1/k3s-1" {
 			cancel()
 			<-goOn
@@ -329,7 +329,7 @@ func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 		t.Errorf("something new was begun: %v", f.steps)
 	}
 
-	f.at = func(string, string, *homelabv1.Step) {}
+	f.stepHook = func(string, string, *homelabv1.Step) {}
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustFailNothing(t)
 	f.mustBeHealthy(3, 3)
 }
@@ -340,9 +340,9 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 	c := f.startController()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	f.waits = func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT }
-	f.at = func(_, _ string, s *homelabv1.Step) {
-		if f.waits(s) {
+	f.waitsForever = func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT }
+	f.stepHook = func(_, _ string, s *homelabv1.Step) {
+		if f.waitsForever(s) {
 			cancel()
 		}
 	}
@@ -383,8 +383,8 @@ func TestCtrlCCancelsStepsThatOnlyWait(t *testing.T) {
 		t.Errorf("the rest was dropped for another reason:\n%s", text)
 	}
 
-	f.waits = nil
-	f.at = func(string, string, *homelabv1.Step) {}
+	f.waitsForever = nil
+	f.stepHook = func(string, string, *homelabv1.Step) {}
 	c.apply(t.Context(), fleettest.Spec(1), "", true).mustFailNothing(t)
 	f.mustBeHealthy(1, 1)
 }
@@ -437,7 +437,7 @@ func TestControllerKilledAtAnyStepBoundaryIsFinishedByTheNext(t *testing.T) {
 			f := newFleet(t, hosts...)
 			c := f.startController()
 			killed := make(chan struct{})
-			f.at = func(when, _ string, s *homelabv1.Step) {
+			f.stepHook = func(when, _ string, s *homelabv1.Step) {
 				if when+" "+s.GetId() == boundary {
 					select {
 					case <-killed:
@@ -504,7 +504,7 @@ func TestApplyFailsOnlyTheGuestOfAHostThatGoesOff(t *testing.T) {
 	f := newFleet(t, hostNames(4)...)
 	c := f.startController()
 	switchOff := sync.OnceFunc(func() { f.withLock(f.agents["pve4"].switchOff) })
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetId() == "boot/pve4/k3s-4" {
 			switchOff()
 		}

@@ -17,7 +17,7 @@ import (
 
 // auditEntries returns the audit log, oldest first, without its random values. The end of a unary call is logged
 // before its response, but the end of a stream may be logged later.
-func (r *running) auditEntries(t *testing.T, n int) []*controllerv1.AuditEntry {
+func (r *testController) auditEntries(t *testing.T, n int) []*controllerv1.AuditEntry {
 	t.Helper()
 	for deadline := time.Now().Add(10 * time.Second); ; {
 		resp, err := r.client.ListAudit(t.Context(), &controllerv1.ListAuditRequest{})
@@ -125,7 +125,7 @@ func TestAuditRecordsCallerChangeAndResult(t *testing.T) {
 	}
 }
 
-func TestRunThatAKilledControllerLeftIsInterruptedInTheAudit(t *testing.T) {
+func TestAuditMarksRunOfKilledControllerAsInterrupted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.startController()

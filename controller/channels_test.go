@@ -95,7 +95,7 @@ func TestStatusNamesANewerPatchAndNeverWaitsForIt(t *testing.T) {
 	f.tune = func(c *Controller) {
 		c.api.Chooser.Go = func(check func(context.Context)) {
 			checks.Add(1)
-			c.inBackground(check)
+			c.runInBackground(check)
 		}
 	}
 	c := f.startController()

@@ -21,7 +21,7 @@ guests:
   huge: {memory: 1T}
 `
 
-func TestChoicesAreStoredWithTheSpecAndMadeOnce(t *testing.T) {
+func TestAssignedValuesAreStoredWithSpecAndStayFixed(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.startController()

@@ -15,8 +15,8 @@ import (
 // defaultCertLifetime is the default lifetime of a certificate. minCertLifetime is the minimum, which tests use: a
 // shorter certificate would be renewed all the time.
 const (
-	certificateLife = 90 * 24 * time.Hour
-	shortestLife    = 5 * time.Second
+	defaultCertLifetime = 90 * 24 * time.Hour
+	minCertLifetime     = 5 * time.Second
 )
 
 // Config is the controller's configuration. A relative path in its file is relative to that file.
@@ -70,7 +70,7 @@ type EtcdConfig struct {
 func LoadConfig(file string) (Config, error) {
 	c := Config{
 		Daemon:    config.Daemon{Port: 8401, GossipPort: 7946, State: "/var/lib/hl-controller"},
-		EnrolPort: 8402, CertificateLife: certificateLife,
+		EnrolPort: 8402, CertificateLife: defaultCertLifetime,
 	}
 	f, err := config.Read(file, &c)
 	if err != nil {
@@ -78,18 +78,18 @@ func LoadConfig(file string) (Config, error) {
 	}
 
 	c.Check(f)
-	f.Paths(&c.FleetKey, &c.IssuingCA, &c.IssuingKey, &c.Etcd.CA, &c.Etcd.Cert, &c.Etcd.Key)
+	f.ResolvePaths(&c.FleetKey, &c.IssuingCA, &c.IssuingKey, &c.Etcd.CA, &c.Etcd.Cert, &c.Etcd.Key)
 	f.Require("fleetKey", c.FleetKey)
 	c.Notify.Check(f)
 	c.MQTT.Check(f)
 	c.Web.Check(f)
 
-	f.Port("enrolPort", c.EnrolPort)
+	f.CheckPort("enrolPort", c.EnrolPort)
 	if c.EnrolPort == c.Port {
 		f.Errorf("enrolPort", "%d is already the gRPC port; choose a different port", c.EnrolPort)
 	}
-	if c.CertificateLife < shortestLife {
-		f.Errorf("certificateLife", "%s is too short; the minimum is %s", c.CertificateLife, shortestLife)
+	if c.CertificateLife < minCertLifetime {
+		f.Errorf("certificateLife", "%s is too short; the minimum is %s", c.CertificateLife, minCertLifetime)
 	}
 
 	for file, name := range map[*string]string{&c.IssuingCA: "issuing-ca.pem", &c.IssuingKey: "issuing-ca.key"} {

@@ -56,7 +56,7 @@ func TestConfigIsReadWithDefaultsAndPathsBesideTheFile(t *testing.T) {
 	}
 }
 
-func TestFaultsOfAConfigAreTold(t *testing.T) {
+func TestLoadConfigErrors(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown key", goodConfig + "sead: x\n", "controller.yaml:10: unknown key sead"},

@@ -73,8 +73,8 @@ type Controller struct {
 	life       context.Context
 	background sync.WaitGroup
 
-	// listens receives the address of the gRPC server once it listens.
-	listens chan string
+	// listenAddress receives the address of the gRPC server once it listens.
+	listenAddress chan string
 }
 
 // New reads the keys and certificates, and builds the controller. It opens no connection. version is shown to
@@ -82,7 +82,7 @@ type Controller struct {
 func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	creds, err := rpc.LoadTLS(cfg.CA, cfg.Cert, cfg.Key)
 	if err != nil {
-		return nil, cfg.explainFiles(err)
+		return nil, cfg.addRepairHint(err)
 	}
 	creds.Log = log
 	id := creds.Identity()
@@ -96,12 +96,12 @@ func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 	}
 	key, err := mark.ParseKey(text)
 	if err != nil {
-		return nil, cfg.explainFiles(errdefs.Errorf(errdefs.ErrInvalid, "%s: %w", cfg.FleetKey, err))
+		return nil, cfg.addRepairHint(errdefs.Errorf(errdefs.ErrInvalid, "%s: %w", cfg.FleetKey, err))
 	}
 
 	gossipKeys, err := gossip.ReadKeys(cfg.GossipKeys)
 	if err != nil {
-		return nil, cfg.explainFiles(err)
+		return nil, cfg.addRepairHint(err)
 	}
 	g, err := gossip.New(gossip.Config{
 		Name: cfg.Name, Role: pki.RoleController, Advertise: cfg.Advertise, Port: cfg.GossipPort,
@@ -117,7 +117,7 @@ func New(cfg Config, version string, log *slog.Logger) (*Controller, error) {
 func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Credentials, key mark.Key, g fleet.Gossip) (*Controller, error) {
 	c := &Controller{
 		Fleet: fleet.New(creds, cfg.Name, key, g, log), cfg: cfg, version: version, creds: creds, gossip: g,
-		listens: make(chan string, 1), api: &api.Service{},
+		listenAddress: make(chan string, 1), api: &api.Service{},
 	}
 	c.Fleet.Advertise = cfg.Advertise
 
@@ -127,17 +127,17 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		Agents: c.Observer.AgentPeers, Watch: g.Watch, SetKeys: g.SetKeys, Client: c.Agents.Client,
 		CurrentRun: func(ctx context.Context) (int64, error) { return c.watcher.CurrentRun(ctx) },
 		Observe:    func(ctx context.Context) { c.watcher.ObserveHosts(ctx, nil) },
-		Go:         c.inBackground,
+		Go:         c.runInBackground,
 		Enrolled:   c.api.AuditEnrolment, Refused: c.api.AuditRefusal,
 	}, log)
 	if err != nil {
-		return nil, cfg.explainFiles(err)
+		return nil, cfg.addRepairHint(err)
 	}
-	c.Observer.Removed = c.authority.Removed
+	c.Observer.RemovedHosts = c.authority.RemovedHosts
 
 	c.backups = backups.New(backups.Config{
 		Dir: cfg.backupDir(), Controller: cfg.Name, Address: cfg.Advertise, Key: key,
-		Trust: c.authority.PresentTrust, Removed: c.authority.Removed, Settings: newSavedSettings(cfg).read,
+		Trust: c.authority.CurrentTrust, Removed: c.authority.RemovedHosts, Settings: newSavedSettings(cfg).read,
 	}, c.Fleet)
 
 	if cfg.Metrics.Listen != "" {
@@ -150,9 +150,9 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 		n.Fleet = c.Name
 		n.Log = log
 		n.Now = func() time.Time { return c.Now() }
-		n.Go = c.inBackground
+		n.Go = c.runInBackground
 	}
-	if c.heartbeat, err = notify.NewHeartbeat(cfg.Notify, log, c.inBackground); err != nil {
+	if c.heartbeat, err = notify.NewHeartbeat(cfg.Notify, log, c.runInBackground); err != nil {
 		return nil, err
 	}
 	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, latest, log); err != nil {
@@ -160,7 +160,7 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	}
 
 	c.planner = request.NewPlanner(c.Fleet)
-	c.engine = engine.New(c.Fleet, c.planner, c.runEnded)
+	c.engine = engine.New(c.Fleet, c.planner, c.handleRunEnd)
 	c.reconciler = reconcile.New(c.Fleet, c.planner, c.engine, reconcile.Hooks{
 		ControllerAlive: c.controllerAlive,
 		Audit: func(ctx context.Context, by string, targets []string) (func(rpc.Outcome), error) {
@@ -169,28 +169,28 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	})
 
 	c.portal = portal.New(cfg.Web, creds, func() time.Time { return c.Now() }, log)
-	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.inBackground}
+	chooser := &choose.Chooser{Fleet: c.Fleet, Go: c.runInBackground}
 	c.watcher = watch.New(c.Fleet, c.reconciler, g, version, watch.Hooks{
-		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.Observed, Published: c.mqtt.Refresh,
+		AddFacts: c.addFacts, NewerPatch: chooser.NewerPatch, Observed: c.backups.HandleObservation, Published: c.mqtt.Refresh,
 		Checked: c.notifyAfterCheck, InBackups: c.backups.Snapshots,
 	})
 
 	*c.api = api.Service{
 		Authority: c.authority, Portal: c.portal, Name: cfg.Name, Release: version, Credentials: creds, Fleet: c.Fleet, Chooser: chooser,
 		Planner: c.planner, Reconciler: c.reconciler, Timing: &c.engine.Timing,
-		Watcher: c.watcher, Backups: c.backups, Notifier: c.notifier, Heartbeat: c.heartbeat, MQTT: c.mqtt, Go: c.inBackground,
+		Watcher: c.watcher, Backups: c.backups, Notifier: c.notifier, Heartbeat: c.heartbeat, MQTT: c.mqtt, Go: c.runInBackground,
 	}
 	return c, nil
 }
 
-// inBackground runs f, which may outlive the call that started it, but not the controller.
-func (c *Controller) inBackground(f func(life context.Context)) {
+// runInBackground runs f, which may outlive the call that started it, but not the controller.
+func (c *Controller) runInBackground(f func(life context.Context)) {
 	c.background.Go(func() { f(c.life) })
 }
 
 // notifyAfterCheck sends notifications and the heartbeat after a successful observation.
 func (c *Controller) notifyAfterCheck(ctx context.Context, s *controllerv1.StatusResponse) {
-	c.notifier.Observed(ctx, c.Store.Notices, s)
+	c.notifier.HandleObservation(ctx, c.Store.Notices, s)
 	c.heartbeat.Beat(c.Now())
 }
 
@@ -200,7 +200,7 @@ func (c *Controller) addFacts(ctx context.Context, s *controllerv1.StatusRespons
 		return err
 	}
 	s.SilentControllers = c.unreachableControllers()
-	s.HeartbeatFailed = c.heartbeat.Failed()
+	s.HeartbeatFailed = c.heartbeat.WhyFailing()
 	s.Backups, err = c.backups.Status(ctx)
 	return err
 }
@@ -213,7 +213,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.creds.LoadRevocations(filepath.Join(c.cfg.State, "revocations.pem")); err != nil {
-		return c.cfg.explainFiles(err)
+		return c.cfg.addRepairHint(err)
 	}
 
 	st, err := store.Open(ctx, store.Config{
@@ -244,7 +244,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	if err := c.openRecords(ctx); err != nil {
 		return err
 	}
-	c.portal.Use(st.Sessions)
+	c.portal.SetSessionTable(st.Sessions)
 
 	calls := rpc.ServerConfig{
 		Address:     net.JoinHostPort(c.cfg.Advertise, strconv.Itoa(c.cfg.Port)),
@@ -268,7 +268,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 		return err
 	}
 
-	c.listens <- server.Addr().String()
+	c.listenAddress <- server.Addr().String()
 	began := daemon.RecordStart(c.cfg.State, c.Log)
 	whole := ctx
 	defer func() { began.RecordExit(whole, err) }()
@@ -346,14 +346,14 @@ func (c *Controller) loadState(ctx context.Context) error {
 	return nil
 }
 
-// runEnded sends the notifications about a run, stores what the run has seen of the hosts, and asks for a backup.
-func (c *Controller) runEnded(ctx context.Context, record *controllerv1.RunRecord) {
+// handleRunEnd sends the notifications about a run, stores what the run has seen of the hosts, and asks for a backup.
+func (c *Controller) handleRunEnd(ctx context.Context, record *controllerv1.RunRecord) {
 	if record.GetSelftest() {
 		return
 	}
-	c.notifier.RunEnded(ctx, c.Store.Notices, record)
+	c.notifier.HandleRunEnd(ctx, c.Store.Notices, record)
 	if err := c.StoreHosts(ctx); err != nil {
 		c.Log.Warn("hosts not stored", "error", err)
 	}
-	c.backups.RunEnded(record)
+	c.backups.HandleRunEnd(record)
 }

@@ -28,7 +28,7 @@ func TestBlockedDrainReportedDoneByOlderAgentIsRefused(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
-	f.budget = true
+	f.drainsBlocked = true
 
 	o := c.runOperation(t, opRecreate, "k3s-2")
 	failed := o.failures()
@@ -51,7 +51,7 @@ func TestBlockedDrainReportedDoneByOlderAgentIsRefused(t *testing.T) {
 	if rec.Cordoned {
 		t.Error("rec.Cordoned = true, want false")
 	}
-	o = c.apply(t.Context(), withDisk(), "", true)
+	o = c.apply(t.Context(), specWithDataDisk(), "", true)
 	o.mustRun(t)
 	if o.summary.GetDone() != 0 {
 		t.Errorf("the next apply: done steps = %v, want 0", o.summary.GetDone())
@@ -77,8 +77,8 @@ func TestDrainOfANodeThatDiesMeanwhileDelaysNothing(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
-	f.budget = true
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.drainsBlocked = true
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			f.stopSecondServer()
 		}
@@ -86,7 +86,7 @@ func TestDrainOfANodeThatDiesMeanwhileDelaysNothing(t *testing.T) {
 	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
 }
 
-func TestChangeThatFailsLiftsOurCordonAndNoOther(t *testing.T) {
+func TestFailedChangeRemovesOnlyOurCordon(t *testing.T) {
 	t.Parallel()
 	for name, foreign := range map[string]bool{"ours": false, "somebody else's": true} {
 		t.Run(name, func(t *testing.T) {
@@ -126,12 +126,12 @@ func TestRecordOfEndedCordonDoesNotClaimLaterCordon(t *testing.T) {
 		return nil
 	}))
 	lock.Unlock()
-	c.apply(t.Context(), withDisk(), "", true)
+	c.apply(t.Context(), specWithDataDisk(), "", true)
 
 	f.mu.Lock()
 	f.nodes["k3s-2"].Cordoned = true
 	f.mu.Unlock()
-	c.apply(t.Context(), withDisk(), "", true).mustRun(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustRun(t)
 	if !f.isCordoned("k3s-2") {
 		t.Error("k3s-2 is schedulable, want it cordoned")
 	}

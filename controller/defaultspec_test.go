@@ -20,7 +20,7 @@ func TestDefaultSpecChangedByAnotherUserNeedsTheSpecFlag(t *testing.T) {
 	t.Parallel()
 	f, me := twoSpecs(t)
 	f.Issue(f.CA, pki.RoleAdmin, "ci", time.Now(), time.Hour)
-	ci := &running{client: me.dial("ci", f)}
+	ci := &testController{client: me.dial("ci", f)}
 	ctx := t.Context()
 	asks := func(what string, err error) {
 		t.Helper()

@@ -47,7 +47,7 @@ func (f *sweptFleet) failAlways(a homelabv1.Action, fail func() error) {
 	}))
 }
 
-func TestEarlyEndStartsAServerOnlyIfItIsStillAMember(t *testing.T) {
+func TestEarlyEndStartsServerOnlyIfStillEtcdMember(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		fault  func(*sweptFleet)
@@ -56,12 +56,12 @@ func TestEarlyEndStartsAServerOnlyIfItIsStillAMember(t *testing.T) {
 	}{
 		"no removal was tried":     {stopThirdServer, errdefs.Unknownf("etcd does not list its members"), true},
 		"the removal is uncertain": {stopThirdServer, errors.New("the call broke off"), false},
-		"the removal has happened": {func(f *sweptFleet) { delete(f.members, "k3s-2") }, errors.New("the call broke off"), false},
+		"the removal has happened": {func(f *sweptFleet) { delete(f.etcdMembers, "k3s-2") }, errors.New("the call broke off"), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newSweptFleet(t, 3)
-			f.c.engine.Timing.Answer = 0
+			f.c.engine.Timing.ResponseTimeout = 0
 			f.failAlways(homelabv1.Action_ACTION_LEAVE, func() error {
 				f.withLock(func() { tc.fault(f) })
 				return tc.err
@@ -96,11 +96,11 @@ func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 	t.Parallel()
 	f := newSweptFleet(t, 3)
 	f.withLock(f.agents["pve3"].switchOff)
-	f.withLock(func() { f.members["k3s-3"].Healthy = timedOut(noFact()) })
+	f.withLock(func() { f.etcdMembers["k3s-3"].Healthy = timedOut(noFact()) })
 
 	code, out := f.hlctl(t.Context(), "k3s", "remove", "k3s-3", "--yes", "--verbose")
-	if code != 0 || len(f.members) != 2 {
-		t.Errorf("exit code %d with %d members, want 0 with 2\n%s", code, len(f.members), out)
+	if code != 0 || len(f.etcdMembers) != 2 {
+		t.Errorf("exit code %d with %d members, want 0 with 2\n%s", code, len(f.etcdMembers), out)
 	}
 	expect.Absent(t, out, "waiting")
 }
@@ -113,8 +113,8 @@ func TestStallChangesNoOutcome(t *testing.T) {
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
-			if r := runWithFault(t, command, fault, step); r.struck == nil || r.code != 0 || len(r.outdatedMachines()) > 0 {
-				r.errorf("exit code = %d after a fault in %v, want 0 and all updates", r.code, r.struck)
+			if r := runWithFault(t, command, fault, step); r.faultStep == nil || r.code != 0 || len(r.outdatedMachines()) > 0 {
+				r.errorf("exit code = %d after a fault in %v, want 0 and all updates", r.code, r.faultStep)
 			}
 		})
 	}

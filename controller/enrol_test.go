@@ -20,13 +20,13 @@ import (
 )
 
 // fakeEnrolServer issues the certificate of c2 to every caller.
-type giver struct {
+type fakeEnrolServer struct {
 	trustv1.UnimplementedEnrolServiceServer
 	ca    *pki.CA
 	trust *trustv1.Trust
 }
 
-func (g giver) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1.EnrolResponse, error) {
+func (g fakeEnrolServer) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1.EnrolResponse, error) {
 	id := pki.Identity{Fleet: fleetName, Role: pki.RoleController, Name: "c2"}
 	cert, err := g.ca.Sign(must(pki.CSRKey(req.GetCsr())), id, nil, time.Hour, time.Now())
 	return &trustv1.EnrolResponse{Certificate: cert, Trust: g.trust, Addresses: []string{"192.0.2.8"}, Seeds: []string{"192.0.2.7:7946"}}, err
@@ -35,7 +35,7 @@ func (g giver) Enrol(_ context.Context, req *trustv1.EnrolRequest) (*trustv1.Enr
 func TestAdditionalControllerEnrolsWithCompleteConfig(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)
-	g := giver{ca: f.CA, trust: &trustv1.Trust{Roots: f.CA.Cert(), GossipKeys: [][]byte{gossip.NewKey()}}}
+	g := fakeEnrolServer{ca: f.CA, trust: &trustv1.Trust{Roots: f.CA.Cert(), GossipKeys: [][]byte{gossip.NewKey()}}}
 	ctx, cancel := context.WithCancel(t.Context())
 	srv := must(rpc.ListenEnrol(ctx, rpc.EnrolConfig{
 		Address: "127.0.0.1:0", Credentials: f.Creds("controller-1"), Log: slog.New(slog.DiscardHandler), Admit: func(string) error { return nil },

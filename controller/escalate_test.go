@@ -15,7 +15,7 @@ import (
 
 // specWithRepairPolicy returns specWithDataDisk with the policy repair, and without the usual wait before a repair.
 func specWithRepairPolicy() []byte {
-	return bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: repair\n  timeouts: {boot: 1ms, unwellAfter: 1ms}"), 1)
+	return bytes.Replace(specWithDataDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: repair\n  timeouts: {boot: 1ms, unwellAfter: 1ms}"), 1)
 }
 
 // hangsUntil stops the second server, and lets it hang in each boot until a step with that verb has run.
@@ -27,12 +27,12 @@ func (f *fakeFleet) hangsUntil(verb string) {
 	cured := false
 	f.fail = func(s *homelabv1.Step) error {
 		cured = cured || s.GetId() == verb+"/pve2/k3s-2"
-		vm.mute = !cured
+		vm.hung = !cured
 		if s.GetId() == "boot/pve2/k3s-2" && !cured {
-			return errLate{}
+			return errTimedOut{}
 		}
 		if s.GetId() == "join/pve2/k3s-2" && f.nodes["k3s-2"] != nil {
-			f.nodes["k3s-2"].Ready, f.members["k3s-2"].Healthy = yesFact(), yesFact()
+			f.nodes["k3s-2"].Ready, f.etcdMembers["k3s-2"].Healthy = yesFact(), yesFact()
 		}
 		return nil
 	}
@@ -81,7 +81,7 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.keeps = true
+	f.retainsDisks = true
 	c := newAppliedCluster(t, f)
 	f.hangsUntil("destroy")
 	p, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
@@ -92,7 +92,7 @@ func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.keeps = false
+		f.retainsDisks = false
 	})
 
 	o := c.sendApply(t.Context(), req)
@@ -111,7 +111,7 @@ func TestRepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
 	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.members["k3s-3"].Healthy = noFact()
+		f.etcdMembers["k3s-3"].Healthy = noFact()
 	})
 
 	o := c.sendApply(t.Context(), req)
@@ -196,7 +196,7 @@ func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
 			return nil
 		case verb == "join" && !cured:
 			f.clock.advance(time.Second)
-			return errLate{}
+			return errTimedOut{}
 		}
 		return do()
 	}
@@ -216,7 +216,7 @@ func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
 	f.stopSecondServer()
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetId() == "boot/pve2/k3s-2" {
-			return errLate{}
+			return errTimedOut{}
 		}
 		return nil
 	}
@@ -224,7 +224,7 @@ func TestRepairIsSuspendedAfterThreeFailedRecreations(t *testing.T) {
 	for range 3 {
 		expect.Contains(t, c.runOperation(t, opRecreate, "k3s-2").failures(), "boot k3s-2")
 	}
-	f.withLock(func() { f.agents["pve2"].vms[202].mute = true })
+	f.withLock(func() { f.agents["pve2"].vms[202].hung = true })
 	f.clock.advance(time.Hour)
 	o := c.apply(t.Context(), bytes.Replace(specWithRepairPolicy(), []byte(": repair"), []byte(": recreate"), 1), "", true)
 	o.mustPlanNothing(t)

@@ -41,13 +41,13 @@ func checkSameVM(vm *fakeVM, id *homelabv1.Identity) error {
 
 // executeLifecycleStep executes the steps that remove or restore something. known is false for other steps. The
 // fleet's mutex is held.
-func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
+func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
 	f := a.f
 	s := req.GetStep()
 	id := req.GetWant().GetIdentity()
 	vm := a.vms[id.GetVmid()]
 	if len(req.GetImagePeers()) > 0 && req.GetSnapshot() != nil && s.GetThrough() != "" { // a copy of another host's snapshot
-		a.keepSnapshot(req.GetSnapshot(), req.GetKeepSnapshots())
+		a.storeSnapshot(req.GetSnapshot(), req.GetKeepSnapshots())
 		result.Learned.Snapshot = req.GetSnapshot()
 		return true, nil
 	}
@@ -55,14 +55,14 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE:
 		through := a.vms[req.GetThrough().GetIdentity().GetVmid()]
-		if through == nil || checkSameVM(through, req.GetThrough().GetIdentity()) != nil || f.members[through.k3s] == nil {
+		if through == nil || checkSameVM(through, req.GetThrough().GetIdentity()) != nil || f.etcdMembers[through.k3s] == nil {
 			return true, errdefs.Errorf(errdefs.ErrRefused, "%s is no server here", s.GetThrough())
 		}
 
 		switch s.GetAction() {
 		case homelabv1.Action_ACTION_SNAPSHOT:
 			change("etcd", "snapshot")
-			result.Learned.Snapshot = a.keepSnapshot(&homelabv1.Snapshot{
+			result.Learned.Snapshot = a.storeSnapshot(&homelabv1.Snapshot{
 				Name: fmt.Sprint("snapshot-", f.snapshots), Guest: s.GetThrough(), At: timestamppb.New(f.clock.now()), Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
 			}, req.GetKeepSnapshots())
 			f.snapshots++
@@ -71,8 +71,8 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		default: // as the agent of an earlier release: it lifts every cordon, and no drain fails
 			node := f.nodes[req.GetMember().GetNode()]
 			node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN
-			node.OwnCordon = node.GetCordoned() && f.maintains
-			if node.GetCordoned() && f.budget {
+			node.OwnCordon = node.GetCordoned() && f.supportsMaintenance
+			if node.GetCordoned() && f.drainsBlocked {
 				result.Text = "Node " + node.GetName() + " takes no new pods, but was not drained completely: PodDisruptionBudget home/web prevents the eviction of home/web-0"
 			}
 		}
@@ -84,7 +84,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 
 		change("qm", "set", "--description")
 		vm.id = id
-		vm.shut = false
+		vm.deniesSSH = false
 		if s.GetWas() != "" {
 			vm.name = id.GetGuest()
 		}
@@ -97,7 +97,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			return true, err
 		}
 		change("qm", "migrate", req.GetDestination().GetNode())
-		vm.shut = true // its new host's agent has no access yet
+		vm.deniesSSH = true // its new host's agent has no access yet
 		f.agents[req.GetDestination().GetNode()].vms[id.GetVmid()] = vm
 		delete(a.vms, id.GetVmid())
 		return true, nil
@@ -115,8 +115,8 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 			return true, err
 		}
 
-		if kept := s.GetKept(); kept != nil {
-			system := &agentv1.RunRequest{Holder: req.GetHolder(), DataDisks: []*homelabv1.Disk{{Slot: kept.GetSlot()}}}
+		if retained := s.GetKept(); retained != nil {
+			system := &agentv1.RunRequest{Holder: req.GetHolder(), DataDisks: []*homelabv1.Disk{{Slot: retained.GetSlot()}}}
 			if err := a.detach(system, vm, change); err != nil {
 				return true, err
 			}
@@ -162,7 +162,7 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 		vm.power = homelabv1.Power_POWER_RUNNING
 	case homelabv1.Action_ACTION_HALT:
 		if s.GetLeavesFirst() {
-			delete(f.members, vm.k3s)
+			delete(f.etcdMembers, vm.k3s)
 		}
 	case homelabv1.Action_ACTION_CLEAN:
 		vm.k3s = ""
@@ -179,27 +179,27 @@ func (a *fakeAgent) carryMore(req *agentv1.RunRequest, result *agentv1.StepResul
 func (f *fakeFleet) powerOff(vm *fakeVM) {
 	vm.power = homelabv1.Power_POWER_STOPPED
 	vm.booted = false
-	f.unserved(vm)
+	f.markNodeDown(vm)
 }
 
 // markNodeDown makes the cluster see the VM's node as unresponsive.
-func (f *fakeFleet) unserved(vm *fakeVM) {
+func (f *fakeFleet) markNodeDown(vm *fakeVM) {
 	if n := f.nodes[vm.k3s]; n != nil {
 		n.Ready = noFact()
 	}
-	if e := f.members[vm.k3s]; e != nil {
+	if e := f.etcdMembers[vm.k3s]; e != nil {
 		e.Healthy = noFact()
 	}
 }
 
 // removeFromCluster removes what the cluster holds of a guest. The fleet's mutex is held.
 func (f *fakeFleet) removeFromCluster(ref *homelabv1.MemberRef, change func(string, ...string)) error {
-	if e := f.members[ref.GetNode()]; e != nil {
+	if e := f.etcdMembers[ref.GetNode()]; e != nil {
 		if e.GetId() != ref.GetEtcdId() || e.GetName() != ref.GetEtcdName() {
 			return errdefs.Errorf(errdefs.ErrRefused, "member %s is another one than %s", e.GetId(), ref.GetEtcdId())
 		}
 		change("etcd", "member", "remove")
-		delete(f.members, ref.GetNode())
+		delete(f.etcdMembers, ref.GetNode())
 	}
 	if n := f.nodes[ref.GetNode()]; n != nil {
 		if n.GetUid() != ref.GetNodeUid() {
@@ -278,8 +278,8 @@ func (a *fakeAgent) ListSnapshots(context.Context, *agentv1.ListSnapshotsRequest
 	return &agentv1.ListSnapshotsResponse{Snapshots: slices.Clone(a.snaps), ByCluster: !a.knowsNoClusters, Unusable: a.snapshotFault}, nil
 }
 
-// keepSnapshot stores a snapshot, and rotates the others. The fleet's mutex is held.
-func (a *fakeAgent) keepSnapshot(snap *homelabv1.Snapshot, most int32) *homelabv1.Snapshot {
+// storeSnapshot stores a snapshot, and rotates the others. The fleet's mutex is held.
+func (a *fakeAgent) storeSnapshot(snap *homelabv1.Snapshot, most int32) *homelabv1.Snapshot {
 	if a.knowsNoClusters {
 		snap.Cluster = ""
 		snap.Spec = ""

@@ -11,12 +11,12 @@ import (
 )
 
 // executeImageStep executes a step on an image or a template. The fleet's mutex is held.
-func (a *fakeAgent) carryImage(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
+func (a *fakeAgent) executeImageStep(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
 	f := a.f
 	s := req.GetStep()
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_FETCH:
-		return a.fetch(req, result, change)
+		return a.fetchImage(req, result, change)
 	case homelabv1.Action_ACTION_TEMPLATE:
 		id := req.GetTemplate()
 		if vm := a.vms[id.GetVmid()]; vm != nil && vm.id.GetUuid() != id.GetUuid() {
@@ -43,11 +43,11 @@ func (a *fakeAgent) carryImage(req *agentv1.RunRequest, result *agentv1.StepResu
 func (a *fakeAgent) ResolveImage(context.Context, *agentv1.ResolveImageRequest) (*agentv1.ResolveImageResponse, error) {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
-	return &agentv1.ResolveImageResponse{Sha256: a.f.source}, nil
+	return &agentv1.ResolveImageResponse{Sha256: a.f.sourceDigest}, nil
 }
 
 // fetchImage gives the host the requested image: a peer's copy, or else the source's current file.
-func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
+func (a *fakeAgent) fetchImage(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
 	f := a.f
 	want := req.GetImage().GetSha256()
 	var cached *homelabv1.ImageCopy
@@ -58,8 +58,8 @@ func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, c
 	}
 
 	source := want
-	if f.source != "" {
-		source = f.source
+	if f.sourceDigest != "" {
+		source = f.sourceDigest
 	}
 	gives := func(peer *agentv1.ImagePeer) bool {
 		return slices.ContainsFunc(f.agents[peer.GetHost()].images, func(c *homelabv1.ImageCopy) bool { return c.GetSha256() == want })
@@ -71,12 +71,12 @@ func (a *fakeAgent) fetch(req *agentv1.RunRequest, result *agentv1.StepResult, c
 		source = want
 	case !req.GetWan():
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no peer gives it")
-	case f.fault != "":
-		f.read++
-		return []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: req.GetStep().GetId(), Host: a.Name, ImageFault: f.fault}},
-			errdefs.Errorf(errdefs.ErrRefused, "%s", f.fault)
+	case f.sourceError != "":
+		f.sourceReads++
+		return []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: req.GetStep().GetId(), Host: a.Name, ImageFault: f.sourceError}},
+			errdefs.Errorf(errdefs.ErrRefused, "%s", f.sourceError)
 	default:
-		f.read++
+		f.sourceReads++
 		if want != "" && source != want {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "its SHA-256 is %s and should be %s", source, want)
 		}

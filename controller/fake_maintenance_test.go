@@ -35,18 +35,18 @@ func (c *fakeClock) advance(d time.Duration) { c.ahead.Add(int64(d)) }
 
 // fakeSystem is the operating system of a host or a guest.
 type fakeSystem struct {
-	offered    string   // a kernel that is not installed yet
-	installed  string   // a kernel that does not run yet
-	removals   []string // what the update removes
-	unfinished bool
-	unreadable bool   // its package manager does not answer
-	running    string // empty: firstKernel
-	boots      int
-	pinned     bool
-	asks       bool // as after an update of dbus
-	unneeded   []string
-	obstacle   string
-	busy       string // why a host cannot reboot
+	offered        string   // a kernel that is not installed yet
+	installed      string   // a kernel that does not run yet
+	removals       []string // what the update removes
+	unfinished     bool
+	unreadable     bool   // its package manager does not answer
+	running        string // empty: firstKernel
+	boots          int
+	pinned         bool
+	rebootRequired bool // as after an update of dbus
+	unneeded       []string
+	obstacle       string
+	busy           string // why a host cannot reboot
 }
 
 func (s *fakeSystem) bootID() string { return fmt.Sprint("boot-", s.boots) }
@@ -78,7 +78,7 @@ func (s *fakeSystem) observedPackages(now time.Time) *homelabv1.Packages {
 	p.KernelPinned = s.pinned
 	p.UnneededKernels = s.unneeded
 	p.BootObstacle = s.obstacle
-	if s.asks {
+	if s.rebootRequired {
 		p.RebootNeeded = "an update of dbus takes effect at the next boot"
 	}
 	if s.offered != "" {
@@ -113,7 +113,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case !f.maintains:
+	case !f.supportsMaintenance:
 		return agentv1.UnimplementedAgentServiceServer{}.Inspect(ctx, req)
 	case a.off:
 		return nil, errNoAnswer
@@ -141,8 +141,8 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 	return resp, nil
 }
 
-// carryMaintenance does the steps that update or reboot a machine. known is false for others. The fleet's mutex is held.
-func (a *fakeAgent) carryMaintenance(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
+// executeMaintenanceStep does the steps that update or reboot a machine. known is false for others. The fleet's mutex is held.
+func (a *fakeAgent) executeMaintenanceStep(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) (known bool, err error) {
 	install := func(s *fakeSystem) {
 		change("apt-get", "dist-upgrade")
 		s.install()
@@ -201,7 +201,7 @@ func (a *fakeAgent) switchOn() {
 		if node := a.f.nodes[vm.k3s]; node != nil {
 			node.Ready = yesFact()
 		}
-		if member := a.f.members[vm.k3s]; member != nil {
+		if member := a.f.etcdMembers[vm.k3s]; member != nil {
 			member.Healthy = yesFact()
 		}
 	}
@@ -258,7 +258,7 @@ func (f *fakeFleet) awaitSteps() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, a := range f.agents {
-			if len(a.flight) > 0 {
+			if len(a.inFlight) > 0 {
 				return false
 			}
 		}

@@ -36,10 +36,10 @@ type fakeFleet struct {
 	*fleettest.Fleet
 	fail func(*homelabv1.Step) error // why an agent cannot carry a step out; may be nil
 	// waitsForever reports whether a step only waits, and never ends; may be nil.
-	waits func(*homelabv1.Step) bool
+	waitsForever func(*homelabv1.Step) bool
 
 	// stepHook is called before and after each step is executed, with no lock held.
-	at func(when, host string, s *homelabv1.Step)
+	stepHook func(when, host string, s *homelabv1.Step)
 	// tune changes a controller before it serves; nil changes nothing.
 	tune func(*Controller)
 
@@ -49,16 +49,16 @@ type fakeFleet struct {
 	// channels simulates the channel server for a host. If it is nil, agents do not implement the call.
 	channels func(host, channel string) (string, error)
 
-	// describes says that agents report the hardware of VMs.
-	describes bool
+	// reportsHardware says that agents report the hardware of VMs.
+	reportsHardware bool
 
-	// apart says that each host is a PVE cluster by itself.
-	apart bool
-	// takesBackups says that agents accept the fleet's backups.
-	takesBackups bool
+	// standaloneHosts says that each host is a PVE cluster by itself.
+	standaloneHosts bool
+	// acceptsBackups says that agents accept the fleet's backups.
+	acceptsBackups bool
 
-	// maintains says that agents inspect, update and reboot machines.
-	maintains bool
+	// supportsMaintenance says that agents inspect, update and reboot machines.
+	supportsMaintenance bool
 	// whileWaiting is called whenever a plan of a maintainable fleet waits; may be nil.
 	whileWaiting func()
 	// whileInspecting is called before an agent inspects, with no lock held; may be nil.
@@ -70,30 +70,30 @@ type fakeFleet struct {
 	writesNetworkData atomic.Bool
 	observed          atomic.Int64 // the number of Observe calls
 
-	mu      sync.Mutex
-	agents  map[string]*fakeAgent
-	nodes   map[string]*homelabv1.Node
-	members map[string]*homelabv1.EtcdMember // by node
-	inits   int
-	joins   int // how many nodes have ever joined
-	calls   int // the number of calls that changed something
-	steps   []string
-	reboots []string // the hosts that a step has rebooted
-	source  string   // the digest of the file that image URLs serve now; empty: the requested digest
-	fault   string   // why image URLs serve no file
-	read    int      // how often an image URL was read
+	mu           sync.Mutex
+	agents       map[string]*fakeAgent
+	nodes        map[string]*homelabv1.Node
+	etcdMembers  map[string]*homelabv1.EtcdMember // by node
+	inits        int
+	joins        int // how many nodes have ever joined
+	calls        int // the number of calls that changed something
+	steps        []string
+	reboots      []string // the hosts that a step has rebooted
+	sourceDigest string   // the digest of the file that image URLs serve now; empty: the requested digest
+	sourceError  string   // why image URLs serve no file
+	sourceReads  int      // how often an image URL was read
 	// mayLeave is the agents' response before a server is stopped. If it is nil, agents do not implement the call.
-	mayLeave      *homelabv1.Fact
-	token         string // the cluster's; empty: k3sToken
-	kubeSystem    string // the UID of the namespace kube-system; empty: not reported
-	kubeSystemAt  time.Time
-	keeps         bool                  // VMs have system disks, and agents retain them
-	manifests     []*homelabv1.Manifest // on every server
-	serversReturn bool                  // a server that was stopped is healthy after its join
-	bootID        string                // empty: the agents are too old to be inspected
-	apps          fakePods
-	budget        bool // pods stay on every Node that is drained
-	silentLooks   int  // the API and etcd of servers do not respond to this many more probes
+	mayLeave         *homelabv1.Fact
+	token            string // the cluster's; empty: k3sToken
+	kubeSystem       string // the UID of the namespace kube-system; empty: not reported
+	kubeSystemAt     time.Time
+	retainsDisks     bool                  // VMs have system disks, and agents retain them
+	manifests        []*homelabv1.Manifest // on every server
+	serversReturn    bool                  // a server that was stopped is healthy after its join
+	bootID           string                // empty: the agents are too old to be inspected
+	apps             fakePods
+	drainsBlocked    bool // pods stay on every Node that is drained
+	unansweredProbes int  // the API and etcd of servers do not respond to this many more probes
 }
 
 // joinToken is called with the mutex held.
@@ -109,8 +109,8 @@ func newFleet(t *testing.T, hosts ...string) *fakeFleet {
 	t.Helper()
 	f := &fakeFleet{
 		Fleet: fleettest.New(t), agents: map[string]*fakeAgent{},
-		nodes: map[string]*homelabv1.Node{}, members: map[string]*homelabv1.EtcdMember{},
-		at: func(string, string, *homelabv1.Step) {},
+		nodes: map[string]*homelabv1.Node{}, etcdMembers: map[string]*homelabv1.EtcdMember{},
+		stepHook: func(string, string, *homelabv1.Step) {},
 	}
 	f.addHosts(hosts)
 	return f
@@ -118,7 +118,7 @@ func newFleet(t *testing.T, hosts ...string) *fakeFleet {
 
 func (f *fakeFleet) addHosts(hosts []string) {
 	for _, name := range hosts {
-		f.agents[name] = &fakeAgent{Agent: f.NewAgent(name), f: f, vms: map[int32]*fakeVM{}, asked: map[string]*agentv1.RunRequest{}, flight: map[string]*homelabv1.StepInFlight{}}
+		f.agents[name] = &fakeAgent{Agent: f.NewAgent(name), f: f, vms: map[int32]*fakeVM{}, requests: map[string]*agentv1.RunRequest{}, inFlight: map[string]*homelabv1.StepInFlight{}}
 		f.startAgent(name)
 	}
 	f.T.Cleanup(func() {
@@ -140,7 +140,7 @@ func (f *fakeFleet) startAgent(name string) {
 	if f.mayLeave != nil {
 		methods = append(methods, agentv1.AgentService_MayLeave_FullMethodName)
 	}
-	if f.takesBackups {
+	if f.acceptsBackups {
 		methods = append(methods, agentv1.AgentService_KeepBackup_FullMethodName)
 	}
 
@@ -163,7 +163,7 @@ func (f *fakeFleet) stopAgent(name string) { f.agents[name].Stop() }
 
 // installIssuingCA gives the fleet's controller an issuing CA, and the fleet gossip keys.
 func (f *fakeFleet) installIssuingCA() {
-	ca := must(f.CA.NewIssuing("controller-1", time.Hour, time.Now()))
+	ca := must(f.CA.NewIssuingCA("controller-1", time.Hour, time.Now()))
 	err := errors.Join(ca.Write(f.Path("issuing-ca.pem"), f.Path("issuing-ca.key")), gossip.WriteKeys(f.Path("gossip.keys"), [][]byte{gossip.NewKey()}))
 	if err != nil {
 		f.T.Fatal(err)
@@ -172,20 +172,20 @@ func (f *fakeFleet) installIssuingCA() {
 
 // fakeVM is one VM.
 type fakeVM struct {
-	id       *homelabv1.Identity
-	name     string
-	power    homelabv1.Power
-	booted   bool
-	mute     bool // nothing in the guest responds
-	template bool
-	started  time.Time // when the VM's process started
-	hw       *homelabv1.Hardware
-	address  string
-	k3s      string            // node name once k3s is there
-	disks    map[string]string // the contents of the data disks, by slot
-	shut     bool              // SSH denies access to the agent of the VM's current host
-	system   fakeSystem
-	broken   bool // its host cannot start it
+	id        *homelabv1.Identity
+	name      string
+	power     homelabv1.Power
+	booted    bool
+	hung      bool // nothing in the guest responds
+	template  bool
+	started   time.Time // when the VM's process started
+	hw        *homelabv1.Hardware
+	address   string
+	k3s       string            // node name once k3s is there
+	disks     map[string]string // the contents of the data disks, by slot
+	deniesSSH bool              // SSH denies access to the agent of the VM's current host
+	system    fakeSystem
+	broken    bool // its host cannot start it
 
 	protected bool // it has Proxmox's protection flag
 }
@@ -193,18 +193,18 @@ type fakeVM struct {
 // fakeAgent simulates one host and its agent. Its state survives a restart, like the disk of a host.
 type fakeAgent struct {
 	*fleettest.Agent
-	f   *fakeFleet
-	lie string // the host name that the agent reports; empty: its real name
+	f           *fakeFleet
+	claimedHost string // the host name that the agent reports; empty: its real name
 
 	// All below is guarded by the fleet's mutex.
-	vms   map[int32]*fakeVM
-	asked map[string]*agentv1.RunRequest // the latest by step
-	snaps []*homelabv1.Snapshot
+	vms      map[int32]*fakeVM
+	requests map[string]*agentv1.RunRequest // the latest by step
+	snaps    []*homelabv1.Snapshot
 	// knowsNoClusters makes it an older agent, whose snapshots name no cluster.
 	knowsNoClusters bool
 	images          []*homelabv1.ImageCopy
 	fence           *homelabv1.Fence
-	flight          map[string]*homelabv1.StepInFlight
+	inFlight        map[string]*homelabv1.StepInFlight
 	system          fakeSystem
 	off             bool
 	staysOff        bool // after its next reboot
@@ -238,14 +238,14 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
 		Capabilities: []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION},
-		KeepsDisks:   f.keeps, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
+		KeepsDisks:   f.retainsDisks, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
 		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
 			Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
 			TotalBytes: 1000 * gib, FreeBytes: 900 * gib, Path: "/var/lib/vz",
 		}},
 	}
-	if f.maintains {
+	if f.supportsMaintenance {
 		o.BootId = a.system.bootID()
 		o.TakesCloudInit = true
 		o.Packages = a.system.observedPackages(f.clock.now())
@@ -255,13 +255,13 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		vm := a.vms[id]
 		o.Vms = append(o.Vms, &homelabv1.VirtualMachine{
 			Vmid: id, Name: vm.name, Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(), Power: vm.power, Readable: yesFact(), Protection: vm.protected,
-			MemoryBytes: vm.hw.GetMemoryBytes(), Cpus: vm.hw.GetCpus(), GuestAgent: boolFact(vm.booted && !vm.mute), Digest: "d",
+			MemoryBytes: vm.hw.GetMemoryBytes(), Cpus: vm.hw.GetCpus(), GuestAgent: boolFact(vm.booted && !vm.hung), Digest: "d",
 			Template: vm.template, Process: boolFact(vm.power != homelabv1.Power_POWER_STOPPED), Volumes: vm.volumes(), Disks: vm.dataDisks(),
 		})
-		if f.describes {
+		if f.reportsHardware {
 			o.Vms[len(o.Vms)-1].Hardware = vm.hw
 		}
-		o.Vms[len(o.Vms)-1].Onboot = f.maintains && vm.hw.GetOnboot()
+		o.Vms[len(o.Vms)-1].Onboot = f.supportsMaintenance && vm.hw.GetOnboot()
 		if vm.power == homelabv1.Power_POWER_RUNNING {
 			o.Vms[len(o.Vms)-1].ProcessStarted = timestamppb.New(vm.started)
 			o.GuestsMemoryBytes += vm.hw.GetMemoryBytes()
@@ -270,7 +270,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 
 	// One PVE cluster: each host reads the others' configurations in /etc/pve.
 	nodes := slices.Sorted(maps.Keys(f.agents))
-	if f.apart {
+	if f.standaloneHosts {
 		o.PveClusterName = ""
 		nodes = []string{a.Name}
 	}
@@ -281,8 +281,8 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		}
 	}
 
-	for _, s := range slices.Sorted(maps.Keys(a.flight)) {
-		o.Steps = append(o.Steps, a.flight[s])
+	for _, s := range slices.Sorted(maps.Keys(a.inFlight)) {
+		o.Steps = append(o.Steps, a.inFlight[s])
 	}
 	for _, l := range req.GetLooks() {
 		vm := a.vms[l.GetWant().GetIdentity().GetVmid()]
@@ -292,8 +292,8 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		o.Looks = append(o.Looks, f.probeGuest(vm, l.GetCluster()))
 	}
 
-	if a.lie != "" {
-		o.Host = a.lie
+	if a.claimedHost != "" {
+		o.Host = a.claimedHost
 	}
 	return &agentv1.ObserveResponse{Observation: o}, nil
 }
@@ -309,7 +309,7 @@ func cloneMessages[M proto.Message](all map[string]M) []M {
 
 // probeGuest is called with the fleet's mutex held.
 func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
-	server := vm.k3s != "" && f.members[vm.k3s] != nil
+	server := vm.k3s != "" && f.etcdMembers[vm.k3s] != nil
 	l := &homelabv1.GuestLook{
 		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: boolFact(vm.booted), GuestAgent: boolFact(vm.booted), Hostname: vm.name,
 		CloudInit: boolFact(vm.booted), Booted: boolFact(vm.booted),
@@ -319,7 +319,7 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		},
 	}
 
-	if vm.mute {
+	if vm.hung {
 		mute := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "it does not answer"}
 		l.Ssh, l.SshWhy, l.GuestAgent = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "timeout"}, "timeout", noFact()
 		l.Booted = mute
@@ -328,7 +328,7 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		return l
 	}
 
-	if vm.shut {
+	if vm.deniesSSH {
 		unseen := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "SSH refuses the key"}
 		l.Ssh = noFact()
 		l.SshWhy = "auth"
@@ -342,18 +342,18 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		l.MachineId = "machine-" + vm.id.GetUuid()
 		l.Addresses = []string{vm.address + "/24"}
 	}
-	if vm.booted && f.maintains {
+	if vm.booted && f.supportsMaintenance {
 		l.Packages = vm.system.observedPackages(f.clock.now())
 	}
 
-	if server && cluster && f.silentLooks > 0 {
-		f.silentLooks--
-		silent := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no answer in time"}
-		l.K3S.Nodes = &homelabv1.NodesView{Known: silent}
-		l.K3S.Etcd = &homelabv1.EtcdView{Known: silent}
+	if server && cluster && f.unansweredProbes > 0 {
+		f.unansweredProbes--
+		unreachable := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "no answer in time"}
+		l.K3S.Nodes = &homelabv1.NodesView{Known: unreachable}
+		l.K3S.Etcd = &homelabv1.EtcdView{Known: unreachable}
 	} else if server && cluster {
 		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: cloneMessages(f.nodes)}
-		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: cloneMessages(f.members), ClusterId: "c1"}
+		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: cloneMessages(f.etcdMembers), ClusterId: "c1"}
 		l.K3S.Manifests = &homelabv1.ManifestsView{Known: yesFact(), Files: f.manifests}
 	}
 	return l
@@ -376,19 +376,19 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	a.fence = req.GetFence()
 	boot := a.system.bootID()
 	key := s.GetGuest() + "/" + s.GetImage()
-	if a.flight[key] != nil {
+	if a.inFlight[key] != nil {
 		f.mu.Unlock()
 		return errdefs.Errorf(errdefs.ErrBusy, "in flight")
 	}
-	a.flight[key] = &homelabv1.StepInFlight{Step: s.GetId(), Guest: s.GetGuest(), Run: req.GetFence().GetRun(), Since: timestamppb.New(f.clock.now())}
+	a.inFlight[key] = &homelabv1.StepInFlight{Step: s.GetId(), Guest: s.GetGuest(), Run: req.GetFence().GetRun(), Since: timestamppb.New(f.clock.now())}
 	f.mu.Unlock()
 
-	if f.waits != nil && f.waits(s) {
+	if f.waitsForever != nil && f.waitsForever(s) {
 		err := stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Event{Event: &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, OnlyWaits: true}}})
-		f.at("before", a.Name, s)
+		f.stepHook("before", a.Name, s)
 		<-stream.Context().Done()
 		f.mu.Lock()
-		delete(a.flight, key)
+		delete(a.inFlight, key)
 		f.mu.Unlock()
 		return err
 	}
@@ -400,14 +400,14 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	}
 	done := make(chan end, 1)
 	go func() {
-		f.at("before", a.Name, s)
+		f.stepHook("before", a.Name, s)
 		f.mu.Lock()
 		e := end{err: errHostOff}
 		if !a.off && a.system.bootID() == boot {
 			e.result, e.events, e.err = a.executeStep(req)
 		}
-		delete(a.flight, key)
-		at := f.at // a test may replace the hook as soon as the step has ended
+		delete(a.inFlight, key)
+		at := f.stepHook // a test may replace the hook as soon as the step has ended
 		f.mu.Unlock()
 		at("after", a.Name, s)
 		done <- e
@@ -435,7 +435,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	s := req.GetStep()
 	want := req.GetWant()
 	f.steps = append(f.steps, s.GetId())
-	a.asked[s.GetId()] = req
+	a.requests[s.GetId()] = req
 	if f.fail != nil {
 		if err := f.fail(s); err != nil {
 			return nil, nil, err
@@ -454,7 +454,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	}
 
 	if action.Of(s.GetAction()).Subject == action.Image {
-		told, err := a.carryImage(req, result, change)
+		told, err := a.executeImageStep(req, result, change)
 		return result, append(events, told...), err
 	}
 	if s.GetAction() == homelabv1.Action_ACTION_ROLLBACK && req.GetK3S() != nil {
@@ -463,10 +463,10 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER {
 		return result, nil, nil
 	}
-	if known, err := a.carryMaintenance(req, result, change); known {
+	if known, err := a.executeMaintenanceStep(req, result, change); known {
 		return result, events, err
 	}
-	if known, err := a.carryMore(req, result, change); known {
+	if known, err := a.executeLifecycleStep(req, result, change); known {
 		return result, events, err
 	}
 
@@ -487,7 +487,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 				id: id, name: want.GetHardware().GetName(), power: homelabv1.Power_POWER_STOPPED, hw: want.GetHardware(),
 				address: strings.Split(want.GetHardware().GetNics()[0].GetAddress(), "/")[0], disks: map[string]string{},
 			}
-			if f.keeps {
+			if f.retainsDisks {
 				a.vms[id.GetVmid()].disks["scsi0"] = fmt.Sprintf("of generation %d", id.GetGeneration())
 			}
 			for _, d := range want.GetHardware().GetDataDisks() {
@@ -508,9 +508,9 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN:
 		if s.GetAction() == homelabv1.Action_ACTION_RESTORE {
 			maps.DeleteFunc(f.nodes, func(node string, _ *homelabv1.Node) bool { return !f.hasK3sOf(node) })
-			clear(f.members)
+			clear(f.etcdMembers)
 		}
-		if err := a.member(req, vm, change); err != nil {
+		if err := a.joinNode(req, vm, change); err != nil {
 			return nil, events, err
 		}
 		result.Learned.CaHash = f.joinToken()[3:][:len(caOfToken)]
@@ -533,11 +533,11 @@ func (f *fakeFleet) hasK3sOf(node string) bool {
 	return false
 }
 
-func (a *fakeAgent) member(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
+func (a *fakeAgent) joinNode(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
 	f := a.f
 	node := req.GetWant().GetNodeName()
 	if f.nodes[node] != nil && vm.k3s == node {
-		if member := f.members[node]; member != nil && f.serversReturn {
+		if member := f.etcdMembers[node]; member != nil && f.serversReturn {
 			f.nodes[node].Ready = yesFact()
 			member.Healthy = yesFact()
 		}
@@ -560,7 +560,7 @@ func (a *fakeAgent) member(req *agentv1.RunRequest, vm *fakeVM, change func(stri
 	vm.k3s = node
 	if server {
 		n.EtcdName = node + "-0a1b2c3d"
-		f.members[node] = &homelabv1.EtcdMember{
+		f.etcdMembers[node] = &homelabv1.EtcdMember{
 			Id: fmt.Sprintf("%x", f.joins), Name: n.GetEtcdName(), PeerUrls: []string{"https://" + vm.address + ":2380"}, Healthy: yesFact(),
 		}
 	}
@@ -578,7 +578,7 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN {
 		return &agentv1.CredentialsResponse{Secret: []byte(a.savedAgentToken)}, a.savedAgentTokenErr
 	}
-	if vm == nil || a.f.members[vm.k3s] == nil {
+	if vm == nil || a.f.etcdMembers[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG {
@@ -600,10 +600,10 @@ func (a *fakeAgent) MayLeave(context.Context, *agentv1.MayLeaveRequest) (*agentv
 }
 
 // errTimedOut is the error of an agent's wait that timed out.
-type errLate struct{}
+type errTimedOut struct{}
 
-func (errLate) Error() string { return "not reachable within 30s: waiting for SSH" }
-func (errLate) Unwrap() error { return context.DeadlineExceeded }
+func (errTimedOut) Error() string { return "not reachable within 30s: waiting for SSH" }
+func (errTimedOut) Unwrap() error { return context.DeadlineExceeded }
 
 func (a *fakeAgent) Exec(req *agentv1.ExecRequest, stream agentv1.AgentService_ExecServer) error {
 	if slices.Contains(req.GetArgv(), k3s.ClusterScript) {
@@ -629,6 +629,6 @@ func must[T any](v T, err error) T {
 }
 
 // identityOf returns the identity of a guest's VM, with its mark.
-func identityOf(c *running, rec records.Guest) *homelabv1.Identity {
+func identityOf(c *testController, rec records.Guest) *homelabv1.Identity {
 	return must(c.Signer.GuestWant(&spec.Spec{}, rec)).GetIdentity()
 }

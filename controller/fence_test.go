@@ -73,7 +73,7 @@ func TestControllerRecoversLostStoreFromMarksWithoutChanges(t *testing.T) {
 	if guests["k3s-1"].UUID == "" {
 		t.Error("remembered again: guests[k3s-1].UUID is empty, want a value")
 	}
-	if guests["k3s-1"].Made {
+	if guests["k3s-1"].TrackedSinceCreation {
 		t.Error("remembered again: guests[k3s-1].Made = true, want false")
 	}
 }

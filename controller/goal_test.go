@@ -23,7 +23,7 @@ import (
 const goalID = "the-goal"
 
 // planAndConfirm plans a goal, and returns its plan and the request that confirms exactly that plan.
-func (r *running) planAndConfirm(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
+func (r *testController) planAndConfirm(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
 	t.Helper()
 	resp, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml", Operation: op, AllParts: true})
 	if err != nil {
@@ -41,7 +41,7 @@ func (r *running) planAndConfirm(t *testing.T, text []byte, op *controllerv1.Ope
 }
 
 // newRestorableCluster returns three servers, and the confirmed request that restores them from a snapshot.
-func newRestorableCluster(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
+func newRestorableCluster(t *testing.T) (*fakeFleet, *testController, *controllerv1.ApplyRequest) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
@@ -57,7 +57,7 @@ func newRestorableCluster(t *testing.T) (*fakeFleet, *running, *controllerv1.App
 // beforeFirstStep calls do once, before the first step of an action.
 func (f *fakeFleet) beforeFirstStep(a homelabv1.Action, do func()) {
 	var once sync.Once
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == a {
 			once.Do(do)
 		}
@@ -70,7 +70,7 @@ func (f *fakeFleet) hasRunStep(verb string) bool {
 	return slices.ContainsFunc(f.steps, func(id string) bool { return strings.HasPrefix(id, verb+"/") })
 }
 
-func (r *running) stopGoal(t *testing.T) bool {
+func (r *testController) stopGoal(t *testing.T) bool {
 	resp, err := r.client.StopGoal(t.Context(), &controllerv1.StopGoalRequest{GoalId: goalID})
 	if err != nil {
 		t.Error(err)
@@ -79,7 +79,7 @@ func (r *running) stopGoal(t *testing.T) bool {
 }
 
 // betweenPhases calls do once, when the second phase has observed the hosts.
-func (r *running) betweenParts(do func()) {
+func (r *testController) betweenPhases(do func()) {
 	var once sync.Once
 	makePlan := r.planner.MakePlan
 	r.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
@@ -129,8 +129,8 @@ func TestRestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
-	if len(f.members) != 3 {
-		t.Errorf("etcd members = %v, want 3 of them", f.members)
+	if len(f.etcdMembers) != 3 {
+		t.Errorf("etcd members = %v, want 3 of them", f.etcdMembers)
 	}
 	if got := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec)).GetRestoring(); got != "" {
 		t.Errorf("pending restore = %q, want none", got)
@@ -183,10 +183,10 @@ func TestStopGoalStartsNoNewStep(t *testing.T) {
 	}
 }
 
-func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
+func TestGoalStoppedBetweenPhasesContinuesWithSameCommand(t *testing.T) {
 	t.Parallel()
 	f, c, req := newRestorableCluster(t)
-	c.betweenParts(func() { c.stopGoal(t) })
+	c.betweenPhases(func() { c.stopGoal(t) })
 	o := c.sendApply(t.Context(), req)
 	run := c.listRuns(t)[0]
 	if o.err == nil {
@@ -209,7 +209,7 @@ func TestStopGoalBetweenThePartsAndTheSameCommandContinues(t *testing.T) {
 	expect.Contains(t, again.GetNotes()[0].GetText(), "was interrupted and is resumed")
 }
 
-func TestStopThatOvertakesItsGoalStopsIt(t *testing.T) {
+func TestStopGoalWorksIfItArrivesBeforeTheGoal(t *testing.T) {
 	t.Parallel()
 	f, c, req := newRestorableCluster(t)
 	if c.stopGoal(t) {
@@ -229,7 +229,7 @@ func TestGoalPhasesAreNotInterleavedWithOtherRuns(t *testing.T) {
 	t.Parallel()
 	_, c, req := newRestorableCluster(t)
 	var other error
-	c.betweenParts(func() { other = c.apply(t.Context(), req.GetSpec(), "", true).err })
+	c.betweenPhases(func() { other = c.apply(t.Context(), req.GetSpec(), "", true).err })
 	c.sendApply(t.Context(), req).mustBeComplete(t)
 	if !errors.Is(other, errdefs.ErrBusy) {
 		t.Errorf("another apply: %v", other)
@@ -239,7 +239,7 @@ func TestGoalPhasesAreNotInterleavedWithOtherRuns(t *testing.T) {
 func TestShutdownEndsAGoalAndTheNextApplyFinishesIt(t *testing.T) {
 	t.Parallel()
 	f, c, req := newRestorableCluster(t)
-	c.betweenParts(c.reconciler.Shutdown)
+	c.betweenPhases(c.reconciler.Shutdown)
 	c.sendApply(t.Context(), req)
 	c.kill()
 	c = f.startController()
@@ -288,7 +288,7 @@ func TestNewClusterIsOneRequest(t *testing.T) {
 		clear(a.vms)
 	}
 	clear(f.nodes)
-	clear(f.members)
+	clear(f.etcdMembers)
 	f.inits = 0
 	f.mu.Unlock()
 	_, req := c.planAndConfirm(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}, "lab")
@@ -297,7 +297,7 @@ func TestNewClusterIsOneRequest(t *testing.T) {
 }
 
 // newRenamableCluster returns three servers and an agent, and a Spec that renames k3s-2.
-func newRenamableCluster(t *testing.T) (*fakeFleet, *running, []byte) {
+func newRenamableCluster(t *testing.T) (*fakeFleet, *testController, []byte) {
 	t.Helper()
 	f := newFleet(t, hostNames(4)...)
 	c := f.startController()

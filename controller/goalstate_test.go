@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 )
 
-func (r *running) mustHaveNoGoal(t *testing.T) {
+func (r *testController) mustHaveNoGoal(t *testing.T) {
 	t.Helper()
 	one := must(r.ChooseSpec(t.Context()))
 	if one.Goal != nil {
@@ -26,7 +26,7 @@ func (r *running) mustHaveNoGoal(t *testing.T) {
 }
 
 // failedUpdate returns a controller that has restarted after the download for pve1 has failed.
-func failedUpdate(t *testing.T, text []byte) (*fakeFleet, *running) {
+func failedUpdate(t *testing.T, text []byte) (*fakeFleet, *testController) {
 	t.Helper()
 	f, c := newUpdatableFleet(t, text)
 	f.offerKernel("pve1")
@@ -58,7 +58,7 @@ func TestFailedGoalIsReportedUntilItIsFinishedAndStopsNeitherHealNorSnapshots(t 
 	if ids := c.problems(t); !slices.Contains(ids, "goal-failed") {
 		t.Errorf("problems = %v, want goal-failed", ids)
 	}
-	f.mustBeBehind("pve1")
+	f.mustBeOutdated("pve1")
 
 	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 	c.mustHaveNoGoal(t)
@@ -73,10 +73,10 @@ func TestWindowsWaitUntilAFailedGoalIsDismissed(t *testing.T) {
 	c.mustStayIdle(t)
 	c.resumeNow(t, "")
 	c.reconcileOnce(t)
-	f.mustBeBehind("pve1")
+	f.mustBeOutdated("pve1")
 }
 
-func TestUpdateThatFindsTheWorkDoneSettlesAFailedGoal(t *testing.T) {
+func TestUpdateWithNothingToDoClearsFailedGoal(t *testing.T) {
 	t.Parallel()
 	f, c := failedUpdate(t, webSpec())
 	f.withLock(func() { f.agents["pve1"].system.offered = "" })
@@ -100,7 +100,7 @@ func TestPauseEndsAGoalEvenIfItIsOverBeforeTheRunningStep(t *testing.T) {
 		t.Errorf("failed steps = %v, want 0", o.summary.GetFailed())
 	}
 	c.mustHaveNoGoal(t)
-	f.mustBeBehind("pve1", "pve2")
+	f.mustBeOutdated("pve1", "pve2")
 }
 
 func TestPauseEndsTheWaitForAHost(t *testing.T) {
@@ -160,7 +160,7 @@ func TestHealRepairsBesideAWaitingUpdate(t *testing.T) {
 	c.mustHaveProblem(t, "goal-interrupted", true)
 }
 
-func (r *running) saysHealWaits(t *testing.T) bool {
+func (r *testController) saysHealWaits(t *testing.T) bool {
 	all := problem.Of(must(r.client.Status(t.Context(), &controllerv1.StatusRequest{})), r.Now())
 	return slices.ContainsFunc(all, func(p problem.Problem) bool { return strings.Contains(p.Detail, "automatic repair is paused") })
 }

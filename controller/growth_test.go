@@ -45,8 +45,8 @@ func measureGrowth(t *testing.T, hosts int) (got fleetCost) {
 		names = append(names, fmt.Sprintf("pve%d", i))
 	}
 	f := newFleet(t, names...)
-	f.apart = true
-	f.takesBackups = true
+	f.standaloneHosts = true
+	f.acceptsBackups = true
 	for _, name := range names {
 		f.stopAgent(name)
 		f.startAgent(name)

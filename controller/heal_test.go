@@ -17,7 +17,7 @@ import (
 
 // specWithAutoHeal returns specWithDataDisk with heal: auto.
 func specWithAutoHeal() []byte {
-	return []byte(strings.Replace(string(withDisk()), "name: lab\n", "name: lab\nheal: auto\n", 1))
+	return []byte(strings.Replace(string(specWithDataDisk()), "name: lab\n", "name: lab\nheal: auto\n", 1))
 }
 
 // waitUntil polls a condition, and fails the test on a timeout.
@@ -30,7 +30,7 @@ func waitUntil(t *testing.T, what string, is func() bool) {
 	}
 }
 
-func (r *running) listRuns(t *testing.T) []*controllerv1.RunRecord {
+func (r *testController) listRuns(t *testing.T) []*controllerv1.RunRecord {
 	t.Helper()
 	list, err := r.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
@@ -39,7 +39,7 @@ func (r *running) listRuns(t *testing.T) []*controllerv1.RunRecord {
 	return list.GetRuns()
 }
 
-func TestControllerThatMayHealBeginsARunByItself(t *testing.T) {
+func TestAutoHealStartsRun(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	// A probe that was in progress when the pause began starts a run. That run finds the fleet paused, and the
@@ -77,7 +77,7 @@ func TestControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 
 	entries, _ := c.whyEvents(t, "k3s-2")
-	inOrder(t, entries, "seen unwell (stopped)", "planned run 2 by heal: ", "seen healthy")
+	mustContainInOrder(t, entries, "seen unwell (stopped)", "planned run 2 by heal: ", "seen healthy")
 	text, err := c.ChooseSpec(t.Context())
 	if err != nil {
 		t.Fatalf("ChooseSpec: %v", err)
@@ -87,7 +87,7 @@ func TestControllerThatMayHealBeginsARunByItself(t *testing.T) {
 	}
 }
 
-func TestHealingRestsAfterARunThatFailed(t *testing.T) {
+func TestHealBacksOffAfterFailedRun(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	var later atomic.Int64
@@ -109,7 +109,7 @@ func TestHealingRestsAfterARunThatFailed(t *testing.T) {
 	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	round := func() {
 		sp := must(c.LastSpec(t.Context()))
-		w, err := c.Look(t.Context(), sp, true, true)
+		w, err := c.ReadState(t.Context(), sp, true, true)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -37,7 +37,7 @@ func (f *fakeFleet) fetchRequests() map[string]*agentv1.RunRequest {
 	defer f.mu.Unlock()
 	all := make(map[string]*agentv1.RunRequest)
 	for name, a := range f.agents {
-		for id, req := range a.asked {
+		for id, req := range a.requests {
 			if strings.HasPrefix(id, "fetch/") {
 				all[name] = req
 			}
@@ -46,7 +46,7 @@ func (f *fakeFleet) fetchRequests() map[string]*agentv1.RunRequest {
 	return all
 }
 
-func (r *running) runImageOperation(t *testing.T, kind controllerv1.OperationKind, newest bool) outcome {
+func (r *testController) runImageOperation(t *testing.T, kind controllerv1.OperationKind, newest bool) outcome {
 	t.Helper()
 	return r.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Newest: newest}, Yes: true})
 }
@@ -54,12 +54,12 @@ func (r *running) runImageOperation(t *testing.T, kind controllerv1.OperationKin
 func TestImageNameHasOneDigestAcrossTheFleet(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
-	if f.read != 1 {
-		t.Errorf("the source was read %d times", f.read)
+	if f.sourceReads != 1 {
+		t.Errorf("the source was read %d times", f.sourceReads)
 	}
 
 	readers := 0
@@ -83,7 +83,7 @@ func TestImageNameHasOneDigestAcrossTheFleet(t *testing.T) {
 	}
 
 	// The URL serves another file now. A new host gets the file to which the image name was resolved.
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	c.apply(t.Context(), specWithUnpinnedImage(4), "", true).mustBeComplete(t)
 	req := f.fetchRequests()["pve4"]
 	if req.GetImage().GetSha256() != oldDigest {
@@ -119,7 +119,7 @@ func TestImageNameHasOneDigestAcrossTheFleet(t *testing.T) {
 func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 	before, err := c.Store.Guests.All(t.Context())
@@ -127,7 +127,7 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 	images, err := c.Store.Images.All(t.Context(), store.FirstSpec)
 	if err != nil {
@@ -155,7 +155,7 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 	f.agents["pve3"].vms[203].power = homelabv1.Power_POWER_STOPPED
 	f.mu.Unlock()
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
-	if req := f.agents["pve3"].asked["create/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != oldDigest {
+	if req := f.agents["pve3"].requests["create/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != oldDigest {
 		t.Errorf("recreated from %v", req.GetWant().GetImage())
 	}
 
@@ -166,20 +166,20 @@ func TestNewestResolvesANameAnewAndLeavesGuestsAsTheyAre(t *testing.T) {
 }
 
 // outdatedFleet has three servers of an image that is replaced at its source, and resolved again.
-func outdatedFleet(t *testing.T) (*fakeFleet, *running) {
+func outdatedFleet(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 	f.steps = nil
 	return f, c
 }
 
 // outdatedGuests returns the guests that status shows as waiting for a new system disk.
-func (r *running) outdatedGuests(t *testing.T) (names []string) {
+func (r *testController) outdatedGuests(t *testing.T) (names []string) {
 	t.Helper()
 	status, err := r.viewer.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
 	if err != nil {
@@ -212,7 +212,7 @@ func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 	}
 
 	for i, host := range hostNames(3) {
-		req := f.agents[host].asked[fmt.Sprintf("create/%s/k3s-%d", host, i+1)]
+		req := f.agents[host].requests[fmt.Sprintf("create/%s/k3s-%d", host, i+1)]
 		if got := req.GetWant().GetImage().GetSha256(); got != newDigest {
 			t.Errorf("%s: req.Want.Image.Sha256 = %v, want %v", host, got, newDigest)
 		}
@@ -235,7 +235,7 @@ func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 func TestImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
 	t.Parallel()
 	f, c := outdatedFleet(t)
-	f.source = strings.Repeat("e", 64)
+	f.sourceDigest = strings.Repeat("e", 64)
 	edited := bytes.Replace(specWithUnpinnedImage(3), []byte("noble.img"), []byte("next.img"), 1)
 	fetch := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES}
 
@@ -243,7 +243,7 @@ func TestImageFetchedWithAFileThatIsNotAppliedLeadsToThatApply(t *testing.T) {
 		c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: edited, Operation: fetch, Yes: true}),
 		c.runOperation(t, opRecreateOutdated, ""),
 	} {
-		if ways := remediation.Of(o.plan.GetNotes()[0].GetWaysOut()); len(ways) == 0 || ways[0].Command != remediation.Apply {
+		if fixes := remediation.FromProtos(o.plan.GetNotes()[0].GetWaysOut()); len(fixes) == 0 || fixes[0].Command != remediation.Apply {
 			t.Errorf("the first way out is not the apply: %v", o.plan.GetNotes())
 		}
 	}
@@ -289,7 +289,7 @@ func TestRecreationOfOutdatedGuestsResumesAfterAnyInterruption(t *testing.T) {
 			t.Parallel()
 			f, c := outdatedFleet(t)
 			killed := false
-			f.at = func(when, _ string, s *homelabv1.Step) {
+			f.stepHook = func(when, _ string, s *homelabv1.Step) {
 				if when == "after" && s.GetGuest() == "k3s-2" && verbOf(s) == verb && !killed {
 					killed = true
 					c.end()
@@ -333,7 +333,7 @@ func TestRecreatedGuestKeepsItsImageWhenTheSpecHasAnotherDigest(t *testing.T) {
 	f.mu.Unlock()
 	c.apply(t.Context(), bytes.Replace(fleettest.Spec(3), []byte(strings.Repeat("b", 64)), []byte(newDigest), 1), "", true).mustBeComplete(t)
 	for _, step := range []string{"save", "destroy", "create"} {
-		if req := f.agents["pve3"].asked[step+"/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != strings.Repeat("b", 64) {
+		if req := f.agents["pve3"].requests[step+"/pve3/k3s-3"]; req.GetWant().GetImage().GetSha256() != strings.Repeat("b", 64) {
 			t.Errorf("%s is told of %v", step, req.GetWant().GetImage())
 		}
 	}
@@ -342,10 +342,10 @@ func TestRecreatedGuestKeepsItsImageWhenTheSpecHasAnotherDigest(t *testing.T) {
 func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 
 	f.mu.Lock()
@@ -357,7 +357,7 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 
 	o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true)
 	o.mustBeComplete(t)
-	req := f.agents["pve3"].asked["create/pve3/k3s-3"]
+	req := f.agents["pve3"].requests["create/pve3/k3s-3"]
 	if got := req.GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("req.Want.Image.Sha256 = %v, want %v", got, newDigest)
 	}
@@ -367,11 +367,11 @@ func TestRecreationUsesTheCurrentImageIfNoHostHasTheOldOne(t *testing.T) {
 func TestGuestIsNotDestroyedWhenNeitherImageIsAvailable(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 	c.apply(t.Context(), specWithUnpinnedImage(3), "", true).mustBeComplete(t)
 
-	f.source = newDigest // and nobody said --newest
+	f.sourceDigest = newDigest // and nobody said --newest
 	f.mu.Lock()
 	for _, a := range f.agents {
 		a.images = nil
@@ -390,17 +390,17 @@ func TestGuestIsNotDestroyedWhenNeitherImageIsAvailable(t *testing.T) {
 	}
 }
 
-func TestListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
+func TestListedImageIsResolvedAgainOnceNoHostHasItsBuild(t *testing.T) {
 	t.Parallel()
 	listed := func(n int) []byte {
 		return bytes.Replace(specWithUnpinnedImage(n), []byte(`noble.img"`), []byte(`noble.img", checksums: "http://images.lan/SHA256SUMS"`), 1)
 	}
 	f := newFleet(t, hostNames(3)...)
-	f.source = oldDigest
+	f.sourceDigest = oldDigest
 	c := f.startController()
 	c.apply(t.Context(), listed(1), "", true).mustBeComplete(t)
 
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	c.apply(t.Context(), listed(2), "", true).mustBeComplete(t)
 	if got := f.fetchRequests()["pve2"].GetImage().GetSha256(); got != oldDigest {
 		t.Errorf("pve1 has the first build, but pve2 got %s", got)
@@ -413,7 +413,7 @@ func TestListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 	f.mu.Unlock()
 	o := c.apply(t.Context(), listed(3), "", true)
 	o.mustBeComplete(t)
-	if got := f.agents["pve3"].asked["create/pve3/k3s-3"].GetWant().GetImage().GetSha256(); got != newDigest {
+	if got := f.agents["pve3"].requests["create/pve3/k3s-3"].GetWant().GetImage().GetSha256(); got != newDigest {
 		t.Errorf("created from %s", got)
 	}
 
@@ -430,11 +430,11 @@ func TestListedImageMovesOnOnceNoHostHasItsBuild(t *testing.T) {
 func TestFaultySourceIsReadByOneHostOnly(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.fault = "it is an HTML page, not an image"
+	f.sourceError = "it is an HTML page, not an image"
 	c := f.startController()
 	o := c.apply(t.Context(), specWithUnpinnedImage(3), "", true)
-	if f.read != 1 {
-		t.Errorf("read = %v, want 1", f.read)
+	if f.sourceReads != 1 {
+		t.Errorf("read = %v, want 1", f.sourceReads)
 	}
 	if o.summary.GetFailed() != 3 {
 		t.Errorf("failed steps = %v, want 3", o.summary.GetFailed())
@@ -468,7 +468,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	}
 
 	for _, name := range []string{"k3s-1", "web-1", "web-2"} {
-		want := f.agents["pve1"].asked["create/pve1/"+name].GetWant()
+		want := f.agents["pve1"].requests["create/pve1/"+name].GetWant()
 		if want.GetClone() != homelabv1.CloneKind_CLONE_KIND_LINKED {
 			t.Errorf("%s: requested Clone = %v, want CLONE_KIND_LINKED", name, want.GetClone())
 		}
@@ -482,7 +482,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 			t.Errorf("%s: requested Image.Sha256 = %v, want %v", name, want.GetImage().GetSha256(), digest)
 		}
 	}
-	if f.agents["pve2"].asked["create/pve2/k3s-2"].GetWant().GetTemplate() != nil {
+	if f.agents["pve2"].requests["create/pve2/k3s-2"].GetWant().GetTemplate() != nil {
 		t.Error("the only guest of a host is cloned")
 	}
 
@@ -502,7 +502,7 @@ func TestGuestsOfOneImageOnAHostAreClonedFromOneTemplate(t *testing.T) {
 	f.agents["pve2"].images = nil
 	f.mu.Unlock()
 	c.apply(t.Context(), bytes.Replace(text, []byte(digest), []byte(newDigest), 1), "", true).mustBeComplete(t)
-	want := f.agents["pve1"].asked["create/pve1/web-1"].GetWant()
+	want := f.agents["pve1"].requests["create/pve1/web-1"].GetWant()
 	if want.GetTemplate().GetUuid() != template.id.GetUuid() {
 		t.Errorf("requested Template.Uuid = %v, want %v", want.GetTemplate().GetUuid(), template.id.GetUuid())
 	}
@@ -554,7 +554,7 @@ func TestImageFetchedAheadIsCurrent(t *testing.T) {
 	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(1), "", true).mustBeComplete(t)
 
-	f.source = newDigest
+	f.sourceDigest = newDigest
 	ahead := bytes.Replace(specWithUnpinnedImage(1), []byte("images:\n"), []byte("images:\n  ahead: {url: \"http://images.lan/ahead.img\"}\n"), 1)
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{
 		Spec: ahead, Yes: true,

@@ -12,35 +12,35 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// openFleet is a fleet of one server whose Spec names a channel. All channels name release.
-type openFleet struct {
+// channelFleet is a fleet of one server whose Spec names a channel. All channels name release.
+type channelFleet struct {
 	*fakeFleet
-	c       *running
+	c       *testController
 	text    []byte
 	release atomic.Pointer[string]
 }
 
-func newOpenFleet(t *testing.T, channel string) *openFleet {
+func newChannelFleet(t *testing.T, channel string) *channelFleet {
 	t.Helper()
-	f := &openFleet{fakeFleet: newFleet(t, "pve1"), text: []byte(strings.Replace(string(fleettest.Spec(1)), "v1.35.0+k3s1", channel, 1))}
+	f := &channelFleet{fakeFleet: newFleet(t, "pve1"), text: []byte(strings.Replace(string(fleettest.Spec(1)), "v1.35.0+k3s1", channel, 1))}
 	f.release.Store(new("v1.35.1+k3s1"))
 	f.channels = func(string, string) (string, error) { return *f.release.Load(), nil }
-	f.describes = true
+	f.reportsHardware = true
 	f.c = f.startController()
 	f.c.apply(t.Context(), f.text, "", true).mustBeComplete(t)
 	return f
 }
 
-func (f *openFleet) upgrade(to string) outcome {
+func (f *channelFleet) upgrade(to string) outcome {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPGRADE, K3SVersion: to}
 	return f.c.sendApply(f.T.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true})
 }
 
-func (f *openFleet) chosenVersion() string { return must(f.c.LastSpec(f.T.Context())).K3s.Version }
+func (f *channelFleet) assignedVersion() string { return must(f.c.LastSpec(f.T.Context())).K3s.Version }
 
 func TestClusterShowsItsVersionWithoutRecords(t *testing.T) {
 	t.Parallel()
-	f := newOpenFleet(t, "stable")
+	f := newChannelFleet(t, "stable")
 	f.c.kill()
 	f.deleteControllerState()
 	f.release.Store(new("v1.36.0+k3s1"))
@@ -48,7 +48,7 @@ func TestClusterShowsItsVersionWithoutRecords(t *testing.T) {
 	hang := func(hangs bool) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.agents["pve1"].vms[201].mute = hangs
+		f.agents["pve1"].vms[201].hung = hangs
 	}
 
 	hang(true)
@@ -58,17 +58,17 @@ func TestClusterShowsItsVersionWithoutRecords(t *testing.T) {
 
 	hang(false)
 	f.c.apply(t.Context(), f.text, "", true).mustPlanNothing(t)
-	if got := f.chosenVersion(); got != "v1.35.1+k3s1" {
+	if got := f.assignedVersion(); got != "v1.35.1+k3s1" {
 		t.Errorf("chosen = %q, want v1.35.1+k3s1", got)
 	}
 }
 
 func TestUpgradeThatReachesNoNodeKeepsTheAssignedVersion(t *testing.T) {
 	t.Parallel()
-	f := newOpenFleet(t, "stable")
+	f := newChannelFleet(t, "stable")
 	during := make(chan string, 10)
 	f.fail = func(*homelabv1.Step) error {
-		during <- f.chosenVersion()
+		during <- f.assignedVersion()
 		return errdefs.Errorf(errdefs.ErrRefused, "there is no such release")
 	}
 
@@ -82,7 +82,7 @@ func TestUpgradeThatReachesNoNodeKeepsTheAssignedVersion(t *testing.T) {
 		if said := o.notes() + o.failures(); !strings.Contains(said, c.says) {
 			t.Errorf("stable is %s: output = %q, want it to contain %q", c.release, said, c.says)
 		}
-		if got := f.chosenVersion(); got != "v1.35.1+k3s1" {
+		if got := f.assignedVersion(); got != "v1.35.1+k3s1" {
 			t.Errorf("stable is %s: chosen version = %q, want v1.35.1+k3s1", c.release, got)
 		}
 	}
@@ -94,14 +94,14 @@ func TestUpgradeThatReachesNoNodeKeepsTheAssignedVersion(t *testing.T) {
 
 func TestUpgradeStaysWithinTheSpecsMinorVersion(t *testing.T) {
 	t.Parallel()
-	if o := newOpenFleet(t, "v1.35").upgrade("v1.36.0+k3s1"); o.err == nil || !strings.Contains(o.err.Error(), "set k3s.version: v1.36") {
+	if o := newChannelFleet(t, "v1.35").upgrade("v1.36.0+k3s1"); o.err == nil || !strings.Contains(o.err.Error(), "set k3s.version: v1.36") {
 		t.Errorf("error = %v, want the advice to change k3s.version", o.err)
 	}
 }
 
 func TestRefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
 	t.Parallel()
-	f := newOpenFleet(t, "v1.35.0+k3s1")
+	f := newChannelFleet(t, "v1.35.0+k3s1")
 	text := strings.NewReplacer("v1.35.0", "v1.34.0", "\ndefaults:\n", "\ndefaults:\n  tags: [new]\n").Replace(string(f.text))
 	o := f.c.apply(t.Context(), []byte(text), "", true)
 	notes := o.notes()
@@ -111,7 +111,7 @@ func TestRefusedVersionIsNotStoredBesideOtherChanges(t *testing.T) {
 	if o.summary.GetDone() > 0 {
 		t.Errorf("done steps = %v, want 0", o.summary.GetDone())
 	}
-	if got := f.chosenVersion(); got != "v1.35.0+k3s1" {
+	if got := f.assignedVersion(); got != "v1.35.0+k3s1" {
 		t.Errorf("chosen = %q, want v1.35.0+k3s1", got)
 	}
 	expect.Contains(t, notes, "nothing else is changed")

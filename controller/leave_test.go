@@ -42,8 +42,8 @@ func TestDeletedServerIsNoLongerCounted(t *testing.T) {
 	if f.agents["pve2"].vms[202] != nil {
 		t.Errorf("pve2.vms[202] = %v, want nil", f.agents["pve2"].vms[202])
 	}
-	if len(f.members) != 1 {
-		t.Errorf("members = %v, want one", f.members)
+	if len(f.etcdMembers) != 1 {
+		t.Errorf("members = %v, want one", f.etcdMembers)
 	}
 	if want := "halt/pve2/k3s-2"; !slices.Contains(f.steps, want) {
 		t.Errorf("steps = %v, want %v among them", f.steps, want)
@@ -116,7 +116,7 @@ func TestRotatedCAIsAcceptedOfTheSameClusterOnly(t *testing.T) {
 	f.mu.Lock()
 	f.kubeSystem = "uid-of-the-cluster"
 	f.mu.Unlock()
-	c.apply(t.Context(), withDisk(), "", true).mustFailNothing(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustFailNothing(t)
 	r, err = c.Store.Cluster.Get(t.Context(), store.FirstSpec)
 	if err != nil {
 		t.Fatalf("Cluster.Get: %v", err)
@@ -138,7 +138,7 @@ func TestTimedOutWaitIsReportedOnce(t *testing.T) {
 			return nil
 		}
 		tries++
-		return errLate{}
+		return errTimedOut{}
 	}
 
 	o := f.startController().apply(t.Context(), fleettest.Spec(1), "", true)
@@ -158,7 +158,7 @@ func TestAgentIsNotLeftWithTheServerThatTheRunDeletes(t *testing.T) {
 	c := f.startController()
 	c.apply(t.Context(), specWithoutGuest(fleettest.Spec(4), "k3s-4"), "", true).mustBeComplete(t)
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: specWithoutGuest(fleettest.Spec(4), "k3s-1"), Prune: true, Destroy: []string{"k3s-1"}, Yes: true}).mustBeComplete(t)
-	if got := f.agents["pve4"].asked["join/pve4/k3s-4"].GetK3S().GetServers(); !slices.Equal(got, []string{"10.0.0.12", "10.0.0.13"}) {
+	if got := f.agents["pve4"].requests["join/pve4/k3s-4"].GetK3S().GetServers(); !slices.Equal(got, []string{"10.0.0.12", "10.0.0.13"}) {
 		t.Errorf("the agent may keep the servers %v", got)
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // host returns the status that the controller shows for a host.
-func (r *running) host(t *testing.T, name string) *homelabv1.HostStatus {
+func (r *testController) host(t *testing.T, name string) *homelabv1.HostStatus {
 	t.Helper()
 	status, err := r.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true, Looks: true})
 	if err != nil {
@@ -33,7 +33,7 @@ func (r *running) host(t *testing.T, name string) *homelabv1.HostStatus {
 }
 
 // mustDistrustHosts fails the test unless nothing is planned on the hosts, and the others go on.
-func (r *running) mustDistrustHosts(t *testing.T, text []byte, hosts ...string) {
+func (r *testController) mustDistrustHosts(t *testing.T, text []byte, hosts ...string) {
 	t.Helper()
 	p, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text})
 	if err != nil {
@@ -48,10 +48,10 @@ func (r *running) mustDistrustHosts(t *testing.T, text []byte, hosts ...string) 
 	}
 }
 
-func TestAgentThatSaysItIsAnotherHostIsNotBelieved(t *testing.T) {
+func TestAgentClaimingAnotherHostIsDistrusted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.agents["pve3"].lie = "pve1"
+	f.agents["pve3"].claimedHost = "pve1"
 	c := f.startController()
 
 	c.mustDistrustHosts(t, fleettest.Spec(3), "pve3")
@@ -77,7 +77,7 @@ func answersState(s homelabv1.HostState) bool {
 	return s == homelabv1.HostState_HOST_STATE_ONLINE || s == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
-func TestAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
+func TestAgentWithCertificateOfAnotherHostIsDistrusted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	c := f.startController()
@@ -103,7 +103,7 @@ func TestAgentWithTheCertificateOfAnotherHostIsNotBelieved(t *testing.T) {
 }
 
 // hostAfterPlan plans the Spec once, so that the hosts are known, and returns the status of a host.
-func (r *running) hostAfterPlan(t *testing.T, text []byte, name string) *homelabv1.HostStatus {
+func (r *testController) hostAfterPlan(t *testing.T, text []byte, name string) *homelabv1.HostStatus {
 	t.Helper()
 	if o := r.apply(t.Context(), text, "", true); o.err != nil {
 		t.Fatal(o.err)

@@ -13,7 +13,7 @@ func TestServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
 	const space = "{apiVersion: v1, kind: Namespace, metadata: {name: "
-	text := bytes.Replace(withDisk(), []byte("k3s: {version: v1.35.0+k3s1}"), []byte(`k3s: {version: v1.35.0+k3s1, manifests: [{a: "`+space+`a}}", b: "`+space+`b}}"}]}`), 1)
+	text := bytes.Replace(specWithDataDisk(), []byte("k3s: {version: v1.35.0+k3s1}"), []byte(`k3s: {version: v1.35.0+k3s1, manifests: [{a: "`+space+`a}}", b: "`+space+`b}}"}]}`), 1)
 	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 
 	f.mu.Lock()
@@ -21,7 +21,7 @@ func TestServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
 	f.mu.Unlock()
 	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
 
-	files := f.agents["pve2"].asked["join/pve2/k3s-2"].GetK3S().GetFiles()
+	files := f.agents["pve2"].requests["join/pve2/k3s-2"].GetK3S().GetFiles()
 	got := c.guestRecord(t, "k3s-2").K3sFiles
 	if len(files) != 1 {
 		t.Fatalf("sent files = %v, want one", files)

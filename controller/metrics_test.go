@@ -13,7 +13,7 @@ import (
 )
 
 // scrapeMetrics returns the scraped values, keyed by NAME{LABEL VALUE ...}.
-func (r *running) scrapeMetrics(t *testing.T) map[string]float64 {
+func (r *testController) scrapeMetrics(t *testing.T) map[string]float64 {
 	t.Helper()
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(r.metrics)

@@ -22,7 +22,7 @@ func TestGuestThatProxmoxMovedStaysManaged(t *testing.T) {
 	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	f.mu.Lock()
 	vm := f.agents["pve1"].vms[201]
-	vm.shut = true
+	vm.deniesSSH = true
 	f.agents["pve4"].vms[201] = vm
 	delete(f.agents["pve1"].vms, 201)
 	f.mu.Unlock()
@@ -134,7 +134,7 @@ func TestChangedHostMigratesTheVM(t *testing.T) {
 func TestChangedHostRecreatesNodeThere(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	f.apart = true
+	f.standaloneHosts = true
 	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)
 	before := c.guestRecord(t, "k3s-2")
@@ -178,8 +178,8 @@ func TestChangedHostRecreatesNodeThere(t *testing.T) {
 	if len(f.nodes) != 4 {
 		t.Errorf("nodes = %v, want 4 of them", f.nodes)
 	}
-	if len(f.members) != 3 {
-		t.Errorf("members = %v, want 3 of them", f.members)
+	if len(f.etcdMembers) != 3 {
+		t.Errorf("members = %v, want 3 of them", f.etcdMembers)
 	}
 	if f.inits != 1 {
 		t.Errorf("inits = %v, want 1", f.inits)
@@ -190,7 +190,7 @@ func TestChangedHostRecreatesNodeThere(t *testing.T) {
 func TestChangedHostLeavesDataWhereItIs(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(4)...)
-	f.apart = true
+	f.standaloneHosts = true
 	c := f.startController()
 	apart := bytes.Replace(fleettest.Spec(4), []byte("    networks: [{network: lan, ip: 10.0.0.14/24}]\n    k3s: {role: agent}\n"), []byte("    networks: [{network: lan, ip: 10.0.0.14/24}]\n"), 1)
 	c.apply(t.Context(), apart, "", true).mustBeComplete(t)

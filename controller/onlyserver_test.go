@@ -15,17 +15,17 @@ import (
 )
 
 // withOneServer makes k3s-2 a worker.
-func oneServer(twoServers []byte) []byte {
+func withOneServer(twoServers []byte) []byte {
 	return bytes.Replace(twoServers, []byte("10.0.0.12/24}]\n    k3s: {role: server}"), []byte("10.0.0.12/24}]\n    k3s: {role: agent}"), 1)
 }
 
 // newSingleServerCluster returns a server and a worker, and the goal that recreates the server.
-func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest) {
+func newSingleServerCluster(t *testing.T) (*fakeFleet, *testController, *controllerv1.ApplyRequest) {
 	t.Helper()
 	f := newFleet(t, hostNames(2)...)
 	f.serversReturn = true
 	c := f.startController()
-	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
+	c.apply(t.Context(), withOneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
 	f.steps = nil
 	return f, c, &controllerv1.ApplyRequest{
 		Operation: &controllerv1.Operation{Kind: opRecreate, Guest: "k3s-1"}, Yes: true, Destroy: []string{"k3s-1"}, AllParts: true, GoalId: goalID,
@@ -34,9 +34,9 @@ func onlyServer(t *testing.T) (*fakeFleet, *running, *controllerv1.ApplyRequest)
 
 // mustBeRestored checks that the server was recreated once and restored from the latest snapshot, and that the worker
 // still has its k3s.
-func (f *fakeFleet) mustBeRestored(t *testing.T, c *running) {
+func (f *fakeFleet) mustBeRestored(t *testing.T, c *testController) {
 	t.Helper()
-	asked := f.agents["pve1"].asked["restore/pve1/k3s-1"]
+	asked := f.agents["pve1"].requests["restore/pve1/k3s-1"]
 	latest := f.agents["pve1"].snaps[len(f.agents["pve1"].snaps)-1]
 	if asked.GetSnapshot().GetName() != latest.GetName() {
 		t.Errorf("restored snapshot = %v, want %v", asked.GetSnapshot().GetName(), latest.GetName())
@@ -57,7 +57,7 @@ func (f *fakeFleet) mustBeRestored(t *testing.T, c *running) {
 
 func TestOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
 	t.Parallel()
-	f, c, _ := onlyServer(t)
+	f, c, _ := newSingleServerCluster(t)
 	if o := c.runOperation(t, opRecreate, "k3s-1"); !errors.Is(o.err, errdefs.ErrRefused) {
 		t.Fatalf("without its name: error = %v, want %v", o.err, errdefs.ErrRefused)
 	}
@@ -82,7 +82,7 @@ func TestOnlyServerIsRecreatedWhereverTheControllerIsKilled(t *testing.T) {
 	for _, verb := range []string{"save", "snapshot", "stop", "destroy", "create", "start", "boot", "restore"} {
 		t.Run(verb, func(t *testing.T) {
 			t.Parallel()
-			f, c, req := onlyServer(t)
+			f, c, req := newSingleServerCluster(t)
 			c = f.runAndKillAt(t, c, req, "after "+verb+"/pve1/k3s-1")
 			c.reconcileOnce(t)
 			f.mustBeRestored(t, c)
@@ -92,7 +92,7 @@ func TestOnlyServerIsRecreatedWhereverTheControllerIsKilled(t *testing.T) {
 
 func TestFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 	t.Parallel()
-	f, c, req := onlyServer(t)
+	f, c, req := newSingleServerCluster(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT {
 			return errdefs.Errorf(errdefs.ErrRefused, "the root file system is full")
@@ -117,7 +117,7 @@ func TestFailedSnapshotLeavesTheOnlyServerAlone(t *testing.T) {
 
 func TestSnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) {
 	t.Parallel()
-	f, c, req := onlyServer(t)
+	f, c, req := newSingleServerCluster(t)
 	f.beforeFirstStep(homelabv1.Action_ACTION_SNAPSHOT, func() { c.stopGoal(t) })
 	c.sendApply(t.Context(), req)
 	f.mu.Lock()
@@ -137,7 +137,7 @@ func TestSnapshotAfterWhichTheOnlyServerHasWorkedIsNeverRestored(t *testing.T) {
 
 func TestOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 	t.Parallel()
-	f, c, req := onlyServer(t)
+	f, c, req := newSingleServerCluster(t)
 	f.fail = func(s *homelabv1.Step) error {
 		if s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			return errdefs.Errorf(errdefs.ErrRefused, "cut off")
@@ -157,7 +157,7 @@ func TestOnlyServerThatStillHasItsDiskGivesANewSnapshot(t *testing.T) {
 
 func TestApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {
 	t.Parallel()
-	f, c, req := onlyServer(t)
+	f, c, req := newSingleServerCluster(t)
 	f.beforeFirstStep(homelabv1.Action_ACTION_DESTROY, func() { c.stopGoal(t) })
 	c.sendApply(t.Context(), req)
 	ids := c.problems(t)
@@ -167,20 +167,20 @@ func TestApplyFinishesTheRecreationOfTheOnlyServerAfterCtrlC(t *testing.T) {
 	if slices.Contains(ids, "cluster-lost") {
 		t.Errorf("problems = %v, want no %v", ids, "cluster-lost")
 	}
-	c.apply(t.Context(), oneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
+	c.apply(t.Context(), withOneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
 	f.mustBeRestored(t, c)
 }
 
 func TestOutdatedServersOfASmallClusterAreRecreatedByName(t *testing.T) {
 	t.Parallel()
-	for name, text := range map[string][]byte{"one": oneServer(specWithUnpinnedImage(2)), "two": specWithUnpinnedImage(2)} {
+	for name, text := range map[string][]byte{"one": withOneServer(specWithUnpinnedImage(2)), "two": specWithUnpinnedImage(2)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(2)...)
-			f.source = oldDigest
+			f.sourceDigest = oldDigest
 			c := f.startController()
 			c.apply(t.Context(), text, "", true).mustBeComplete(t)
-			f.source = newDigest
+			f.sourceDigest = newDigest
 			c.runImageOperation(t, controllerv1.OperationKind_OPERATION_KIND_FETCH_IMAGES, true).mustBeComplete(t)
 
 			if o := c.runOperation(t, opRecreateOutdated, "k3s-1"); o.summary.GetRefused() != 1 {

@@ -32,7 +32,7 @@ const (
 )
 
 // runOperation requests one operation, and confirms the destruction of the guests in destroy.
-func (r *running) runOperation(t *testing.T, kind controllerv1.OperationKind, guest string, destroy ...string) outcome {
+func (r *testController) runOperation(t *testing.T, kind controllerv1.OperationKind, guest string, destroy ...string) outcome {
 	t.Helper()
 	return r.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: &controllerv1.Operation{Kind: kind, Guest: guest}, Yes: true, Destroy: destroy})
 }
@@ -103,16 +103,16 @@ func TestOperationUsesTheLastSpecWithoutChangingIt(t *testing.T) {
 	}
 
 	c.runOperation(t, opStop, "k3s-2").mustBeComplete(t)
-	if rec := c.guestRecord(t, "k3s-2"); !rec.Resting {
+	if rec := c.guestRecord(t, "k3s-2"); !rec.StoppedByHomelab {
 		t.Errorf("record = %+v, want it resting", rec)
 	}
-	if f.agents["pve2"].asked["stop/pve2/k3s-2"].GetForce() {
+	if f.agents["pve2"].requests["stop/pve2/k3s-2"].GetForce() {
 		t.Error("it was not asked to shut down")
 	}
 
 	c.runOperation(t, opStart, "k3s-2")
 	rec := c.guestRecord(t, "k3s-2")
-	if rec.Resting {
+	if rec.StoppedByHomelab {
 		t.Error("rec.Resting = true, want false")
 	}
 	if len(rec.Attempts) != 1 {
@@ -167,15 +167,15 @@ func TestGuestIsRecreatedByName(t *testing.T) {
 	c.runOperation(t, opRecreate, "k3s-2").mustBeComplete(t)
 	f.mustBeHealthy(3, 3)
 	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
-	if !f.agents["pve2"].asked["destroy/pve2/k3s-2"].GetNamed() {
+	if !f.agents["pve2"].requests["destroy/pve2/k3s-2"].GetNamed() {
 		t.Error("it was not named")
 	}
-	if f.agents["pve2"].asked["stop/pve2/k3s-2"].GetForce() {
+	if f.agents["pve2"].requests["stop/pve2/k3s-2"].GetForce() {
 		t.Error("a guest that answers was not asked to shut down")
 	}
 }
 
-func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
+func TestAllGuestsAreDestroyedAndCreatedAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
@@ -209,9 +209,9 @@ func TestAllGuestsAreDestroyedAndMadeAgain(t *testing.T) {
 
 	f.mu.Lock()
 	clear(f.nodes)
-	clear(f.members)
+	clear(f.etcdMembers)
 	f.mu.Unlock()
-	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 }
 
@@ -227,7 +227,7 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 
 	before := c.guestRecord(t, "k3s-2")
 	c.runOperation(t, opDelete, "k3s-2", "k3s-2").mustBeComplete(t)
-	destroy := f.agents["pve2"].asked["destroy/pve2/k3s-2"]
+	destroy := f.agents["pve2"].requests["destroy/pve2/k3s-2"]
 	if !destroy.GetPurge() {
 		t.Error("destroy.Purge = false, want true")
 	}
@@ -240,8 +240,8 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	if len(f.nodes) != 2 {
 		t.Errorf("Nodes = %v, want 2 of them", f.nodes)
 	}
-	if len(f.members) != 2 {
-		t.Errorf("etcd members = %v, want 2 of them", f.members)
+	if len(f.etcdMembers) != 2 {
+		t.Errorf("etcd members = %v, want 2 of them", f.etcdMembers)
 	}
 	if len(placeholders) != 1 {
 		t.Errorf("VMs on pve2 = %v, want one", placeholders)
@@ -268,7 +268,7 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	}
 
 	// The guest is still in the Spec. Created again, it has its data, and the MACs that its old system disk knows.
-	c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 	f.mustBeHealthy(3, 3)
 	after := c.guestRecord(t, "k3s-2")
 	if !slices.Equal(after.MACs, before.MACs) {
@@ -277,8 +277,8 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	if after.Generation <= before.Generation {
 		t.Errorf("after.Generation = %v, want more than %v", after.Generation, before.Generation)
 	}
-	if after.Holder.UUID != "" {
-		t.Errorf("after.Holder.UUID = %q, want none", after.Holder.UUID)
+	if after.Placeholder.UUID != "" {
+		t.Errorf("after.Holder.UUID = %q, want none", after.Placeholder.UUID)
 	}
 	if got := f.agents["pve2"].vms[202].disks["scsi1"]; got != "the photos" {
 		t.Errorf("pve2.vms[202].disks[scsi1] = %q, want %q", got, "the photos")
@@ -310,7 +310,7 @@ func TestGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 		t.Errorf("left: nodes[k3s-4] = %v, want nil", f.nodes["k3s-4"])
 	}
 
-	want := f.agents["pve4"].asked["destroy/pve4/k3s-4"].GetWant()
+	want := f.agents["pve4"].requests["destroy/pve4/k3s-4"].GetWant()
 	if want.GetNodeName() != "k3s-4" {
 		t.Errorf("requested NodeName = %q, want k3s-4", want.GetNodeName())
 	}
@@ -330,7 +330,7 @@ func TestGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 
 // mustShowGuests fails the test unless status has that many guests of the Spec, and those that it dropped
 // with the command that deletes them.
-func (r *running) mustShowGuests(t *testing.T, guests int, dropped ...string) {
+func (r *testController) mustShowGuests(t *testing.T, guests int, dropped ...string) {
 	t.Helper()
 	status, err := r.viewer.Status(t.Context(), &statusRequest{Fresh: true, Looks: true})
 	if err != nil {
@@ -382,7 +382,7 @@ func TestForeignVMIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 	if rec.UUID != "99999999-2222-4333-8444-555555555555" {
 		t.Errorf("rec.UUID = %q, want 99999999-2222-4333-8444-555555555555", rec.UUID)
 	}
-	if rec.Made {
+	if rec.TrackedSinceCreation {
 		t.Error("rec.Made = true, want false")
 	}
 	if rec.User != "debian" {
@@ -407,7 +407,7 @@ func TestForeignVMIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 	}
 }
 
-func TestAdoptedVMThatIsRecreatedIsOursFromThen(t *testing.T) {
+func TestAdoptedVMIsOursAfterRecreation(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.startController()
@@ -429,7 +429,7 @@ func TestAdoptedVMThatIsRecreatedIsOursFromThen(t *testing.T) {
 	if rec.UUID != "99999999-2222-4333-8444-555555555555" {
 		t.Errorf("rec.UUID = %q, want 99999999-2222-4333-8444-555555555555", rec.UUID)
 	}
-	if !rec.Made {
+	if !rec.TrackedSinceCreation {
 		t.Error("rec.Made = false, want true")
 	}
 	if rec.User != "ubuntu" {
@@ -521,7 +521,7 @@ func TestOperationDuringRunIsRefused(t *testing.T) {
 	f.stopSecondServer()
 	working := make(chan struct{})
 	goOn := make(chan struct{})
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			close(working)
 			<-goOn
@@ -529,7 +529,7 @@ func TestOperationDuringRunIsRefused(t *testing.T) {
 	}
 
 	first := make(chan outcome, 1)
-	go func() { first <- c.apply(t.Context(), withDisk(), "", true) }()
+	go func() { first <- c.apply(t.Context(), specWithDataDisk(), "", true) }()
 	select {
 	case <-working:
 	case o := <-first:
@@ -544,7 +544,7 @@ func TestOperationDuringRunIsRefused(t *testing.T) {
 	f.mustBeHealthy(3, 3)
 }
 
-func TestServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
+func TestServerRejoinsThroughPreviouslyUnhealthyServers(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
@@ -552,12 +552,12 @@ func TestServerComesBackThroughOnesThatWereNotHealthyBeforeIt(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, name := range []string{"k3s-1", "k3s-3"} {
-			f.nodes[name].Ready, f.members[name].Healthy = boolFact(there), boolFact(there)
+			f.nodes[name].Ready, f.etcdMembers[name].Healthy = boolFact(there), boolFact(there)
 		}
 	}
 	c.runOperation(t, opStop, "k3s-2").mustBeComplete(t)
 	quorum(false)
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetId() == "boot/pve2/k3s-2" {
 			quorum(true)
 		}

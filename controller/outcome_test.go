@@ -12,22 +12,22 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-func (r *running) mustHaveProblem(t *testing.T, id string, want bool) {
+func (r *testController) mustHaveProblem(t *testing.T, id string, want bool) {
 	t.Helper()
 	if all := r.problems(t); slices.Contains(all, id) != want {
 		t.Errorf("problems %v; want %s: %t", all, id, want)
 	}
 }
 
-// lostToAKernel returns a fleet whose web-1 has not booted after its update, and was recreated.
-func lostToAKernel(t *testing.T) (*fakeFleet, *running) {
+// newFleetAfterBadKernel returns a fleet whose web-1 has not booted after its update, and was recreated.
+func newFleetAfterBadKernel(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("web-1", "web-2", "pve3")
 	f.failAt(homelabv1.Action_ACTION_BOOT)
 	c.sendApply(t.Context(), updateOf())
 	f.fail = nil
-	f.mustBeBehind("pve3", "web-2")
+	f.mustBeOutdated("pve3", "web-2")
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RECREATE, Guest: "web-1"}
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Operation: op, Yes: true, Destroy: []string{"web-1"}}).mustBeComplete(t)
 	f.offerKernel("web-1")
@@ -36,31 +36,31 @@ func lostToAKernel(t *testing.T) (*fakeFleet, *running) {
 
 func TestKernelThatDidNotBootIsBlockedUntilItsGuestRunsIt(t *testing.T) {
 	t.Parallel()
-	f, c := lostToAKernel(t)
+	f, c := newFleetAfterBadKernel(t)
 	for _, names := range [][]string{nil, {"web-2"}, {"pve3"}} {
 		c.sendApply(t.Context(), updateOf(names...))
-		f.mustBeBehind("pve3", "web-1", "web-2")
+		f.mustBeOutdated("pve3", "web-1", "web-2")
 	}
 	c.mustHaveProblem(t, "update-failed:web-1", true)
 	c.sendApply(t.Context(), updateOf("web-1")).mustBeComplete(t)
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestNewerKernelIsNotBlockedAndAPersonMayOverride(t *testing.T) {
 	t.Parallel()
-	f, c := lostToAKernel(t)
+	f, c := newFleetAfterBadKernel(t)
 	f.withLock(func() { f.agents["pve3"].system.offered = "6.14.9-1-pve" })
 	c.sendApply(t.Context(), updateOf("pve3")).mustBeComplete(t)
 
 	req := updateOf("web-2")
 	req.Operation.Despite = []string{"web-1"}
 	c.sendApply(t.Context(), req).mustBeComplete(t)
-	if said := c.lastRunSaid(t); !strings.Contains(said, "this unblocks kernel "+newKernel) {
+	if said := c.describeLastRun(t); !strings.Contains(said, "this unblocks kernel "+newKernel) {
 		t.Errorf("want the run to say that the kernel is unblocked, got:\n%s", said)
 	}
-	f.mustBeBehind("web-1")
+	f.mustBeOutdated("web-1")
 	c.mustHaveProblem(t, "update-failed:web-1", false)
 }
 
@@ -82,12 +82,12 @@ func TestHostIsOverdueWithoutARunAndItsDrainExcusesOneAbsence(t *testing.T) {
 	}
 }
 
-func TestAnotherBootIsNoFinishedUpdate(t *testing.T) {
+func TestRebootAloneDoesNotFinishUpdate(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 	if m := must(c.Store.Maintenance.All(t.Context()))[records.HostMachine("pve1")]; m.State != records.UpdateDone {
 		t.Errorf("maintenance record = %+v, want the update done", m)
 	}
@@ -98,7 +98,7 @@ func TestUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 	for _, pair := range [][]string{{"pve1", "pve2"}, {"web-1", "web-2"}} {
 		f, c := newUpdatableFleet(t, webSpec())
 		f.offerKernel(pair...)
-		f.at = func(when, _ string, s *homelabv1.Step) {
+		f.stepHook = func(when, _ string, s *homelabv1.Step) {
 			if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 				f.eachSystem(func(_ string, system *fakeSystem) { system.installed = "" }) // somebody removes it at the console
 				f.offerKernel(pair[0])
@@ -106,10 +106,10 @@ func TestUpdateStopsAtAMachineThatRunsItsOldKernel(t *testing.T) {
 		}
 
 		c.sendApply(t.Context(), updateOf(pair...))
-		if said := c.lastRunSaid(t); !strings.Contains(said, "is not running kernel") {
+		if said := c.describeLastRun(t); !strings.Contains(said, "is not running kernel") {
 			t.Errorf("want the run to report the old kernel, got:\n%s", said)
 		}
-		f.mustBeBehind(pair...)
+		f.mustBeOutdated(pair...)
 		c.mustHaveProblem(t, "update-failed:"+pair[0], true)
 	}
 }
@@ -120,7 +120,7 @@ func TestLaterStagesKeepToTheGuestsOfTheConfirmedPlan(t *testing.T) {
 	f.offerKernel("pve1", "web-3")
 	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_DOWNLOAD, func() { f.offerKernel("web-1", "web-2") })
 	c.sendApply(t.Context(), updateOfAll())
-	f.mustBeBehind("web-1", "web-2")
+	f.mustBeOutdated("web-1", "web-2")
 }
 
 func TestGuestThatMissesItsConfirmedUpdateIsAProblem(t *testing.T) {
@@ -176,7 +176,7 @@ func TestGuestsOfAHostThatNeedsNoMoreRebootAreStillUpdated(t *testing.T) {
 	c = f.runAndKillAt(t, c, updateOfAll(), "after host_install/pve1")
 	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 	if got := f.rebootedHosts(); len(got) > 0 {
 		t.Errorf("rebooted = %v, want none", got)
 	}
@@ -207,12 +207,12 @@ func TestUpdateNeverRebootsGuestIntoBlockedKernel(t *testing.T) {
 	f.failAt(homelabv1.Action_ACTION_BOOT)
 	c.sendApply(t.Context(), updateOf("web-1"))
 	c.sendApply(t.Context(), updateOf("web-2"))
-	f.mustBeBehind("web-2")
+	f.mustBeOutdated("web-2")
 }
 
-func TestOnlyABlockOutlastsADeletedGuest(t *testing.T) {
+func TestDeletedGuestLeavesOnlyItsBlockedVersions(t *testing.T) {
 	t.Parallel()
-	f, c := lostToAKernel(t)
+	f, c := newFleetAfterBadKernel(t)
 	f.changeSystem("web-3", func(s *fakeSystem) { s.offered = "6.14.9-1-pve" })
 	c.sendApply(t.Context(), updateOf("web-3")).mustBeComplete(t)
 	mustHaveRecord := func(guest string, want bool) {
@@ -269,7 +269,7 @@ func TestProtectedGuestMissesNoWindow(t *testing.T) {
 	f.offerKernel("web-2")
 	passWindows()
 
-	f.mustBeBehind("web-2")
+	f.mustBeOutdated("web-2")
 	c.mustHaveProblem(t, "update-left-out:web-1", false)
 	if got := must(c.Store.Maintenance.All(t.Context()))[records.GuestMachine("web-2")].MissedWindows; got != 0 {
 		t.Errorf("web-2 has missed %d windows; want 0", got)

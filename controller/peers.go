@@ -22,11 +22,11 @@ func (c *Controller) controllerAlive(ctx context.Context, name string) bool {
 
 // unreachableControllers returns since when each other controller has been unreachable in the gossip, unless it left cleanly.
 func (c *Controller) unreachableControllers() map[string]*timestamppb.Timestamp {
-	silent := map[string]*timestamppb.Timestamp{}
+	unreachable := map[string]*timestamppb.Timestamp{}
 	for _, p := range c.gossip.Peers() {
 		if p.Role == pki.RoleController && p.Name != c.cfg.Name && !p.Alive && !p.LeftGracefully {
-			silent[p.Name] = status.Stamp(p.Since)
+			unreachable[p.Name] = status.Timestamp(p.Since)
 		}
 	}
-	return silent
+	return unreachable
 }

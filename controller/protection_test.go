@@ -15,13 +15,13 @@ func TestProtectionThatIsSetDuringARunStopsTheRecreation(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
 	f.stopSecondServer()
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.withLock(func() { f.agents["pve2"].vms[202].protected = true })
 		}
 	}
 
-	o := c.apply(t.Context(), withDisk(), "", true)
+	o := c.apply(t.Context(), specWithDataDisk(), "", true)
 	expect.Contains(t, o.failures(), "protection")
 	expect.Equal(t, "destroyed", f.hasRunStep("destroy"), false)
 }
@@ -55,7 +55,7 @@ func TestLockedGuestIsAwaitedAndThenSkipped(t *testing.T) {
 	c := f.startController()
 	deadline := f.clock.now().Add(time.Minute)
 
-	o := c.apply(t.Context(), withDisk(), "", true)
+	o := c.apply(t.Context(), specWithDataDisk(), "", true)
 	o.mustPlanNothing(t)
 	expect.Contains(t, o.texts(homelabv1.EventKind_EVENT_KIND_WAITING), "locked (backup)")
 	expect.Equal(t, "skipped", o.summary.GetSkipped(), 1)

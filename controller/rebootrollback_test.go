@@ -16,7 +16,7 @@ import (
 )
 
 // sharedHost returns a fleet whose pve1 has a new kernel, the only server k3s-1, and trial-1 of a second Spec.
-func sharedHost(t *testing.T) (*fakeFleet, *running) {
+func sharedHost(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f, c := newUpdatableFleet(t, fleettest.Spec(1))
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 1), Yes: true, NewSpec: "trial"}).mustBeComplete(t)
@@ -52,7 +52,7 @@ func (f *fakeFleet) mustBeOffOnPve1(want ...string) {
 }
 
 // mustBeRolledBack wants all guests to run on a host that has not rebooted, and the failure to be reported.
-func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *running) {
+func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *testController) {
 	t.Helper()
 	f.mustBeOffOnPve1()
 	if drains := must(c.Store.Drains.All(t.Context())); len(drains)+len(f.rebootedHosts()) > 0 {
@@ -63,7 +63,7 @@ func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *running) {
 	}
 }
 
-func (r *running) problemList(t *testing.T) problem.List {
+func (r *testController) problemList(t *testing.T) problem.List {
 	t.Helper()
 	return problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now())
 }
@@ -87,7 +87,7 @@ func TestHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {
 
 			f.fail = nil
 			c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
-			f.mustBeBehind()
+			f.mustBeOutdated()
 			c.mustHaveNoGoal(t)
 		})
 	}

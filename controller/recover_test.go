@@ -35,7 +35,7 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 			first := newAppliedCluster(t, f)
 			f.stopSecondServer()
 			killed := make(chan struct{})
-			f.at = func(when, _ string, s *homelabv1.Step) {
+			f.stepHook = func(when, _ string, s *homelabv1.Step) {
 				if when == "after" && verbOf(s) == verb {
 					select {
 					case <-killed:
@@ -46,13 +46,13 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 				}
 			}
 
-			first.apply(t.Context(), withDisk(), "", true)
+			first.apply(t.Context(), specWithDataDisk(), "", true)
 			<-killed
 			first.kill()
 
 			f.deleteControllerState()
 			c := f.startController()
-			c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+			c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 			f.mustBeHealthy(3, 3)
 			f.mu.Lock()
 			defer f.mu.Unlock()
@@ -73,7 +73,7 @@ func TestNodeKeepsItsRoleAfterTheLossOfTheStore(t *testing.T) {
 	newAppliedCluster(t, f).kill()
 	f.deleteControllerState()
 	c := f.startController()
-	text := withDisk()
+	text := specWithDataDisk()
 	last := bytes.LastIndex(text, []byte("role: server"))
 	o := c.apply(t.Context(), slices.Concat(text[:last], []byte("role: agent"), text[last+len("role: server"):]), "", true)
 	g := c.guestRecord(t, "k3s-3")
@@ -113,7 +113,7 @@ func TestAdoptedVMIsKnownByItsMarkAfterTheLossOfTheStore(t *testing.T) {
 	if rec.UUID != "99999999-2222-4333-8444-555555555555" {
 		t.Errorf("rec.UUID = %q, want 99999999-2222-4333-8444-555555555555", rec.UUID)
 	}
-	if rec.Made {
+	if rec.TrackedSinceCreation {
 		t.Error("rec.Made = true, want false")
 	}
 	status, err := c.viewer.Status(t.Context(), &statusRequest{Fresh: true, Looks: true})
@@ -158,7 +158,7 @@ func TestGuestThatTheSpecDroppedIsKnownByItsMarkAfterTheLossOfTheStore(t *testin
 	if rec.Host != "pve1" {
 		t.Errorf("rec.Host = %q, want pve1", rec.Host)
 	}
-	if rec.Made {
+	if rec.TrackedSinceCreation {
 		t.Error("rec.Made = true, want false")
 	}
 }
@@ -174,7 +174,7 @@ func TestGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			f := newFleet(t, hostNames(2)...)
-			f.apart = true
+			f.standaloneHosts = true
 			first := f.startController()
 			first.apply(t.Context(), []byte(both), "", true).mustBeComplete(t)
 
@@ -212,7 +212,7 @@ func TestRunningClusterOverridesRecordFromBackup(t *testing.T) {
 			f.token = rotatedToken
 			f.kubeSystem = uid
 			f.mu.Unlock()
-			c.apply(t.Context(), withDisk(), "", true)
+			c.apply(t.Context(), specWithDataDisk(), "", true)
 
 			now := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec))
 			if now.GetStale() {

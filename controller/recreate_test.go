@@ -22,16 +22,16 @@ import (
 
 // specWithDataDisk returns a Spec with three servers that are recreated when they are unhealthy. The second server has a
 // data disk.
-func withDisk() []byte {
+func specWithDataDisk() []byte {
 	text := strings.Replace(string(fleettest.Spec(3)), "  user: ubuntu\n", "  user: ubuntu\n  onUnhealthy: recreate\n", 1)
 	return []byte(strings.Replace(text, "    vmid: 202\n", "    vmid: 202\n    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n", 1))
 }
 
 // newAppliedCluster creates and records the three servers of specWithDataDisk.
-func newAppliedCluster(t *testing.T, f *fakeFleet) *running {
+func newAppliedCluster(t *testing.T, f *fakeFleet) *testController {
 	t.Helper()
 	c := f.startController()
-	c.apply(t.Context(), withDisk(), "", true).mustComplete(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustComplete(t)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -94,8 +94,8 @@ func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	if !fact.IsYes(n.GetReady()) {
 		f.T.Error("Node k3s-2 is not Ready")
 	}
-	if want := (records.Holder{}); after.Holder != want {
-		f.T.Errorf("after.Holder = %v, want %v", after.Holder, want)
+	if want := (records.PlaceholderVM{}); after.Placeholder != want {
+		f.T.Errorf("after.Holder = %v, want %v", after.Placeholder, want)
 	}
 	if after.Recreating {
 		f.T.Error("after.Recreating = true, want false")
@@ -114,7 +114,7 @@ func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	}
 }
 
-func (r *running) guestRecord(t *testing.T, name string) records.Guest {
+func (r *testController) guestRecord(t *testing.T, name string) records.Guest {
 	t.Helper()
 	guests, err := r.Store.Guests.All(t.Context())
 	if err != nil {
@@ -130,7 +130,7 @@ func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 	before := c.guestRecord(t, "k3s-2")
 
 	f.stopSecondServer()
-	o := c.apply(t.Context(), withDisk(), "", true)
+	o := c.apply(t.Context(), specWithDataDisk(), "", true)
 	o.mustComplete(t)
 	f.mustBeHealthy(3, 3)
 	after := c.guestRecord(t, "k3s-2")
@@ -145,7 +145,7 @@ func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 		t.Errorf("what was saved: after.Volumes = %v, want one", after.Volumes)
 	}
 
-	a := f.agents["pve2"].asked
+	a := f.agents["pve2"].requests
 	stop := a["stop/pve2/k3s-2"]
 	destroy := a["destroy/pve2/k3s-2"]
 	create := a["create/pve2/k3s-2"]
@@ -192,7 +192,7 @@ func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 		t.Errorf("d[0].SizeBytes = %v, want %v", d[0].GetSizeBytes(), 1<<30)
 	}
 
-	leave := f.agents["pve1"].asked["leave/pve1/k3s-2"]
+	leave := f.agents["pve1"].requests["leave/pve1/k3s-2"]
 	m := leave.GetMember()
 	if got := leave.GetThrough().GetIdentity().GetGuest(); got != "k3s-1" {
 		t.Errorf("leave.Through.Identity.Guest = %q, want k3s-1", got)
@@ -208,7 +208,7 @@ func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 	}
 
 	calls := f.calls
-	c.apply(t.Context(), withDisk(), "", true).mustPlanNothing(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustPlanNothing(t)
 	if f.calls != calls {
 		t.Errorf("again: calls = %v, want %v", f.calls, calls)
 	}
@@ -219,13 +219,13 @@ func TestUnresponsiveGuestIsAwaitedThenRecreated(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
 	before := c.guestRecord(t, "k3s-2")
-	text := []byte(strings.Replace(string(withDisk()), "  user: ubuntu\n", "  user: ubuntu\n  timeouts: {unwellAfter: 1s}\n", 1))
+	text := []byte(strings.Replace(string(specWithDataDisk()), "  user: ubuntu\n", "  user: ubuntu\n  timeouts: {unwellAfter: 1s}\n", 1))
 	c.apply(t.Context(), text, "", true).mustPlanNothing(t)
 
 	f.mu.Lock()
 	vm := f.agents["pve2"].vms[202]
-	vm.mute = true
-	f.unserved(vm)
+	vm.hung = true
+	f.markNodeDown(vm)
 	f.mu.Unlock()
 
 	o := c.apply(t.Context(), text, "", true)
@@ -235,7 +235,7 @@ func TestUnresponsiveGuestIsAwaitedThenRecreated(t *testing.T) {
 		t.Errorf("waiting events = %v, want 1\n%v", got, waiting)
 	}
 	expect.Contains(t, waiting, "unwellAfter")
-	if !f.agents["pve2"].asked["stop/pve2/k3s-2"].GetForce() {
+	if !f.agents["pve2"].requests["stop/pve2/k3s-2"].GetForce() {
 		t.Error("a guest that hangs was asked to shut down")
 	}
 
@@ -245,7 +245,7 @@ func TestUnresponsiveGuestIsAwaitedThenRecreated(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Histories.All: %v", err)
 	}
-	if slices.ContainsFunc(h["k3s-2"], func(s assess.Symptom) bool { return s.Signal == assess.SignalSilent }) {
+	if slices.ContainsFunc(h["k3s-2"], func(s assess.Symptom) bool { return s.Signal == assess.SignalUnreachable }) {
 		t.Errorf("history = %v, want no symptom of the previous VM", h["k3s-2"])
 	}
 }
@@ -257,7 +257,7 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 		f := newFleet(t, hostNames(3)...)
 		c := newAppliedCluster(t, f)
 		f.stopSecondServer()
-		c.apply(t.Context(), withDisk(), "", true)
+		c.apply(t.Context(), specWithDataDisk(), "", true)
 		for _, s := range f.steps {
 			if !strings.HasPrefix(s, "takeback/") {
 				// An agent finishes its step even if the caller is gone. The response is then lost.
@@ -277,7 +277,7 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 			before := c.guestRecord(t, "k3s-2")
 			f.stopSecondServer()
 			killed := make(chan struct{})
-			f.at = func(when, _ string, s *homelabv1.Step) {
+			f.stepHook = func(when, _ string, s *homelabv1.Step) {
 				if when+" "+s.GetId() == boundary {
 					select {
 					case <-killed:
@@ -288,7 +288,7 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 				}
 			}
 
-			o := c.apply(t.Context(), withDisk(), "", true)
+			o := c.apply(t.Context(), specWithDataDisk(), "", true)
 			select {
 			case <-killed:
 			default:
@@ -297,13 +297,13 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 
 			c.kill()
 			c = f.startController()
-			o = c.apply(t.Context(), withDisk(), "", true)
+			o = c.apply(t.Context(), specWithDataDisk(), "", true)
 			o.mustComplete(t)
 			f.mustBeHealthy(3, 3)
 			f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
 
 			calls := f.calls
-			c.apply(t.Context(), withDisk(), "", true).mustPlanNothing(t)
+			c.apply(t.Context(), specWithDataDisk(), "", true).mustPlanNothing(t)
 			if f.calls != calls {
 				t.Errorf("the one after: calls = %v, want %v", f.calls, calls)
 			}
@@ -321,9 +321,9 @@ func TestAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 			before := c.guestRecord(t, "k3s-2")
 			f.stopSecondServer()
 
-			c.engine.Timing.Answer = time.Minute // a busy machine needs longer to restart the agent than the rig waits
+			c.engine.Timing.ResponseTimeout = time.Minute // a busy machine needs longer to restart the agent than the rig waits
 			restarted := make(chan struct{})
-			f.at = func(when, host string, s *homelabv1.Step) {
+			f.stepHook = func(when, host string, s *homelabv1.Step) {
 				if when == "after" && verbOf(s) == verb {
 					select {
 					case <-restarted:
@@ -335,7 +335,7 @@ func TestAgentKilledAtAnyStepBoundaryOfARecreationIsWaitedFor(t *testing.T) {
 				}
 			}
 
-			c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+			c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 			select {
 			case <-restarted:
 			default:
@@ -352,15 +352,15 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
 	f.stopSecondServer()
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.members["k3s-3"].Healthy = noFact() // the quorum is gone by now
+			f.etcdMembers["k3s-3"].Healthy = noFact() // the quorum is gone by now
 		}
 	}
 
-	o := c.apply(t.Context(), withDisk(), "", true)
+	o := c.apply(t.Context(), specWithDataDisk(), "", true)
 	o.mustRun(t)
 	if o.summary.GetFailed() != 1 {
 		t.Fatalf("failed steps = %v, want 1\n%s", o.summary.GetFailed(), o.failures())
@@ -378,8 +378,8 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 	if vm.disks["scsi1"] != "the photos" {
 		t.Errorf("vm.disks[scsi1] = %q, want %q", vm.disks["scsi1"], "the photos")
 	}
-	if len(f.members) != 3 {
-		t.Errorf("members = %v, want 3 of them", f.members)
+	if len(f.etcdMembers) != 3 {
+		t.Errorf("members = %v, want 3 of them", f.etcdMembers)
 	}
 }
 
@@ -388,11 +388,11 @@ func TestDrainSkipsNodeWhoseGuestMustNotBeStopped(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.members["k3s-3"].Healthy = noFact()
+			f.etcdMembers["k3s-3"].Healthy = noFact()
 		}
 	}
 
@@ -412,12 +412,12 @@ func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
 	sent := 0
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 			sent++
 			if sent == 1 {
 				f.mu.Lock()
-				f.members["k3s-3"].Healthy = noFact()
+				f.etcdMembers["k3s-3"].Healthy = noFact()
 				f.mu.Unlock()
 			}
 		}
@@ -445,13 +445,13 @@ func TestPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	c := newAppliedCluster(t, f)
 	f.stopSecondServer()
 	var paused string
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			paused = c.pauseNow(t, "the cat is on the rack")
 		}
 	}
 
-	o := c.apply(t.Context(), withDisk(), "", true)
+	o := c.apply(t.Context(), specWithDataDisk(), "", true)
 	skipped := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED)
 	o.mustFailNothing(t)
 	if o.summary.GetSkipped() == 0 {
@@ -463,7 +463,7 @@ func TestPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	if !strings.Contains(skipped, "hlctl resume") {
 		t.Fatalf("skipped = %q, want it to contain %q", skipped, "hlctl resume")
 	}
-	f.at = func(string, string, *homelabv1.Step) {}
+	f.stepHook = func(string, string, *homelabv1.Step) {}
 	if want := "stop/pve2/k3s-2"; slices.Contains(f.steps, want) {
 		t.Errorf("steps = %v, want no %v", f.steps, want)
 	}
@@ -472,7 +472,7 @@ func TestPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	}
 
 	calls := f.calls
-	c.apply(t.Context(), withDisk(), "", true).mustPlanNothing(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustPlanNothing(t)
 	if f.calls != calls {
 		t.Errorf("while paused: calls = %v, want %v", f.calls, calls)
 	}
@@ -485,7 +485,7 @@ func TestPauseInTheMiddleBeginsNoNewStep(t *testing.T) {
 	}
 
 	c.resumeNow(t, "")
-	c.apply(t.Context(), withDisk(), "", true).mustComplete(t)
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustComplete(t)
 	f.mustBeHealthy(3, 3)
 }
 
@@ -493,7 +493,7 @@ func TestDiskThatComesAfterThePlanStopsTheRecreationBeforeTheDrain(t *testing.T)
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.mu.Lock()
 			defer f.mu.Unlock()
@@ -517,10 +517,10 @@ func TestRepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
 	f.writesNetworkData.Store(true)
-	gotOurs := func() bool { return f.agents["pve2"].asked["create/pve2/k3s-2"].GetWant().GetOwnNetworkData() }
+	gotOurs := func() bool { return f.agents["pve2"].requests["create/pve2/k3s-2"].GetWant().GetOwnNetworkData() }
 	repair := func() {
 		f.stopSecondServer()
-		c.apply(t.Context(), withDisk(), "", true).mustBeComplete(t)
+		c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 	}
 
 	repair()

@@ -17,7 +17,7 @@ import (
 )
 
 // hostStatus returns a host's entry in the status, or nil.
-func (r *running) hostStatus(t *testing.T, name string) *homelabv1.HostStatus {
+func (r *testController) hostStatus(t *testing.T, name string) *homelabv1.HostStatus {
 	t.Helper()
 	resp, err := r.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})
 	if err != nil {
@@ -42,7 +42,7 @@ func (f *fakeFleet) eventually(holds func() bool) {
 }
 
 // revokeAgent waits until an agent's certificate is known, and revokes it.
-func (r *running) revokeAgent(t *testing.T, f *fakeFleet, host string) {
+func (r *testController) revokeAgent(t *testing.T, f *fakeFleet, host string) {
 	t.Helper()
 	f.eventually(func() bool {
 		_, err := r.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Holder: "agent@" + host})

@@ -14,16 +14,16 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// restore is a backup that hlctl recover has put into the state folder. The file stays there until its records are in the
+// pendingRestore is a backup that hlctl recover has put into the state folder. The file stays there until its records are in the
 // store, so an interrupted start imports it again.
-type restore struct {
+type pendingRestore struct {
 	file     string
 	contents backup.Contents
 }
 
 // importBackup fills the store from that backup. It returns nil if there is none.
-func (c *Controller) importBackup(ctx context.Context) (*restore, error) {
-	r := &restore{file: filepath.Join(c.cfg.State, backup.RestoreFile)}
+func (c *Controller) importBackup(ctx context.Context) (*pendingRestore, error) {
+	r := &pendingRestore{file: filepath.Join(c.cfg.State, backup.RestoreFile)}
 	f, err := os.Open(r.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil //nolint:nilnil // there is nothing to restore
@@ -56,7 +56,7 @@ func (c *Controller) markRecovered(ctx context.Context) error {
 	all, err := c.Store.Specs.All(ctx)
 	for _, one := range all.Applied {
 		one.Recovered = true
-		one.GivenUpFor = ""
+		one.DiscardedFor = ""
 		if err == nil {
 			err = c.Store.Specs.Put(ctx, nil, one)
 		}
@@ -71,7 +71,7 @@ func (c *Controller) markStale(ctx context.Context) error {
 		return err
 	}
 	for name := range guests {
-		if _, _, err := c.Store.Guests.Write(ctx, nil, records.Restored(name)); err != nil {
+		if _, _, err := c.Store.Guests.Write(ctx, nil, records.MarkRestored(name)); err != nil {
 			return err
 		}
 	}
@@ -94,7 +94,7 @@ func (c *Controller) markStale(ctx context.Context) error {
 }
 
 // finishRestore revokes the earlier controllers, and keeps the backup as this controller's newest.
-func (c *Controller) finishRestore(ctx context.Context, r *restore) error {
+func (c *Controller) finishRestore(ctx context.Context, r *pendingRestore) error {
 	if r == nil {
 		return nil
 	}

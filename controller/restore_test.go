@@ -17,13 +17,13 @@ func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 	req.Yes = true
 	f.withLock(func() {
 		f.nodes["pi"] = &homelabv1.Node{Name: "pi", Ready: yesFact(), Server: true, Address: "10.0.0.99", Version: f.nodes["k3s-1"].GetVersion()}
-		f.members["pi"] = &homelabv1.EtcdMember{Id: "ff", Name: "pi-0a1b2c3d", Healthy: yesFact()}
+		f.etcdMembers["pi"] = &homelabv1.EtcdMember{Id: "ff", Name: "pi-0a1b2c3d", Healthy: yesFact()}
 	})
 	if ids := c.problems(t); slices.Contains(ids, "restore-blocked") {
 		t.Errorf("problems = %v, want only a note about the restore", ids)
 	}
 
-	f.withLock(func() { f.silentLooks = 1000 })
+	f.withLock(func() { f.unansweredProbes = 1000 })
 	c.kill()
 	c = f.startController()
 	cluster := must(c.watcher.Status(t.Context(), true, true)).GetCluster()
@@ -91,7 +91,7 @@ func TestRestoreNeverGuessesTheSavedAgentToken(t *testing.T) {
 	req.Digest = ""
 	req.Yes = true
 	c.sendApply(t.Context(), req).mustBeComplete(t)
-	if got := string(f.agents["pve1"].asked["restore/pve1/k3s-1"].GetAgentToken()); got != token {
+	if got := string(f.agents["pve1"].requests["restore/pve1/k3s-1"].GetAgentToken()); got != token {
 		t.Errorf("agent token = %q, want %q", got, token)
 	}
 }

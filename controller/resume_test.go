@@ -17,16 +17,16 @@ import (
 )
 
 // reconcileOnce does what the controller does by itself after a check, and waits for its runs.
-func (r *running) reconcileOnce(t *testing.T) {
+func (r *testController) reconcileOnce(t *testing.T) {
 	t.Helper()
 	for _, one := range must(r.Specs(t.Context())).Managed() {
-		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.Look(t.Context(), one.Complete, true, true)))
+		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.ReadState(t.Context(), one.Complete, true, true)))
 		r.reconciler.Wait()
 	}
 }
 
 // mustStayIdle fails the test if the controller starts a run by itself.
-func (r *running) mustStayIdle(t *testing.T) {
+func (r *testController) mustStayIdle(t *testing.T) {
 	t.Helper()
 	before := r.listRuns(t)[0]
 	r.reconcileOnce(t)
@@ -35,8 +35,8 @@ func (r *running) mustStayIdle(t *testing.T) {
 	}
 }
 
-// lastRunSaid returns the record and the events of the latest run.
-func (r *running) lastRunSaid(t *testing.T) string {
+// describeLastRun returns the record and the events of the latest run.
+func (r *testController) describeLastRun(t *testing.T) string {
 	t.Helper()
 	run := r.listRuns(t)[0]
 	lines := []string{run.String()}
@@ -56,7 +56,7 @@ func failsDoctor(p problem.Problem) bool {
 }
 
 // problems returns the ids of the problems that are more than a remark.
-func (r *running) problems(t *testing.T) (ids []string) {
+func (r *testController) problems(t *testing.T) (ids []string) {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
 		if failsDoctor(p) {
@@ -67,10 +67,10 @@ func (r *running) problems(t *testing.T) (ids []string) {
 }
 
 // runAndKillAt runs a request, ends the controller before or after a step, and starts the next one.
-func (f *fakeFleet) runAndKillAt(t *testing.T, c *running, req *controllerv1.ApplyRequest, boundary string) *running {
+func (f *fakeFleet) runAndKillAt(t *testing.T, c *testController, req *controllerv1.ApplyRequest, boundary string) *testController {
 	t.Helper()
 	var killed atomic.Bool
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when+" "+s.GetId() == boundary && !killed.Swap(true) {
 			c.reconciler.Shutdown()
 		}
@@ -109,8 +109,8 @@ func TestRestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 				if !f.hasRunStep("restore") {
 					t.Errorf("no restore step was sent, want one\n%v", c.listRuns(t)[0])
 				}
-				if len(f.members) != 3 {
-					t.Errorf("etcd members = %v, want 3 of them\n%v", f.members, c.listRuns(t)[0])
+				if len(f.etcdMembers) != 3 {
+					t.Errorf("etcd members = %v, want 3 of them\n%v", f.etcdMembers, c.listRuns(t)[0])
 				}
 			})
 		}
@@ -199,7 +199,7 @@ func TestGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 	f.startAgent("pve3")
 	f.clock.advance(time.Hour) // the cluster was in use meanwhile
 	c.reconcileOnce(t)
-	said := c.lastRunSaid(t)
+	said := c.describeLastRun(t)
 	if f.hasRunStep("halt") {
 		t.Error("the halt step was sent, want none")
 	}

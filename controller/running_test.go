@@ -18,7 +18,7 @@ import (
 )
 
 // testController is a running controller with its clients.
-type running struct {
+type testController struct {
 	*Controller
 	address string
 	end     context.CancelFunc
@@ -28,7 +28,7 @@ type running struct {
 }
 
 // startController starts a controller on the fleet's state folder. It runs until the test ends or calls kill.
-func (f *fakeFleet) startController() *running {
+func (f *fakeFleet) startController() *testController {
 	f.T.Helper()
 	cfg := Config{
 		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state")},
@@ -52,17 +52,17 @@ func (f *fakeFleet) startController() *running {
 	timing.EvidenceSlack = 20 * time.Millisecond
 	timing.RunLock = 0
 	timing.SnapshotRetry = 0
-	timing.Answer = 50 * time.Millisecond
+	timing.ResponseTimeout = 50 * time.Millisecond
 	if f.tune != nil {
 		f.tune(c)
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Controller: c, end: cancel, done: make(chan error, 1)}
+	r := &testController{Controller: c, end: cancel, done: make(chan error, 1)}
 	go func() { r.done <- c.Run(ctx) }()
 	f.T.Cleanup(r.kill)
 	select {
-	case r.address = <-c.listens:
+	case r.address = <-c.listenAddress:
 	case err := <-r.done:
 		r.done = nil // kill must not wait for a second result
 		f.T.Fatalf("the controller did not start: %v", err)
@@ -72,7 +72,7 @@ func (f *fakeFleet) startController() *running {
 	return r
 }
 
-func (r *running) dial(name string, f *fakeFleet) controllerv1.ControllerServiceClient {
+func (r *testController) dial(name string, f *fakeFleet) controllerv1.ControllerServiceClient {
 	conn, err := rpc.Dial(rpc.Target{Address: r.address, Role: pki.RoleController, Credentials: f.Creds(name), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		f.T.Fatal(err)
@@ -81,7 +81,7 @@ func (r *running) dial(name string, f *fakeFleet) controllerv1.ControllerService
 	return controllerv1.NewControllerServiceClient(conn)
 }
 
-func (r *running) kill() {
+func (r *testController) kill() {
 	r.end()
 	if r.done != nil {
 		if err := <-r.done; err != nil {
@@ -100,11 +100,11 @@ type outcome struct {
 	err     error
 }
 
-func (r *running) apply(ctx context.Context, text []byte, digest string, yes bool) outcome {
+func (r *testController) apply(ctx context.Context, text []byte, digest string, yes bool) outcome {
 	return r.sendApply(ctx, &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Digest: digest, Yes: yes})
 }
 
-func (r *running) sendApply(ctx context.Context, req *controllerv1.ApplyRequest) outcome {
+func (r *testController) sendApply(ctx context.Context, req *controllerv1.ApplyRequest) outcome {
 	var o outcome
 	stream, err := r.client.Apply(ctx, req)
 	for o.err = err; o.err == nil; {
@@ -167,8 +167,8 @@ func (f *fakeFleet) mustBeHealthy(guests, servers int) {
 	if len(f.nodes) != guests {
 		f.T.Errorf("Nodes = %v, want %v of them", f.nodes, guests)
 	}
-	if len(f.members) != servers {
-		f.T.Errorf("etcd members = %v, want %v of them", f.members, servers)
+	if len(f.etcdMembers) != servers {
+		f.T.Errorf("etcd members = %v, want %v of them", f.etcdMembers, servers)
 	}
 	if f.inits != 1 {
 		f.T.Errorf("cluster-inits = %v, want 1", f.inits)

@@ -32,7 +32,7 @@ func TestBackupGetsOnlyFilesWithWhichAControllerStarts(t *testing.T) {
 		if got.Web != nil {
 			t.Errorf("a dashboard without its certificate: got.Web = %v, want nil", got.Web)
 		}
-		if got.LeftOut[backup.SectionWeb] == "" {
+		if got.Skipped[backup.SectionWeb] == "" {
 			t.Error("a dashboard without its certificate: got.LeftOut[backup.SectionWeb] is empty, want a value")
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// scrapesRetry is the pause between attempts to open the address of the metrics.
-const scrapesRetry = time.Minute
+// metricsRetryInterval is the pause between attempts to open the address of the metrics.
+const metricsRetryInterval = time.Minute
 
 // listenForScrapes returns the function that serves the metrics. If their address cannot be opened, as may happen on a new
 // host, that function keeps trying: no guest depends on them, and Prometheus reports their absence.
@@ -22,7 +22,7 @@ func (c *Controller) listenForScrapes(ctx context.Context) (serve func(context.C
 	}
 	c.Log.Error("metrics are not served", "error", err)
 	return func(ctx context.Context) error {
-		for sleep.For(ctx, scrapesRetry) {
+		for sleep.For(ctx, metricsRetryInterval) {
 			if server, err := metrics.Listen(ctx, c.cfg.Metrics, c.creds, c.Log, c.metrics); err == nil {
 				return server.Run(ctx)
 			}

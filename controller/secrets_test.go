@@ -57,7 +57,7 @@ func specWithSecrets() []byte {
 }
 
 // answersTo returns what a client gets from each call that a viewer may make, by method.
-func (r *running) answersTo(t *testing.T, c controllerv1.ControllerServiceClient) map[string]string {
+func (r *testController) answersTo(t *testing.T, c controllerv1.ControllerServiceClient) map[string]string {
 	t.Helper()
 	ctx := t.Context()
 	all := map[string]string{
@@ -98,7 +98,7 @@ func (r *running) answersTo(t *testing.T, c controllerv1.ControllerServiceClient
 }
 
 // mustShowNoSecret searches a viewer's calls and pages, the metrics, and what notifications and MQTT are made of.
-func (r *running) mustShowNoSecret(t *testing.T) {
+func (r *testController) mustShowNoSecret(t *testing.T) {
 	t.Helper()
 	if err := r.watcher.Check(t.Context()); err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func (r *running) mustShowNoSecret(t *testing.T) {
 
 	shown := r.answersTo(t, r.viewer)
 	shown["problems"] = fmt.Sprintf("%#v", problem.Of(r.watcher.Latest(), r.Now()))
-	shown["metrics"] = fmt.Sprint((&running{Controller: &Controller{metrics: gauges.New(r.watcher.Latest)}}).scrapeMetrics(t))
+	shown["metrics"] = fmt.Sprint((&testController{Controller: &Controller{metrics: gauges.New(r.watcher.Latest)}}).scrapeMetrics(t))
 	queue := must(r.Store.Notices.Change(t.Context(), func(*store.Notices) {})).Queue
 	shown["notifications"] = fmt.Sprint(queue)
 	if !strings.Contains(shown["notifications"], "verify") {
@@ -132,7 +132,7 @@ func (r *running) mustShowNoSecret(t *testing.T) {
 }
 
 // storeAsEarlierReleases writes a failure of k3s-1 to each place where earlier releases stored failures.
-func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
+func (r *testController) storeAsEarlierReleases(t *testing.T, why string) {
 	t.Helper()
 	ctx := t.Context()
 	lock := must(r.Store.RunLock.Acquire(ctx, "test", r.Now()))
@@ -158,10 +158,10 @@ func (r *running) storeAsEarlierReleases(t *testing.T, why string) {
 			{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Text: failed},
 		}),
 		r.Store.Maintenance.Change(ctx, records.GuestMachine("k3s-1"), func(m *records.Maintenance) {
-			m.Fail(why)
+			m.MarkFailed(why)
 			m.Down = true
 		}),
-		r.Store.Maintenance.Change(ctx, records.GuestMachine("k3s-3"), func(m *records.Maintenance) { m.MissWindow(failed) }),
+		r.Store.Maintenance.Change(ctx, records.GuestMachine("k3s-3"), func(m *records.Maintenance) { m.RecordMissedWindow(failed) }),
 		r.Store.Goals.ChangeFailed(ctx, store.FirstSpec, func([]goal.Goal) []goal.Goal {
 			return []goal.Goal{{ID: "old", What: "update", Failure: &goal.Failure{At: r.Now(), Cause: failed}}}
 		}),
@@ -180,7 +180,7 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 
 	f.offerKernel("k3s-1")
 	f.withLock(func() {
-		f.describes = true
+		f.reportsHardware = true
 		f.fail = func(s *homelabv1.Step) error {
 			if s.GetAction() != homelabv1.Action_ACTION_VERIFY {
 				return nil
@@ -190,7 +190,7 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 	})
 
 	c.reconcileOnce(t)
-	if said := c.lastRunSaid(t); !strings.Contains(said, "login zebra-verify") {
+	if said := c.describeLastRun(t); !strings.Contains(said, "login zebra-verify") {
 		t.Fatalf("an admin is not told the command: %s", said)
 	}
 	c.mustShowNoSecret(t)

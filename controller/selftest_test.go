@@ -17,13 +17,13 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func applySelftest(t *testing.T, c *running) {
+func applySelftest(t *testing.T, c *testController) {
 	t.Helper()
 	text := bytes.Replace(plainSpec("probe", 220, 2), []byte("name: probe"), []byte("name: "+spec.SelftestName), 1)
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text, Yes: true, NewSpec: spec.SelftestName}).mustBeComplete(t)
 }
 
-func problemKinds(t *testing.T, c *running) (kinds []problem.Kind) {
+func problemKinds(t *testing.T, c *testController) (kinds []problem.Kind) {
 	t.Helper()
 	s := must(c.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true}))
 	for _, p := range problem.Of(s, c.Now()) {
@@ -37,7 +37,7 @@ func problemKinds(t *testing.T, c *running) (kinds []problem.Kind) {
 
 func TestSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
-	f.keeps = true
+	f.retainsDisks = true
 	c := f.startController()
 
 	applySelftest(t, c)
@@ -57,11 +57,11 @@ func TestSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 	if set.Default.ID != store.FirstSpec {
 		t.Errorf("set.Default.ID = %v, want %v", set.Default.ID, store.FirstSpec)
 	}
-	if set.Several() {
+	if set.HasSeveral() {
 		t.Error("set.Several = true, want false")
 	}
 
-	temporary := store.Owner{ID: spec.SelftestName, Guests: set.Named(spec.SelftestName).Guests()}
+	temporary := store.Owner{ID: spec.SelftestName, Guests: set.ByName(spec.SelftestName).Guests()}
 	for key := range must(c.Store.Export(t.Context())) {
 		if its := strings.Contains(key, "probe") || strings.Contains(key, spec.SelftestName); its != temporary.Has(key) {
 			t.Errorf("record %s: stays out of backups: %t", key, !its)
@@ -111,7 +111,7 @@ func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
 
 func TestUpdateSkipsSelftestGuests(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
-	f.keeps = true
+	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	applySelftest(t, c)

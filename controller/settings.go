@@ -35,18 +35,18 @@ func (s *savedSettings) read() *backup.Settings {
 		Metrics: new(backup.Metrics(s.cfg.Metrics)), Web: new(backup.Web(s.cfg.Web)),
 	}
 
-	saved := &backup.Settings{Address: s.cfg.Advertise, Files: map[string][]byte{}, LeftOut: map[backup.Section]string{}}
-	for _, section := range all.On() {
+	saved := &backup.Settings{Address: s.cfg.Advertise, Files: map[string][]byte{}, Skipped: map[backup.Section]string{}}
+	for _, section := range all.Enabled() {
 		files, err := s.readFiles(section, all.Paths(section))
 		switch {
 		case err == nil:
 			s.usable[section] = files
 		case s.usable[section] == nil:
-			saved.LeftOut[section] = err.Error()
+			saved.Skipped[section] = err.Error()
 			continue
 		}
 
-		saved.Take(section, all)
+		saved.CopySection(section, all)
 		maps.Copy(saved.Files, s.usable[section])
 	}
 	return saved

@@ -17,9 +17,9 @@ import (
 
 // plannerWaitingUntil returns a planner that waits for the first guest's fault to persist until the time that deadline
 // returns, and then plans as usual.
-func waits(ripe func(now time.Time) time.Time) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
+func plannerWaitingUntil(deadline func(now time.Time) time.Time) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
 	return func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
-		if until := ripe(now); until.After(now) {
+		if until := deadline(now); until.After(now) {
 			return &homelabv1.Plan{Digest: "waits", Notes: []*homelabv1.Note{{
 				Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-1", Host: "pve1", Text: "it is silent", Until: timestamppb.New(until),
 			}}}
@@ -28,10 +28,10 @@ func waits(ripe func(now time.Time) time.Time) func(assess.Desired, assess.Obser
 	}
 }
 
-// waitsInFirst returns a planner that waits in its first plans, however slow the machine is.
-func waitsInFirst(plans int32) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
+// plannerWaitingInFirst returns a planner that waits in its first plans, however slow the machine is.
+func plannerWaitingInFirst(plans int32) func(assess.Desired, assess.Observed, time.Time) *homelabv1.Plan {
 	var made atomic.Int32
-	return waits(func(now time.Time) time.Time {
+	return plannerWaitingUntil(func(now time.Time) time.Time {
 		if made.Add(1) > plans {
 			return now
 		}
@@ -39,10 +39,10 @@ func waitsInFirst(plans int32) func(assess.Desired, assess.Observed, time.Time) 
 	})
 }
 
-func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
+func TestApplyWaitsForFaultToPersistAndPlanDoesNot(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(2) } // that of Plan, and the first of Apply
+	f.tune = func(c *Controller) { c.planner.MakePlan = plannerWaitingInFirst(2) } // that of Plan, and the first of Apply
 	c := f.startController()
 
 	planned, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: fleettest.Spec(1)})
@@ -76,10 +76,10 @@ func TestApplyWaitsForEvidenceToLastAndPlanDoesNot(t *testing.T) {
 	}
 }
 
-func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
+func TestPlanThatChangesDuringWaitIsShownFirst(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
-	f.tune = func(c *Controller) { c.planner.MakePlan = waitsInFirst(1) }
+	f.tune = func(c *Controller) { c.planner.MakePlan = plannerWaitingInFirst(1) }
 	c := f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "waits", false)
 	o.mustRun(t)
@@ -94,11 +94,11 @@ func TestAnotherPlanAfterTheWaitIsShownFirst(t *testing.T) {
 	}
 }
 
-func TestFlappingEvidenceDoesNotDelayARunForever(t *testing.T) {
+func TestFlappingFaultDoesNotDelayRunForever(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	f.tune = func(c *Controller) {
-		c.planner.MakePlan = waits(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
+		c.planner.MakePlan = plannerWaitingUntil(func(now time.Time) time.Time { return now.Add(40 * time.Millisecond) })
 	}
 	c := f.startController()
 	o := c.apply(t.Context(), fleettest.Spec(1), "", true)
@@ -113,7 +113,7 @@ func TestFlappingEvidenceDoesNotDelayARunForever(t *testing.T) {
 
 // --yes confirms only what was shown. A guest that was busy or not mentioned at that time is not destroyed if it is found
 // stopped after the wait.
-func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
+func TestYesConfirmsNoUnexpectedDestruction(t *testing.T) {
 	t.Parallel()
 	for _, first := range []*homelabv1.Note{
 		{Kind: homelabv1.NoteKind_NOTE_KIND_BUSY, Guest: "k3s-2", Host: "pve2", Text: "VM 202 is locked (backup)"},
@@ -121,17 +121,17 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 	} {
 		t.Run(first.GetGuest(), func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
-			var looks atomic.Int32
+			var probes atomic.Int32
 			f.tune = func(c *Controller) {
 				c.engine.Timing.GuestBusy = 10 * time.Second // the third probe ends it, however slow the machine
 				c.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 					switch {
-					case looks.Load() == 0:
+					case probes.Load() == 0:
 						return plan.Make(want, seen, now)
-					case looks.Add(1) == 2:
+					case probes.Add(1) == 2:
 						f.stopSecondServer()
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first}}
-					case looks.Load() == 3: // now the other guest is affected too
+					case probes.Load() == 3: // now the other guest is affected too
 						return &homelabv1.Plan{Digest: "shown", Notes: []*homelabv1.Note{first, {Kind: homelabv1.NoteKind_NOTE_KIND_WAITING, Guest: "k3s-2", Host: "pve2", Until: timestamppb.New(now)}}}
 					}
 					return plan.Make(want, seen, now)
@@ -139,8 +139,8 @@ func TestYesConfirmsNoDestructionThatWasNotToBeExpected(t *testing.T) {
 			}
 
 			c := newAppliedCluster(t, f)
-			looks.Store(1)
-			o := c.apply(t.Context(), withDisk(), "shown", true)
+			probes.Store(1)
+			o := c.apply(t.Context(), specWithDataDisk(), "shown", true)
 			o.mustRun(t)
 			if o.changed == nil {
 				t.Error("changed is missing")

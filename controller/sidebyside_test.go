@@ -32,10 +32,10 @@ func plainSpec(name string, first, n int) []byte {
 }
 
 // twoSpecs returns a fleet with the Specs home and trial, of which trial is the default.
-func twoSpecs(t *testing.T) (*fakeFleet, *running) {
+func twoSpecs(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	f.keeps = true
+	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 3), Yes: true, NewSpec: "trial"}).mustBeComplete(t)
@@ -43,16 +43,16 @@ func twoSpecs(t *testing.T) (*fakeFleet, *running) {
 }
 
 // describeSpecResources describes the VMs, disks and records of a Spec whose guests begin with its name.
-func describeSpecResources(t *testing.T, f *fakeFleet, c *running, name string) string {
+func describeSpecResources(t *testing.T, f *fakeFleet, c *testController, name string) string {
 	t.Helper()
-	one := must(c.Specs(t.Context())).Named(name)
+	one := must(c.Specs(t.Context())).ByName(name)
 	if one == nil {
 		return ""
 	}
 	lines := []string{string(one.Text), string(one.Choices), fmt.Sprint(must(c.Store.Images.All(t.Context(), one.ID)))}
 	for guest, rec := range must(c.Store.Guests.All(t.Context())) {
 		if strings.HasPrefix(guest, name) {
-			lines = append(lines, fmt.Sprint(guest, rec.Host, rec.VMID, rec.UUID, rec.Generation, rec.MACs, rec.Holder, rec.Deleted))
+			lines = append(lines, fmt.Sprint(guest, rec.Host, rec.VMID, rec.UUID, rec.Generation, rec.MACs, rec.Placeholder, rec.Deleted))
 		}
 	}
 	f.mu.Lock()
@@ -68,8 +68,8 @@ func describeSpecResources(t *testing.T, f *fakeFleet, c *running, name string) 
 	return strings.Join(lines, "\n")
 }
 
-// anyCommand returns a random request for a Spec, with everything confirmed that either Spec has.
-func anyCommand(r *rand.Rand, name string, first int) *controllerv1.ApplyRequest {
+// randomCommand returns a random request for a Spec, with everything confirmed that either Spec has.
+func randomCommand(r *rand.Rand, name string, first int) *controllerv1.ApplyRequest {
 	req := &controllerv1.ApplyRequest{Yes: true, NewSpec: name, Destroy: []string{"home", "trial"}}
 	for i := 1; i <= 3; i++ {
 		req.Destroy = append(req.Destroy, fmt.Sprint("home-", i), fmt.Sprint("trial-", i))
@@ -103,8 +103,8 @@ func TestCommandForOneSpecNeverChangesAnother(t *testing.T) {
 				i := r.IntN(2)
 				name, other := names[i], names[1-i]
 				before := describeSpecResources(t, f, c, other)
-				req := anyCommand(r, name, 210+10*i)
-				wasDestroyed := before != "" && must(c.Specs(t.Context())).Named(other).Destroyed
+				req := randomCommand(r, name, 210+10*i)
+				wasDestroyed := before != "" && must(c.Specs(t.Context())).ByName(other).Destroyed
 
 				o := c.sendApply(rpc.WithSpec(t.Context(), name), req)
 				done += int(min(o.summary.GetDone(), 1))
@@ -254,7 +254,7 @@ func TestDestroyedSpecYieldsAndIsForgottenAtTheNextApply(t *testing.T) {
 	if set.Default.Name != "home" {
 		t.Fatalf("set.Default.Name = %q, want home\n%d", set.Default.Name, len(set.All))
 	}
-	if set.Named("trial") == nil {
+	if set.ByName("trial") == nil {
 		t.Fatal("Spec trial is forgotten, want it stored until the next apply")
 	}
 

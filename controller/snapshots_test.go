@@ -11,7 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
+func TestAutomaticSnapshotsAreStoredOnTwoHosts(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2")
 	f.tune = func(c *Controller) {
@@ -64,7 +64,7 @@ func TestSnapshotsAreTakenByThemselvesOnTwoHosts(t *testing.T) {
 
 	// Without a healthy server, no snapshot is taken, and the status reports that.
 	f.mu.Lock()
-	for _, m := range f.members {
+	for _, m := range f.etcdMembers {
 		m.Healthy = noFact()
 	}
 	f.mu.Unlock()

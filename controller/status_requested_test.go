@@ -56,7 +56,7 @@ func TestStatusHasNoWarningForRequestedChanges(t *testing.T) {
 		f.mustRun(command + " --yes")
 		if strings.HasPrefix(command, "destroy") {
 			f.withLock(func() { // the rig keeps its cluster outside the VMs
-				clear(f.members)
+				clear(f.etcdMembers)
 				clear(f.nodes)
 			})
 		}

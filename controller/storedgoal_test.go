@@ -18,14 +18,14 @@ import (
 )
 
 // interruptedUpdate returns a controller that has restarted after the download of an update of pve1.
-func interruptedUpdate(t *testing.T) (*fakeFleet, *running) {
+func interruptedUpdate(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f, c := newUpdatableFleet(t, webSpec())
 	f.offerKernel("pve1")
 	return f, f.runAndKillAt(t, c, updateOf("pve1"), "after host_download/pve1")
 }
 
-func (r *running) putGoal(t *testing.T, g goal.Goal) {
+func (r *testController) putGoal(t *testing.T, g goal.Goal) {
 	t.Helper()
 	lock := must(r.Store.RunLock.Acquire(t.Context(), "test", r.Now()))
 	defer lock.Unlock()
@@ -41,25 +41,25 @@ func TestGoalDoesNotResumeWithAnotherVersionOfItsSpec(t *testing.T) {
 	g.SpecDigest = "of an earlier version"
 	c.putGoal(t, g)
 	c.reconcileOnce(t)
-	if said := c.lastRunSaid(t); !strings.Contains(said, "the Spec has changed") {
+	if said := c.describeLastRun(t); !strings.Contains(said, "the Spec has changed") {
 		t.Errorf("want the run to report the changed Spec, got:\n%s", said)
 	}
-	f.mustBeBehind("pve1")
+	f.mustBeOutdated("pve1")
 }
 
 func TestGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	sp := must(c.LastSpec(t.Context()))
-	outdated := must(c.Look(t.Context(), sp, true, true))
+	outdated := must(c.ReadState(t.Context(), sp, true, true))
 	f.offerKernel("pve2")
 	c = f.runAndKillAt(t, c, updateOf("pve2"), "after host_download/pve2")
 	c.reconciler.Reconcile(t.Context(), sp, outdated)
 	c.reconciler.Wait()
-	f.mustBeBehind("pve1", "pve2")
+	f.mustBeOutdated("pve1", "pve2")
 	f.clock.advance(time.Minute)
 	c.reconcileOnce(t)
-	f.mustBeBehind("pve1")
+	f.mustBeOutdated("pve1")
 }
 
 func TestInterruptedRestoreResumesAfterPause(t *testing.T) {
@@ -83,7 +83,7 @@ func TestGoalDoesNotResumeADayLater(t *testing.T) {
 	f, c := interruptedUpdate(t)
 	f.clock.advance(day + time.Minute)
 	c.reconcileOnce(t)
-	f.mustBeBehind("pve1")
+	f.mustBeOutdated("pve1")
 	c.mustHaveProblem(t, "goal-failed", true)
 }
 
@@ -103,7 +103,7 @@ func TestGoalRestartsHostTimeoutWhenControllerStarts(t *testing.T) {
 	c.mustStayIdle(t)
 	f.withLock(f.agents["pve1"].switchOn)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestFailedGoalShowsNoGuestOutput(t *testing.T) {
@@ -117,7 +117,7 @@ func TestFailedGoalShowsNoGuestOutput(t *testing.T) {
 	expect.Absent(t, state, "s3cret")
 }
 
-func TestFailedGoalIsNotSettledByHeal(t *testing.T) {
+func TestFailedGoalIsNotClearedByHeal(t *testing.T) {
 	t.Parallel()
 	f, c := newUpdatableFleet(t, append(webSpec(), "heal: auto\n"...))
 	f.failAt(homelabv1.Action_ACTION_ADOPT)
@@ -162,7 +162,7 @@ func TestPinnedGoalOfAnUpdateIsFinished(t *testing.T) {
 	g.Since = c.Now().UTC()
 	c.putGoal(t, g)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 	got := f.rebootedHosts()
 	if want := []string{"pve1", "pve2"}; !slices.Equal(got, want) {
 		t.Errorf("rebooted = %v, want %v", got, want)

@@ -14,7 +14,7 @@ import (
 )
 
 // asTestServer describes the controller for the tests of unauthorized callers in rpctest.
-func (r *running) asTestServer(f *fakeFleet) rpctest.Server {
+func (r *testController) asTestServer(f *fakeFleet) rpctest.Server {
 	ca := filepath.Join(f.Dir, "ca.pem")
 	key := filepath.Join(f.Dir, "ca.key")
 	if err := f.CA.Write(ca, key); err != nil {
@@ -88,7 +88,7 @@ func TestEnrolmentPortRefusesOtherCallsAndUnauthorizedRenewals(t *testing.T) {
 	at.Address = c.createToken(t, "pve9").GetEnrol()
 	at.Services = []string{trustv1.EnrolService_ServiceDesc.ServiceName}
 	at.CheckServesNoOtherMethods(t)
-	at.NotRenewed(t, trustv1.EnrolService_Renew_FullMethodName)
+	at.CheckRefusesRenewal(t, trustv1.EnrolService_Renew_FullMethodName)
 
 	issued, err := c.Store.Certificates.All(t.Context())
 	if err != nil {

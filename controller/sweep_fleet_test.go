@@ -33,7 +33,7 @@ const (
 // lose its quorum, and hosts and guests can stall. The real hlctl drives it.
 type sweptFleet struct {
 	*fakeFleet
-	c *running
+	c *testController
 	// around carries a step out by calling do, and adds a fault.
 	around atomic.Pointer[func(s *homelabv1.Step, do func() error) error]
 
@@ -53,8 +53,8 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 		fakeFleet: newFleet(t), halted: map[*fakeVM]bool{}, servers: map[*fakeVM]bool{},
 		layouts: map[*fakeVM]homelabv1.K3SLayout{}, results: map[string]*agentv1.StepResult{},
 	}
-	f.maintains = true
-	f.keeps = true
+	f.supportsMaintenance = true
+	f.retainsDisks = true
 	f.prepared = make(chan string, 1000)
 	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return sweptAgent{a, f} }
 	f.whileWaiting = func() { f.stall("") } // minutes pass
@@ -63,8 +63,8 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
 		c.engine.Timing.Poll = time.Millisecond
-		c.engine.Timing.Answer = sweepStall + 10*time.Second
-		c.engine.Timing.PodLeast = 0
+		c.engine.Timing.ResponseTimeout = sweepStall + 10*time.Second
+		c.engine.Timing.PodMinWait = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
 	}
@@ -146,7 +146,7 @@ func (f *sweptFleet) settle() {
 		if node := f.nodes[vm.k3s]; node != nil {
 			node.Ready = boolFact(works)
 		}
-		if member := f.members[vm.k3s]; member != nil {
+		if member := f.etcdMembers[vm.k3s]; member != nil {
 			member.Healthy = boolFact(works)
 			f.servers[vm] = true
 		}
@@ -157,12 +157,12 @@ func (f *sweptFleet) settle() {
 // hasQuorum reports whether etcd works without a guest. The fleet's mutex is held.
 func (f *sweptFleet) hasQuorum(without string) bool {
 	healthy := 0
-	for name, member := range f.members {
+	for name, member := range f.etcdMembers {
 		if fact.IsYes(member.GetHealthy()) && name != without {
 			healthy++
 		}
 	}
-	return healthy >= k3s.Quorum(len(f.members))
+	return healthy >= k3s.Quorum(len(f.etcdMembers))
 }
 
 type sweptAgent struct {
@@ -181,13 +181,13 @@ func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*
 	}
 
 	resp, err := a.fakeAgent.Observe(ctx, req)
-	for i, look := range resp.GetObservation().GetLooks() {
-		stalls := a.swept.timesOut(look.GetIdentity().GetGuest())
+	for i, probe := range resp.GetObservation().GetLooks() {
+		stalls := a.swept.timesOut(probe.GetIdentity().GetGuest())
 		a.f.withLock(func() {
-			if vm := a.vms[look.GetIdentity().GetVmid()]; stalls {
-				resp.Observation.Looks[i] = a.f.probeGuest(&fakeVM{id: look.GetIdentity(), mute: true}, false)
+			if vm := a.vms[probe.GetIdentity().GetVmid()]; stalls {
+				resp.Observation.Looks[i] = a.f.probeGuest(&fakeVM{id: probe.GetIdentity(), hung: true}, false)
 			} else if vm != nil && vm.k3s != "" {
-				a.swept.correctProbe(vm, look.GetK3S())
+				a.swept.correctProbe(vm, probe.GetK3S())
 			}
 		})
 	}
@@ -211,7 +211,7 @@ func (f *sweptFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
 		k.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("no response")}
 	}
 	for _, member := range k.GetEtcd().GetMembers() {
-		if k3s.EtcdMemberOf(member.GetName(), f.stalled) {
+		if k3s.IsEtcdMemberOf(member.GetName(), f.stalled) {
 			member.Healthy = timedOut(fact.No("the etcd member does not respond"))
 		}
 	}
@@ -245,8 +245,8 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 
 	var result *agentv1.StepResult
 	do := func() (err error) {
-		if err = a.checkReach(req); err == nil {
-			a.f.withLock(func() { result, err = a.carryOnce(req) })
+		if err = a.checkReachable(req); err == nil {
+			a.f.withLock(func() { result, err = a.executeOnce(req) })
 			a.swept.settle()
 		}
 		return err
@@ -264,12 +264,12 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: result}})
 }
 
-// checkReach returns the error of a step that needs something which stalls.
-func (a sweptAgent) checkReach(req *agentv1.RunRequest) error {
+// checkReachable returns the error of a step that needs something which stalls.
+func (a sweptAgent) checkReachable(req *agentv1.RunRequest) error {
 	f := a.swept
 	needs := []string{cmp.Or(req.GetThrough(), req.GetWant()).GetIdentity().GetGuest()}
 	f.withLock(func() {
-		if req.GetThrough() != nil && f.members[f.stalled] != nil && !f.hasQuorum(f.stalled) {
+		if req.GetThrough() != nil && f.etcdMembers[f.stalled] != nil && !f.hasQuorum(f.stalled) {
 			needs = append(needs, f.stalled)
 		}
 	})
@@ -283,8 +283,8 @@ func (a sweptAgent) checkReach(req *agentv1.RunRequest) error {
 	return nil
 }
 
-// carryOnce does a step, unless an earlier attempt has. The fleet's mutex is held.
-func (a sweptAgent) carryOnce(req *agentv1.RunRequest) (result *agentv1.StepResult, err error) {
+// executeOnce does a step, unless an earlier attempt has. The fleet's mutex is held.
+func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepResult, err error) {
 	f := a.swept
 	s := req.GetStep()
 	key := fmt.Sprint(req.GetFence().GetRun(), s.GetId())

@@ -126,12 +126,12 @@ type sweptRun struct {
 	fault   sweepFault
 	ctrlC   func()
 
-	sent    []string // the ids of the steps, sorted
-	struck  *homelabv1.Step
-	removed bool // an irreversible step has run
-	code    int
-	output  string
-	state   string
+	sent      []string // the ids of the steps, sorted
+	faultStep *homelabv1.Step
+	removed   bool // an irreversible step has run
+	code      int
+	output    string
+	state     string
 }
 
 func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step string) *sweptRun {
@@ -147,7 +147,7 @@ func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step str
 	defer ctrlC()
 	r := &sweptRun{sweptFleet: f, command: command, fault: fault, ctrlC: ctrlC}
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
-		if r.noteSent(s, step) {
+		if r.recordSentStep(s, step) {
 			return r.runStepWithFault(s, do)
 		}
 		return do()
@@ -160,14 +160,14 @@ func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step str
 	return r
 }
 
-// noteSent records a step, and reports whether it is the first attempt at the step with the id target.
-func (r *sweptRun) noteSent(s *homelabv1.Step, target string) bool {
+// recordSentStep records a step, and reports whether it is the first attempt at the step with the id target.
+func (r *sweptRun) recordSentStep(s *homelabv1.Step, target string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.sent = slices.Compact(slices.Sorted(slices.Values(append(r.sent, s.GetId()))))
-	strikes := s.GetId() == target && r.struck == nil
+	strikes := s.GetId() == target && r.faultStep == nil
 	if strikes {
-		r.struck = s
+		r.faultStep = s
 	}
 
 	switch fails := strikes && r.fault == callFails; s.GetAction() {
@@ -229,7 +229,7 @@ func (r *sweptRun) errorf(format string, args ...any) {
 // check compares the run with the undisturbed one, and follows the advice if something is down.
 func (r *sweptRun) check(clean *sweptRun) {
 	switch {
-	case r.struck == nil:
+	case r.faultStep == nil:
 		r.errorf("the step was not sent")
 	case r.code == 0 && r.state != clean.state:
 		r.errorf("exit 0, but the work is not done; want\n%s", clean.state)
@@ -241,8 +241,8 @@ func (r *sweptRun) check(clean *sweptRun) {
 	}
 
 	stopped, _ := r.outOfService()
-	hasWayBack := !r.removed && r.fault != pauseBegins
-	if len(stopped) > 0 && hasWayBack {
+	canRollBack := !r.removed && r.fault != pauseBegins
+	if len(stopped) > 0 && canRollBack {
 		r.errorf("guests were not started again: %v", stopped)
 	} else if len(stopped) > 0 && r.fault != callFails && !strings.Contains(r.output, "out of service: ") {
 		r.errorf("the output does not say what is down")
@@ -276,8 +276,8 @@ func (r *sweptRun) recover() {
 			r.errorf("the same command has not finished the update")
 		}
 	} else if len(stopped)+len(cordoned) > 0 {
-		for _, way := range advice {
-			r.typeCommand(way.Argv())
+		for _, fix := range advice {
+			r.typeCommand(fix.Argv())
 		}
 	}
 
@@ -321,7 +321,7 @@ func (f *sweptFleet) describe() string {
 		fmt.Fprintln(&b, vm.name, "generation", vm.id.GetGeneration(), vm.power, "boots", vm.system.boots, vm.disks, f.layouts[vm],
 			node.GetVersion(), "ready", fact.IsYes(node.GetReady()), "cordoned", node.GetCordoned())
 	})
-	f.withLock(func() { fmt.Fprintln(&b, "members", len(f.members), "joins", f.joins, "clusters", f.inits) })
+	f.withLock(func() { fmt.Fprintln(&b, "members", len(f.etcdMembers), "joins", f.joins, "clusters", f.inits) })
 	fmt.Fprintln(&b, "rebooted", f.rebootedHosts(), "not updated", f.outdatedMachines())
 	return b.String()
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // revoke revokes a certificate.
-func (r *running) revoke(t *testing.T, serial string) {
+func (r *testController) revoke(t *testing.T, serial string) {
 	t.Helper()
 	if _, err := r.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Serial: serial}); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func (r *running) revoke(t *testing.T, serial string) {
 }
 
 // createToken makes a token for a host.
-func (r *running) createToken(t *testing.T, host string) *controllerv1.CreateTokenResponse {
+func (r *testController) createToken(t *testing.T, host string) *controllerv1.CreateTokenResponse {
 	t.Helper()
 	resp, err := r.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: host})
 	if err != nil {

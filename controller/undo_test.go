@@ -21,10 +21,10 @@ func singleGuestSpec() []byte {
 }
 
 // The contents of a system disk survive a recreation, and also a deletion, after which the guest has no other record.
-func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
+func TestUndoRestoresOldDiskAndCanBeUndone(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	f.keeps = true
+	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 	vms := f.agents["pve1"].vms
@@ -33,18 +33,18 @@ func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 		t.Helper()
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		var kept []string
+		var retained []string
 		for id, vm := range vms {
 			if id != 201 {
-				kept = append(kept, vm.disks["scsi0"])
+				retained = append(retained, vm.disks["scsi0"])
 			}
 		}
-		slices.Sort(kept)
+		slices.Sort(retained)
 		if vm := vms[201]; vm == nil && want != "" || vm != nil && vm.disks["scsi0"] != want {
 			t.Errorf("VM = %+v, want the system disk %q", vm, want)
 		}
-		if !slices.Equal(kept, others) {
-			t.Errorf("retained disks = %v, want %v", kept, others)
+		if !slices.Equal(retained, others) {
+			t.Errorf("retained disks = %v, want %v", retained, others)
 		}
 	}
 
@@ -63,19 +63,19 @@ func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 		t.Fatalf("Kept = %v, want one", w.GetKept())
 	}
 
-	kept := w.GetKept()[0]
-	left := time.Until(kept.GetUntil().AsTime())
-	if kept.GetGuest() != "k3s-1" {
-		t.Errorf("kept.Guest = %q, want k3s-1", kept.GetGuest())
+	retained := w.GetKept()[0]
+	left := time.Until(retained.GetUntil().AsTime())
+	if retained.GetGuest() != "k3s-1" {
+		t.Errorf("kept.Guest = %q, want k3s-1", retained.GetGuest())
 	}
-	if kept.GetStorage() != "local" {
-		t.Errorf("kept.Storage = %q, want local", kept.GetStorage())
+	if retained.GetStorage() != "local" {
+		t.Errorf("kept.Storage = %q, want local", retained.GetStorage())
 	}
 	if left < 167*time.Hour || left > 169*time.Hour {
 		t.Errorf("retained for %s, want a week", left)
 	}
-	generation, err := mark.Verify(f.Key(), fleetName, mark.Kept{Guest: "k3s-1", Until: kept.GetUntil().AsTime(), UUID: before.UUID}.Name(), kept.GetVmid(),
-		vms[kept.GetVmid()].id.GetUuid(), vms[kept.GetVmid()].id.GetMark())
+	generation, err := mark.Verify(f.Key(), fleetName, mark.RetainedDisk{Guest: "k3s-1", Until: retained.GetUntil().AsTime(), UUID: before.UUID}.Name(), retained.GetVmid(),
+		vms[retained.GetVmid()].id.GetUuid(), vms[retained.GetVmid()].id.GetMark())
 	if err != nil {
 		t.Fatalf("its mark: mark.Verify: %v", err)
 	}
@@ -86,7 +86,7 @@ func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	const undo = controllerv1.OperationKind_OPERATION_KIND_UNDO
 	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)
 	wantDisks("the photos", "of generation 2")
-	boot := f.agents["pve1"].asked["boot/pve1/k3s-1"].GetWant()
+	boot := f.agents["pve1"].requests["boot/pve1/k3s-1"].GetWant()
 	if boot.GetDiskGeneration() != 1 {
 		t.Errorf("boot.DiskGeneration = %v, want 1", boot.GetDiskGeneration())
 	}
@@ -103,7 +103,7 @@ func TestUndoBringsTheOldDiskBackAndCanBeUndone(t *testing.T) {
 	if r.Generation != 2 {
 		t.Errorf("Generation = %v, want 2", r.Generation)
 	}
-	if want := (records.DiskOf{UUID: before.UUID, Generation: 1}); r.Disk != want {
+	if want := (records.DiskOrigin{UUID: before.UUID, Generation: 1}); r.Disk != want {
 		t.Errorf("Disk = %v, want %v", r.Disk, want)
 	}
 	if r.MachineID == "" {
@@ -154,7 +154,7 @@ func TestInterruptedUndoIsFinishedByTheNext(t *testing.T) {
 	for _, at := range []string{"detach", "attach", "start", "boot"} {
 		t.Run(at, func(t *testing.T) {
 			f := newFleet(t, hostNames(1)...)
-			f.keeps = true
+			f.retainsDisks = true
 			c := f.startController()
 			c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 			f.mu.Lock()

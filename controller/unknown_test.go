@@ -15,33 +15,33 @@ import (
 
 // How long servers do not respond, counted in probes of servers and steps through them. briefOutage outlasts all attempts of a step.
 const (
-	blip    = 24
-	forGood = 1 << 30
+	briefOutage     = 24
+	permanentOutage = 1 << 30
 )
 
 // newClusterUnreachableAt returns three servers that become unreachable at a moment such as "after drain". The function
 // also is called at the same moment.
-func newClusterUnreachableAt(t *testing.T, moment string, looks int, also func(*fakeFleet)) (*fakeFleet, *running) {
+func newClusterUnreachableAt(t *testing.T, moment string, probes int, also func(*fakeFleet)) (*fakeFleet, *testController) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
-	c.engine.Timing.Answer = time.Minute
+	c.engine.Timing.ResponseTimeout = time.Minute
 
 	begin := sync.OnceFunc(func() {
 		also(f)
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.silentLooks = looks
+		f.unansweredProbes = probes
 	})
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when+" "+action.Verb(s.GetAction()) == moment {
 			begin()
 		}
 	}
 	f.fail = func(s *homelabv1.Step) error {
-		if s.GetThrough() != "" && f.silentLooks > 0 {
-			f.silentLooks--
+		if s.GetThrough() != "" && f.unansweredProbes > 0 {
+			f.unansweredProbes--
 			return errdefs.Errorf(errdefs.ErrUnavailable, "the k3s API does not respond")
 		}
 		return nil
@@ -63,7 +63,7 @@ func TestBriefAPIOutageDoesNotEndRun(t *testing.T) {
 	t.Parallel()
 	for _, moment := range []string{"at once", "before drain", "after drain", "after stop"} {
 		t.Run(moment, func(t *testing.T) {
-			f, c := newClusterUnreachableAt(t, moment, blip, nothingElse)
+			f, c := newClusterUnreachableAt(t, moment, briefOutage, nothingElse)
 			o := c.sendApply(t.Context(), drainOf("pve1"))
 			o.mustBeComplete(t)
 			said := o.texts(homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS) + o.texts(homelabv1.EventKind_EVENT_KIND_WAITING)
@@ -83,13 +83,13 @@ func TestBriefAPIOutageDoesNotEndRun(t *testing.T) {
 
 func TestBriefOutageBeforeUncordonUsesNoAttempts(t *testing.T) {
 	t.Parallel()
-	_, c := newClusterUnreachableAt(t, "before uncordon", blip, nothingElse)
+	_, c := newClusterUnreachableAt(t, "before uncordon", briefOutage, nothingElse)
 	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_RESTART, "k3s-2").mustBeComplete(t)
 }
 
 func TestServerThatDiesDuringBriefOutageKeepsTheNextFromStopping(t *testing.T) {
 	t.Parallel()
-	f, c := newClusterUnreachableAt(t, "after drain", blip, func(f *fakeFleet) { f.stopSecondServer() })
+	f, c := newClusterUnreachableAt(t, "after drain", briefOutage, func(f *fakeFleet) { f.stopSecondServer() })
 	failed := c.sendApply(t.Context(), drainOf("pve1")).failures()
 	if f.wasStepSent("stop") {
 		t.Error("the stop step was sent, want none")
@@ -103,8 +103,8 @@ func TestServerThatDiesDuringBriefOutageKeepsTheNextFromStopping(t *testing.T) {
 
 func TestCheckThatStaysUnknownFailsWithAFix(t *testing.T) {
 	t.Parallel()
-	f, c := newClusterUnreachableAt(t, "after drain", forGood, nothingElse)
-	c.engine.Timing.Answer = 20 * time.Millisecond
+	f, c := newClusterUnreachableAt(t, "after drain", permanentOutage, nothingElse)
+	c.engine.Timing.ResponseTimeout = 20 * time.Millisecond
 	failed := c.sendApply(t.Context(), drainOf("pve1")).failures()
 	if f.wasStepSent("stop") {
 		t.Error("the stop step was sent, want none")
@@ -117,7 +117,7 @@ func TestHostIsNotDrainedWhileProxmoxVotesAreUnknown(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.bootID = "first" // but they answer no inspection
 	c := newAppliedCluster(t, f)
-	c.engine.Timing.Answer = 20 * time.Millisecond
+	c.engine.Timing.ResponseTimeout = 20 * time.Millisecond
 	o := c.sendApply(t.Context(), drainOf("pve1"))
 	if o.err == nil {
 		t.Fatal("got no error, want one")
@@ -130,10 +130,10 @@ func TestHostIsNotDrainedWhileProxmoxVotesAreUnknown(t *testing.T) {
 
 func TestJoinKeepsOldLabelsWhileAPIIsUnreachable(t *testing.T) {
 	t.Parallel()
-	f, c := newClusterUnreachableAt(t, "after join", forGood, nothingElse)
-	c.engine.Timing.Answer = 0
+	f, c := newClusterUnreachableAt(t, "after join", permanentOutage, nothingElse)
+	c.engine.Timing.ResponseTimeout = 0
 	f.withLock(func() { f.nodes["k3s-3"].Labels = []string{"disk=ssd"} })
-	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").failsWith(t, "does not list the node")
+	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").mustFailWith(t, "does not list the node")
 	if must(c.Store.Guests.All(t.Context()))["k3s-3"].OldNode == nil {
 		t.Error("the labels of the old Node are forgotten; want them in the record")
 	}

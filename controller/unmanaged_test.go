@@ -10,7 +10,7 @@ import (
 )
 
 // withRouter returns a fleet whose first two hosts need a reboot, and somebody's VM on pve1.
-func withRouter(t *testing.T) (*fakeFleet, *running, *fakeVM) {
+func withRouter(t *testing.T) (*fakeFleet, *testController, *fakeVM) {
 	f, c := newUpdatableFleet(t, webSpec())
 	router := &fakeVM{name: "router", id: &homelabv1.Identity{Vmid: 151}, power: homelabv1.Power_POWER_RUNNING, hw: &homelabv1.Hardware{Onboot: true}}
 	f.withLock(func() { f.agents["pve1"].vms[151] = router })
@@ -20,7 +20,7 @@ func withRouter(t *testing.T) (*fakeFleet, *running, *fakeVM) {
 
 func TestHostRebootWaitsForRouterOfAnotherHost(t *testing.T) {
 	t.Parallel()
-	for name, wayOut := range map[string]func(*fakeVM, *controllerv1.Operation){
+	for name, fix := range map[string]func(*fakeVM, *controllerv1.Operation){
 		"it is started":    func(vm *fakeVM, _ *controllerv1.Operation) { vm.power = homelabv1.Power_POWER_RUNNING },
 		"a person insists": func(_ *fakeVM, op *controllerv1.Operation) { op.Despite = []string{"151"} },
 	} {
@@ -31,7 +31,7 @@ func TestHostRebootWaitsForRouterOfAnotherHost(t *testing.T) {
 
 			for _, says := range []string{"Proxmox has not started VM 151 (router)", "not running since pve1 went down: VM 151 (router)"} {
 				c.sendApply(t.Context(), updateOfAll())
-				if said := c.lastRunSaid(t); !strings.Contains(said, says) {
+				if said := c.describeLastRun(t); !strings.Contains(said, says) {
 					t.Fatalf("output = %q, want it to contain %q", said, says)
 				}
 				if got := f.rebootedHosts(); len(got) != 1 {
@@ -42,14 +42,14 @@ func TestHostRebootWaitsForRouterOfAnotherHost(t *testing.T) {
 			}
 
 			req := updateOfAll()
-			f.withLock(func() { wayOut(router, req.GetOperation()) })
+			f.withLock(func() { fix(router, req.GetOperation()) })
 			c.sendApply(t.Context(), req)
-			f.mustBeBehind()
+			f.mustBeOutdated()
 
 			f.withLock(func() { f.powerOff(router) }) // that is its owner's business now
 			f.offerKernel("pve3")
 			c.sendApply(t.Context(), updateOfAll())
-			f.mustBeBehind()
+			f.mustBeOutdated()
 		})
 	}
 }
@@ -58,10 +58,10 @@ func TestNextHostWaitsForAStartDelay(t *testing.T) {
 	t.Parallel()
 	f, c, router := withRouter(t)
 	f.withLock(func() {
-		f.describes = true
+		f.reportsHardware = true
 		router.hw.Startup = &homelabv1.Startup{UpSeconds: 600}
 	})
-	f.at = func(_, _ string, s *homelabv1.Step) {
+	f.stepHook = func(_, _ string, s *homelabv1.Step) {
 		f.withLock(func() {
 			if ran := f.clock.now().Sub(router.started); s.GetId() == "reboot/pve2" && ran < 10*time.Minute {
 				t.Errorf("the router has run for only %v", ran)
@@ -69,7 +69,7 @@ func TestNextHostWaitsForAStartDelay(t *testing.T) {
 		})
 	}
 	c.sendApply(t.Context(), updateOfAll())
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestOverrideDoesNotCoverVMThatRanWhenTheCommandBegan(t *testing.T) {

@@ -67,13 +67,13 @@ func TestSpecThatIsRefusedIsNotStored(t *testing.T) {
 		return is
 	}
 
-	if stored(bytes.Replace(withDisk(), []byte("vmid: 203"), []byte("vmid: 299"), 1)) {
+	if stored(bytes.Replace(specWithDataDisk(), []byte("vmid: 203"), []byte("vmid: 299"), 1)) {
 		t.Fatal("a Spec with another VMID is stored")
 	}
 
 	// This Spec causes the refusal on purpose. Without it, heal would recreate the guest.
 	f.stopSecondServer()
-	if !stored(bytes.Replace(withDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report\n  timeouts: {soak: 0s}"), 1)) {
+	if !stored(bytes.Replace(specWithDataDisk(), []byte("onUnhealthy: recreate"), []byte("onUnhealthy: report\n  timeouts: {soak: 0s}"), 1)) {
 		t.Error("a Spec that leaves a stopped guest to a person is not stored")
 	}
 }

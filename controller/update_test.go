@@ -20,15 +20,15 @@ const day = 24 * time.Hour
 
 // newUpdatableFleet returns three hosts that can be updated, with the guests of a Spec. The controller does nothing in the
 // background, and the clock jumps whenever a plan waits.
-func newUpdatableFleet(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, *running) {
+func newUpdatableFleet(t *testing.T, text []byte, notifyURLs ...string) (*fakeFleet, *testController) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	f.maintains = true
+	f.supportsMaintenance = true
 	f.notifyURLs = notifyURLs
 	f.serversReturn = true
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
-		c.engine.Timing.PodLeast = 0
+		c.engine.Timing.PodMinWait = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
 	}
@@ -79,7 +79,7 @@ func (f *fakeFleet) failAt(a homelabv1.Action) {
 	}
 }
 
-func (f *fakeFleet) mustBeBehind(names ...string) {
+func (f *fakeFleet) mustBeOutdated(names ...string) {
 	f.T.Helper()
 	if got := f.outdatedMachines(); !slices.Equal(got, names) {
 		f.T.Errorf("not updated are %v, want %v; steps: %v", got, names, f.steps)
@@ -95,7 +95,7 @@ func TestLaterPhaseRemovesOnlyPackagesThatThePlanNamed(t *testing.T) {
 	})
 	o := c.sendApply(t.Context(), updateOfAll())
 	expect.Error(t, o.err, errdefs.ErrRefused, "was not in the confirmed plan")
-	f.mustBeBehind("pve2")
+	f.mustBeOutdated("pve2")
 }
 
 func TestUpdateStopsAtHostThatIsNotBackFromReboot(t *testing.T) {
@@ -123,13 +123,13 @@ func TestUpdateStopsAtHostNotSeenToRunItsUpdate(t *testing.T) {
 	} {
 		f, c := newUpdatableFleet(t, webSpec())
 		f.offerKernel("pve1", "pve2")
-		f.at = func(when, host string, s *homelabv1.Step) {
+		f.stepHook = func(when, host string, s *homelabv1.Step) {
 			if when == "after" && s.GetId() == "reboot/pve1" {
 				f.withLock(func() { afterBoot(&f.agents[host].system) })
 			}
 		}
 		c.sendApply(t.Context(), updateOfAll())
-		if said := c.lastRunSaid(t); !strings.Contains(said, says) {
+		if said := c.describeLastRun(t); !strings.Contains(said, says) {
 			t.Errorf("%s: output = %q, want it to contain %q", says, said, says)
 		}
 		if got := f.rebootedHosts(); len(got) != 1 {

@@ -32,21 +32,21 @@ const (
 	personPauses     updateFault = "pause"
 )
 
-// turnPhase is a moment in the update of a host.
-type turnPhase string
+// hostUpdatePhase is a moment in the update of a host.
+type hostUpdatePhase string
 
 const (
-	duringInstallation turnPhase = "installation"
-	duringDrain        turnPhase = "drain"
-	duringReboot       turnPhase = "reboot"
-	duringReturn       turnPhase = "return"
+	duringInstallation hostUpdatePhase = "installation"
+	duringDrain        hostUpdatePhase = "drain"
+	duringReboot       hostUpdatePhase = "reboot"
+	duringReturn       hostUpdatePhase = "return"
 )
 
 // Each fault strikes during the update of pve2, so one host is done and one is to come. With -v, the test prints what came of each.
 func TestHostUpdateFaultIsOvercomeOrReported(t *testing.T) {
 	t.Parallel()
 	faults := []updateFault{killedController, hostPowerCut, fullPowerCut, hostStaysOff, personPauses}
-	phases := []turnPhase{duringInstallation, duringDrain, duringReboot, duringReturn}
+	phases := []hostUpdatePhase{duringInstallation, duringDrain, duringReboot, duringReturn}
 	rows := make([]string, len(faults)*len(phases))
 	t.Cleanup(func() { t.Log("\n|fault|during|an hour later|way out|\n|-|-|-|-|\n" + strings.Join(rows, "\n")) })
 	for i := range rows {
@@ -56,40 +56,40 @@ func TestHostUpdateFaultIsOvercomeOrReported(t *testing.T) {
 			t.Parallel()
 			u := updateWithFault(t, fault, phase)
 			state := u.checkUnattended()
-			way := u.finish()
-			rows[i] = fmt.Sprintf("|%s|%s|%s|%s|", fault, phase, state, way)
+			fix := u.finish()
+			rows[i] = fmt.Sprintf("|%s|%s|%s|%s|", fault, phase, state, fix)
 		})
 	}
 }
 
 // faultedUpdate is an update of three hosts and three servers with an injected fault.
-type struckUpdate struct {
+type faultedUpdate struct {
 	t     *testing.T
 	f     *fakeFleet
-	c     *running
+	c     *testController
 	fault updateFault
-	phase turnPhase
+	phase hostUpdatePhase
 	// claimedSuccess is true if the command has ended as if all were done.
 	claimedSuccess bool
-	struck         atomic.Bool
+	injected       atomic.Bool
 	rebootsAtFault atomic.Int64
 
 	mu       sync.Mutex
 	received []string // notifications
 }
 
-func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUpdate {
-	u := &struckUpdate{t: t, fault: fault, phase: phase}
+func updateWithFault(t *testing.T, fault updateFault, phase hostUpdatePhase) *faultedUpdate {
+	u := &faultedUpdate{t: t, fault: fault, phase: phase}
 	phone := httptest.NewServer(http.HandlerFunc(u.receive))
 	t.Cleanup(phone.Close)
 	u.f, u.c = newUpdatableFleet(t, fleettest.Spec(3), "generic+"+phone.URL)
 	if fault == hostStaysOff {
-		u.c.engine.Timing.Answer = 100 * time.Millisecond
+		u.c.engine.Timing.ResponseTimeout = 100 * time.Millisecond
 	}
 	u.f.offerKernel("pve1", "pve2", "pve3", "k3s-1", "k3s-2", "k3s-3")
-	u.arm()
+	u.armFault()
 	o := u.c.sendApply(t.Context(), updateOfAll())
-	if !u.struck.Load() {
+	if !u.injected.Load() {
 		t.Fatalf("it never came to that: %v, %v", o.err, u.f.steps)
 	}
 	if fault == killedController || fault == fullPowerCut {
@@ -103,15 +103,15 @@ func updateWithFault(t *testing.T, fault updateFault, phase turnPhase) *struckUp
 }
 
 // armFault arranges for the fault to be injected in its phase.
-func (u *struckUpdate) arm() {
+func (u *faultedUpdate) armFault() {
 	f := u.f
 	if u.phase == duringReboot {
 		f.withLock(func() { f.agents["pve2"].staysOff = true })
 		f.whileWaiting = u.injectFault
 		return
 	}
-	f.at = func(when, _ string, s *homelabv1.Step) {
-		reached := map[turnPhase]bool{
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
+		reached := map[hostUpdatePhase]bool{
 			duringInstallation: s.GetId() == "host_install/pve2",
 			duringDrain:        s.GetGuest() == "k3s-2" && s.GetAction() == homelabv1.Action_ACTION_DRAIN,
 			duringReturn:       s.GetGuest() == "k3s-2" && slices.Contains(f.rebootedHosts(), "pve2"),
@@ -122,8 +122,8 @@ func (u *struckUpdate) arm() {
 	}
 }
 
-func (u *struckUpdate) injectFault() {
-	if u.struck.Swap(true) {
+func (u *faultedUpdate) injectFault() {
+	if u.injected.Swap(true) {
 		return
 	}
 	u.rebootsAtFault.Store(int64(len(u.f.rebootedHosts())))
@@ -152,7 +152,7 @@ func (u *struckUpdate) injectFault() {
 	}
 }
 
-func (u *struckUpdate) switchHostsOn() {
+func (u *faultedUpdate) switchHostsOn() {
 	u.f.withLock(func() {
 		for _, a := range u.f.agents {
 			if a.off {
@@ -162,8 +162,8 @@ func (u *struckUpdate) switchHostsOn() {
 	})
 }
 
-// leaveAlone lets an hour pass, in which the controller checks the fleet and does what is due.
-func (u *struckUpdate) leaveAlone() {
+// runUnattended lets an hour pass, in which the controller checks the fleet and does what is due.
+func (u *faultedUpdate) runUnattended() {
 	for _, d := range []time.Duration{0, 5 * time.Minute, 25 * time.Minute, 30 * time.Minute} {
 		u.f.clock.advance(d)
 		if err := u.c.watcher.Check(u.t.Context()); err != nil {
@@ -174,8 +174,8 @@ func (u *struckUpdate) leaveAlone() {
 }
 
 // checkUnattended checks and describes what has come of the update while nobody was there.
-func (u *struckUpdate) checkUnattended() string {
-	u.leaveAlone()
+func (u *faultedUpdate) checkUnattended() string {
+	u.runUnattended()
 	if u.fault == personPauses {
 		return u.checkPause()
 	}
@@ -196,9 +196,9 @@ func (u *struckUpdate) checkUnattended() string {
 	return "notified; doctor fails: " + strings.Join(problems, ", ")
 }
 
-func (u *struckUpdate) checkPause() string {
+func (u *faultedUpdate) checkPause() string {
 	u.c.resumeNow(u.t, "")
-	u.leaveAlone()
+	u.runUnattended()
 	since := u.f.rebootedHosts()[u.rebootsAtFault.Load():]
 	switch {
 	case len(since) > 0:
@@ -212,10 +212,10 @@ func (u *struckUpdate) checkPause() string {
 }
 
 // finish removes the cause, and types what doctor says. It returns those commands.
-func (u *struckUpdate) finish() string {
+func (u *faultedUpdate) finish() string {
 	if u.fault == hostStaysOff {
 		u.switchHostsOn()
-		u.leaveAlone()
+		u.runUnattended()
 	}
 	var typed []string
 	const patience = 3
@@ -225,14 +225,14 @@ func (u *struckUpdate) finish() string {
 	if u.fault == personPauses { // nothing has failed, so nothing advises to go on
 		typed = append(typed, u.c.runFix(u.t, remediation.Update.To("to go on", "--hosts"))...)
 	}
-	way := cmp.Or(strings.Join(typed, "; "), "none")
+	fix := cmp.Or(strings.Join(typed, "; "), "none")
 	if left := slices.Concat(u.f.outdatedMachines(), u.c.problems(u.t), u.cordoned()); len(left) > 0 {
-		return u.reportFailure("%s, which leaves %v", way, left)
+		return u.reportFailure("%s, which leaves %v", fix, left)
 	}
-	return way
+	return fix
 }
 
-func (u *struckUpdate) cordoned() (texts []string) {
+func (u *faultedUpdate) cordoned() (texts []string) {
 	u.f.withLock(func() {
 		for name, node := range u.f.nodes {
 			if node.GetCordoned() {
@@ -244,14 +244,14 @@ func (u *struckUpdate) cordoned() (texts []string) {
 }
 
 // reportFailure fails the test, and returns the text for the table.
-func (u *struckUpdate) reportFailure(format string, args ...any) string {
+func (u *faultedUpdate) reportFailure(format string, args ...any) string {
 	u.t.Helper()
 	text := fmt.Sprintf(format, args...)
-	u.t.Errorf("%s\nsteps: %v\nnotifications: %q\nlast run: %s", text, u.f.steps, u.notifications(), u.c.lastRunSaid(u.t))
+	u.t.Errorf("%s\nsteps: %v\nnotifications: %q\nlast run: %s", text, u.f.steps, u.notifications(), u.c.describeLastRun(u.t))
 	return "WRONG: " + text
 }
 
-func (u *struckUpdate) receive(_ http.ResponseWriter, req *http.Request) {
+func (u *faultedUpdate) receive(_ http.ResponseWriter, req *http.Request) {
 	text, _ := io.ReadAll(req.Body) // a controller that is killed may send only a part
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -259,7 +259,7 @@ func (u *struckUpdate) receive(_ http.ResponseWriter, req *http.Request) {
 }
 
 // notifications returns those that have arrived, or are on their way.
-func (u *struckUpdate) notifications() (texts []string) {
+func (u *faultedUpdate) notifications() (texts []string) {
 	for _, notice := range must(u.c.Store.Notices.Change(u.t.Context(), func(*store.Notices) {})).Queue {
 		texts = append(texts, notice.Text)
 	}
@@ -268,29 +268,29 @@ func (u *struckUpdate) notifications() (texts []string) {
 	return slices.DeleteFunc(append(texts, u.received...), func(text string) bool { return strings.Contains(text, "certificate") })
 }
 
-func (u *struckUpdate) wasNotified(word string) bool {
+func (u *faultedUpdate) wasNotified(word string) bool {
 	return slices.ContainsFunc(u.notifications(), func(text string) bool { return strings.Contains(text, word) })
 }
 
 // firstAdvice returns the first fix from doctor that changes something, or the zero Fix.
-func (r *running) firstAdvice(t *testing.T) remediation.Way {
+func (r *testController) firstAdvice(t *testing.T) remediation.Fix {
 	t.Helper()
 	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
 		if !failsDoctor(p) {
 			continue
 		}
-		for _, way := range p.Ways() {
-			if len(changingCommands(way)) > 0 {
-				return way
+		for _, fix := range p.Fixes() {
+			if len(changingCommands(fix)) > 0 {
+				return fix
 			}
 		}
 	}
-	return remediation.Way{}
+	return remediation.Fix{}
 }
 
-func changingCommands(way remediation.Way) (commands []remediation.Way) {
-	for w := &way; w != nil; w = w.Next {
-		if w.Kind == remediation.KindCommand && !w.Command.OnlyShows() {
+func changingCommands(fix remediation.Fix) (commands []remediation.Fix) {
+	for w := &fix; w != nil; w = w.Next {
+		if w.Kind == remediation.KindCommand && !w.Command.IsReadOnly() {
 			commands = append(commands, *w)
 		}
 	}
@@ -298,13 +298,13 @@ func changingCommands(way remediation.Way) (commands []remediation.Way) {
 }
 
 // runFix runs the commands of a fix with --yes, and returns them.
-func (r *running) runFix(t *testing.T, way remediation.Way) (lines []string) {
+func (r *testController) runFix(t *testing.T, fix remediation.Fix) (lines []string) {
 	t.Helper()
-	for _, w := range changingCommands(way) {
+	for _, w := range changingCommands(fix) {
 		line := w.Line()
 		o := r.sendApply(t.Context(), requestOf(t, w))
 		if o.err != nil || o.summary.GetFailed()+o.summary.GetRefused() > 0 {
-			t.Errorf("%s: got %v, want nothing failed or refused\n%s", line, o.err, r.lastRunSaid(t))
+			t.Errorf("%s: got %v, want nothing failed or refused\n%s", line, o.err, r.describeLastRun(t))
 			line += " (WRONG: it fails)"
 		}
 		lines = append(lines, line)
@@ -312,7 +312,7 @@ func (r *running) runFix(t *testing.T, way remediation.Way) (lines []string) {
 	return lines
 }
 
-func requestOf(t *testing.T, w remediation.Way) *controllerv1.ApplyRequest {
+func requestOf(t *testing.T, w remediation.Fix) *controllerv1.ApplyRequest {
 	t.Helper()
 	req := updateOf(w.Names()...)
 	switch {

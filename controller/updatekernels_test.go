@@ -24,7 +24,7 @@ func TestInstallationCancelsTheRebootOfItsHost(t *testing.T) {
 	f.offerKernel("pve1", "k3s-1", "pve2")
 	f.beforeFirstStep(homelabv1.Action_ACTION_HOST_INSTALL, func() { f.changeSystem("pve1", func(s *fakeSystem) { s.pinned = true }) })
 	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 	f.clock.advance(time.Hour)
 	if problems := c.problems(t); len(problems) > 0 {
 		t.Errorf("problems = %v, want none", problems)
@@ -37,7 +37,7 @@ func TestInstallationCancelsTheRebootOfItsHost(t *testing.T) {
 func TestOnlyAnotherKernelRebootsAHost(t *testing.T) {
 	t.Parallel()
 	f, c := newUpdatableFleet(t, webSpec())
-	f.changeSystem("pve1", func(s *fakeSystem) { s.asks = true })
+	f.changeSystem("pve1", func(s *fakeSystem) { s.rebootRequired = true })
 	f.changeSystem("pve2", func(s *fakeSystem) { s.offered = "6.8.12-9-pve" })
 	c.sendApply(t.Context(), updateOfAll()).mustBeComplete(t)
 	if len(f.rebootedHosts()) > 0 {
@@ -55,7 +55,7 @@ func TestGuestWithoutItsModulesBootsNeitherAloneNorWithItsHost(t *testing.T) {
 	})
 	c.sendApply(t.Context(), updateOf())
 	c.sendApply(t.Context(), updateOfAll())
-	f.mustBeBehind("pve1", "web-1")
+	f.mustBeOutdated("pve1", "web-1")
 }
 
 func TestUpdateNeverRemovesProxmox(t *testing.T) {
@@ -64,7 +64,7 @@ func TestUpdateNeverRemovesProxmox(t *testing.T) {
 	f.offerKernel("pve1", "pve2")
 	f.changeSystem("pve2", func(s *fakeSystem) { s.removals = []string{"proxmox-ve"} })
 	c.sendApply(t.Context(), updateOfAll())
-	f.mustBeBehind("pve1", "pve2")
+	f.mustBeOutdated("pve1", "pve2")
 }
 
 func TestFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
@@ -76,13 +76,13 @@ func TestFailedRemovalOfKernelsIsOnlyAWarning(t *testing.T) {
 	for _, names := range [][]string{{"web-1", "web-2"}, {"web-3", "pve3"}} {
 		f.offerKernel(names...)
 		o := c.sendApply(t.Context(), updateOfAll())
-		said := c.lastRunSaid(t)
+		said := c.describeLastRun(t)
 		o.mustRun(t)
 		if got := o.summary.GetFailed() + o.summary.GetSkipped(); got > 0 {
 			t.Errorf("failed or skipped steps = %v, want 0", got)
 		}
 		expect.Contains(t, said, "old kernels of "+names[0]+" were not removed")
-		f.mustBeBehind()
+		f.mustBeOutdated()
 	}
 
 	if o := c.sendApply(t.Context(), updateOfAll()); len(o.plan.GetSteps()) > 0 {

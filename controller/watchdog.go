@@ -17,7 +17,7 @@ func (c *Controller) feedWatchdog(ctx context.Context, supervisor *daemon.Superv
 		case <-ctx.Done():
 			return nil
 		case <-beat:
-			c.Busy("")
+			c.IsBusy("")
 			c.Observer.All()
 			supervisor.FeedWatchdog()
 		}

@@ -9,7 +9,7 @@ import (
 )
 
 // The other tests have no NOTIFY_SOCKET, so their controllers send no notifications to systemd.
-func TestSystemdHearsThatAControllerIsReadyAndLives(t *testing.T) {
+func TestControllerNotifiesSystemdAndFeedsWatchdog(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {

@@ -33,13 +33,13 @@ func TestAfterAFailureNoWindowIsUsedUntilAPersonHasUpdated(t *testing.T) {
 	c.resumeNow(t, "") // dismisses the failed goal, which holds windows back too
 	f.clock.advance(day)
 	c.mustStayIdle(t)
-	f.mustBeBehind("web-1")
+	f.mustBeOutdated("web-1")
 
 	c.sendApply(t.Context(), updateOf()).mustBeComplete(t)
 	f.offerKernel("web-2")
 	f.clock.advance(day)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestMachineUpdateDoesNotBeginAfterWindowCloses(t *testing.T) {
@@ -48,10 +48,10 @@ func TestMachineUpdateDoesNotBeginAfterWindowCloses(t *testing.T) {
 	f.offerKernel("web-1", "web-2")
 	f.beforeFirstStep(homelabv1.Action_ACTION_INSTALL, func() { f.clock.advance(3 * time.Hour) })
 	c.reconcileOnce(t)
-	f.mustBeBehind("web-2")
+	f.mustBeOutdated("web-2")
 	f.clock.advance(21 * time.Hour)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
@@ -67,7 +67,7 @@ func TestWindowThatAnotherControllerHasJustUsedIsNotUsedAgain(t *testing.T) {
 		}
 	})
 	c.reconcileOnce(t)
-	f.mustBeBehind("web-1")
+	f.mustBeOutdated("web-1")
 }
 
 func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
@@ -81,7 +81,7 @@ func TestAfterARecoveryWindowsWaitForAnApply(t *testing.T) {
 	c.mustStayIdle(t)
 	c.apply(t.Context(), text, "", true)
 	c.reconcileOnce(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }
 
 func TestPlanThatSetsAWindowSaysWhenItOpens(t *testing.T) {
@@ -116,5 +116,5 @@ func TestWindowDefersARestartTwiceForAWorkload(t *testing.T) {
 
 	f.offerKernel("k3s-2")
 	c.sendApply(t.Context(), updateOf()).mustBeComplete(t)
-	f.mustBeBehind()
+	f.mustBeOutdated()
 }

@@ -23,11 +23,11 @@ const (
 
 // fakePods is what runs in a fakeFleet.
 type fakePods struct {
-	pods    []*workload.Pod
-	budgets []workload.Budget
-	silent  bool
-	tooOld  bool // the agents do not implement ReadWorkloads
-	reads   int
+	pods        []*workload.Pod
+	budgets     []workload.Budget
+	unreachable bool
+	tooOld      bool // the agents do not implement ReadWorkloads
+	reads       int
 }
 
 func (a *fakeAgent) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
@@ -38,7 +38,7 @@ func (a *fakeAgent) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkload
 	switch {
 	case f.apps.tooOld:
 		return agentv1.UnimplementedAgentServiceServer{}.ReadWorkloads(ctx, req)
-	case f.apps.silent:
+	case f.apps.unreachable:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 	}
 	c := &workload.Cluster{Pods: f.apps.pods, Budgets: f.apps.budgets}
@@ -62,23 +62,23 @@ func (f *fakeFleet) changeApps(change func(*fakePods)) {
 }
 
 // withShopState returns a change that puts one replica on k3s-3, and one in the given state on k3s-1.
-func shopIs(state string) func(*fakePods) {
+func withShopState(state string) func(*fakePods) {
 	return func(apps *fakePods) {
 		apps.pods = []*workload.Pod{wt.Pod("shop-1", "k3s-1", state), wt.Pod("shop-2", "k3s-3")}
 	}
 }
 
 // withShop returns servers that run the shop, and give a failing workload no time. After each drain, afterDrain happens.
-func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePods)) (*fakeFleet, *running, []byte) {
+func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePods)) (*fakeFleet, *testController, []byte) {
 	t.Helper()
 	f := newFleet(t, hostNames(servers)...)
 	f.serversReturn = true
-	f.tune = func(c *Controller) { c.engine.Timing.PodLeast = 0 }
+	f.tune = func(c *Controller) { c.engine.Timing.PodMinWait = 0 }
 	c := f.startController()
 	text := strings.NewReplacer("defaults:\n", "defaults:\n  timeouts: {verify: 0s}\n", "\nk3s: {", "\nk3s: {"+k3sKeys).Replace(string(fleettest.Spec(servers)))
 	c.apply(t.Context(), []byte(text), "", true).mustBeComplete(t)
-	f.changeApps(shopIs(""))
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.changeApps(withShopState(""))
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			f.changeApps(afterDrain)
 		}
@@ -86,7 +86,7 @@ func withShop(t *testing.T, servers int, k3sKeys string, afterDrain func(*fakePo
 	return f, c, []byte(text)
 }
 
-func (r *running) hasProblemAfterCheck(t *testing.T, id string) bool {
+func (r *testController) hasProblemAfterCheck(t *testing.T, id string) bool {
 	t.Helper()
 	if err := r.watcher.Check(t.Context()); err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ func (r *running) hasProblemAfterCheck(t *testing.T, id string) bool {
 	return slices.Contains(r.problems(t), id)
 }
 
-func (o outcome) failsWith(t *testing.T, words ...string) {
+func (o outcome) mustFailWith(t *testing.T, words ...string) {
 	t.Helper()
 	failed := o.failures()
 	for _, w := range words {
@@ -106,13 +106,13 @@ func (o outcome) failsWith(t *testing.T, words ...string) {
 
 func TestUnreadyWorkloadBlocksOtherUpdatesButNotRepairs(t *testing.T) {
 	t.Parallel()
-	f, c, text := withShop(t, 3, "", shopIs(wt.Crashing))
-	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "Deployment home/shop has not recovered", "CrashLoopBackOff", "hlctl resume home/shop")
+	f, c, text := withShop(t, 3, "", withShopState(wt.Crashing))
+	c.runOperation(t, opRestart, "k3s-1").mustFailWith(t, "Deployment home/shop has not recovered", "CrashLoopBackOff", "hlctl resume home/shop")
 
 	c.kill()
 	c = f.startController()
-	f.changeApps(shopIs(wt.Crashing))
-	c.runOperation(t, opRestart, "k3s-3").failsWith(t, "home/shop")
+	f.changeApps(withShopState(wt.Crashing))
+	c.runOperation(t, opRestart, "k3s-3").mustFailWith(t, "home/shop")
 	if f.wasStepSent("stop") {
 		t.Fatalf("the stop step was sent, want none\n%v", c.problems(t))
 	}
@@ -137,9 +137,9 @@ func TestUnreadyWorkloadBlocksOtherUpdatesButNotRepairs(t *testing.T) {
 	f.beforeFirstStep(homelabv1.Action_ACTION_STOP, func() {
 		f.changeApps(func(apps *fakePods) { apps.pods[1] = wt.Pod("shop-2", "k3s-3", wt.Crashing) })
 	})
-	c.runOperation(t, opRestart, "k3s-3").failsWith(t, "home/shop", "0 of 1 pods Ready")
+	c.runOperation(t, opRestart, "k3s-3").mustFailWith(t, "home/shop", "0 of 1 pods Ready")
 
-	f.changeApps(shopIs(""))
+	f.changeApps(withShopState(""))
 	if c.hasProblemAfterCheck(t, shopNotBack) {
 		t.Fatal("it is back, and still a problem")
 	}
@@ -150,7 +150,7 @@ func TestUnreadyWorkloadBlocksOtherUpdatesButNotRepairs(t *testing.T) {
 
 func TestPodsAreReadOnlyForDrains(t *testing.T) {
 	t.Parallel()
-	f, c, text := withShop(t, 3, "", shopIs(""))
+	f, c, text := withShop(t, 3, "", withShopState(""))
 	c.runOperation(t, opRestart, "k3s-1").mustBeComplete(t)
 	f.changeApps(func(apps *fakePods) {
 		if apps.reads == 0 {
@@ -170,21 +170,21 @@ func TestPodsAreReadOnlyForDrains(t *testing.T) {
 func TestProbeDuringDrainForgetsNoWorkload(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "", nil)
-	f.at = func(when, _ string, s *homelabv1.Step) {
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
 		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			_ = c.watcher.Check(t.Context())
-			f.changeApps(shopIs(wt.Crashing))
+			f.changeApps(withShopState(wt.Crashing))
 		}
 	}
-	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "home/shop")
+	c.runOperation(t, opRestart, "k3s-1").mustFailWith(t, "home/shop")
 }
 
 func TestUnknownWorkloadsAreNeitherDrainedNorBack(t *testing.T) {
 	t.Parallel()
-	f, c, _ := withShop(t, 3, "", func(apps *fakePods) { apps.silent = true })
-	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "wait for the workloads of k3s-1", "unknown")
-	f.changeApps(shopIs(""))
-	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "drain k3s-1", "unknown")
+	f, c, _ := withShop(t, 3, "", func(apps *fakePods) { apps.unreachable = true })
+	c.runOperation(t, opRestart, "k3s-1").mustFailWith(t, "wait for the workloads of k3s-1", "unknown")
+	f.changeApps(withShopState(""))
+	c.runOperation(t, opRestart, "k3s-1").mustFailWith(t, "drain k3s-1", "unknown")
 	if f.wasStepSent("stop") {
 		t.Error("it was stopped")
 	}
@@ -192,10 +192,10 @@ func TestUnknownWorkloadsAreNeitherDrainedNorBack(t *testing.T) {
 
 func TestPodsThatComeAndGoChangeTheCostOfAPlanButNotItsDigest(t *testing.T) {
 	t.Parallel()
-	f, c, _ := withShop(t, 3, "", shopIs(""))
+	f, c, _ := withShop(t, 3, "", withShopState(""))
 	restart := &controllerv1.PlanRequest{Operation: &controllerv1.Operation{Kind: opRestart, Guest: "k3s-3"}}
 	before := must(c.client.Plan(t.Context(), restart)).GetPlan()
-	f.changeApps(shopIs(wt.Crashing))
+	f.changeApps(withShopState(wt.Crashing))
 	after := must(c.client.Plan(t.Context(), restart)).GetPlan()
 	if got := before.GetImpacts()[0].GetDown(); len(got) != 0 {
 		t.Errorf("before.Impacts[0].Down = %v, want none", got)
@@ -210,9 +210,9 @@ func TestPodsThatComeAndGoChangeTheCostOfAPlanButNotItsDigest(t *testing.T) {
 
 func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
 	t.Parallel()
-	f, c, _ := withShop(t, 3, "", shopIs(wt.Crashing))
+	f, c, _ := withShop(t, 3, "", withShopState(wt.Crashing))
 	f.changeApps(func(apps *fakePods) { apps.tooOld = true })
-	f.budget = true
+	f.drainsBlocked = true
 	o := c.runOperation(t, opRestart, "k3s-1")
 	o.mustBeComplete(t)
 	notes := o.notes()
@@ -249,7 +249,7 @@ func TestStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {
 	f.changeApps(needsAllPods)
 	o := c.runOperation(t, opRestart, "k3s-1")
 	o.mustBeComplete(t)
-	if all := o.summary.GetOverrides(); len(all) != 1 || workload.Overridden(all[0]) != "k3s-1: overrode PodDisruptionBudget home/shop" {
+	if all := o.summary.GetOverrides(); len(all) != 1 || workload.DescribeOverride(all[0]) != "k3s-1: overrode PodDisruptionBudget home/shop" {
 		t.Errorf("summary = %v, want one override, of budget home/shop", o.summary)
 	}
 }
@@ -257,8 +257,8 @@ func TestStopWithoutADrainReportsTheBudgetThatItOverrides(t *testing.T) {
 func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
 	t.Parallel()
 	f, c, _ := withShop(t, 3, "overrideBudgets: never, ", needsAllPods)
-	f.budget = true
-	c.runOperation(t, opRestart, "k3s-1").failsWith(t, "k3s.overrideBudgets is never", "home/web")
+	f.drainsBlocked = true
+	c.runOperation(t, opRestart, "k3s-1").mustFailWith(t, "k3s.overrideBudgets is never", "home/web")
 	if f.wasStepSent("stop") {
 		t.Fatal("a budget that closes during the drain: the stop step was sent, want none")
 	}
@@ -267,7 +267,7 @@ func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
 	}
 
 	f.changeApps(needsAllPods)
-	c.sendApply(t.Context(), drainOf("pve1")).failsWith(t, "k3s.overrideBudgets is never", "home/shop")
+	c.sendApply(t.Context(), drainOf("pve1")).mustFailWith(t, "k3s.overrideBudgets is never", "home/shop")
 	if f.wasStepSent("uncordon") {
 		t.Error("the uncordon step was sent, want none")
 	}
@@ -279,7 +279,7 @@ func TestNeverOverrideKeepsAGuestRunning(t *testing.T) {
 func TestWorkloadsAreNotJudgedDuringAnInterruptedGoal(t *testing.T) {
 	t.Parallel()
 	f, c := newUpdatableFleet(t, fleettest.Spec(3))
-	f.changeApps(shopIs(""))
+	f.changeApps(withShopState(""))
 	f.offerKernel("pve1")
 	c = f.runAndKillAt(t, c, updateOf("pve1"), "after drain/pve2/k3s-1")
 	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{KeepsGoals: true}))

@@ -46,7 +46,7 @@ func (l *Lab) neighbours(bridge string) (map[netip.Addr]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	cut, err := system.ReadCut(l.Dir)
+	cut, err := system.ReadPartition(l.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (l *Lab) addGuests(macs map[netip.Addr]string, host string) error {
 	for _, g := range guests {
 		var a system.Announcement
 		text, _ := os.ReadFile(system.AnnouncementFile(l.Dir, host, g.vmid)) // missing before its first boot
-		kvm := h.Running(strconv.Itoa(g.vmid))
+		kvm := h.RunningPID(strconv.Itoa(g.vmid))
 		if json.Unmarshal(text, &a) == nil && kvm != 0 && parentOf(a.PID) == kvm && !isSuspended(a.PID) {
 			maps.Copy(macs, a.MACs)
 		}

@@ -89,7 +89,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 				return nil
 			}
 			fmt.Fprintf(cmd.ErrOrStderr(), "Ctrl-C ends the lab.  hlctl --config %s hosts\n", l.path("hlctl.yaml"))
-			l.awaitEnd(ctx)
+			l.waitUntilStopped(ctx)
 			return l.Down()
 		},
 	}
@@ -114,7 +114,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 }
 
 // waitUntilStopped returns when ctx is cancelled or another process has stopped the lab.
-func (l *Lab) awaitEnd(ctx context.Context) {
+func (l *Lab) waitUntilStopped(ctx context.Context) {
 	for sleep.For(ctx, time.Second) {
 		if list, err := l.listProcesses(l.Dir); err == nil && len(withoutCallers(list)) == 0 {
 			return
@@ -137,7 +137,7 @@ func qmCommand() *cobra.Command {
 	}
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		dir, rest, err := dirFirst(args)
+		dir, rest, err := cutDirFlag(args)
 		if err != nil {
 			return err
 		}
@@ -157,8 +157,8 @@ func qmCommand() *cobra.Command {
 	return cmd
 }
 
-// dirFirst takes --dir DIR or --dir=DIR from the front of args.
-func dirFirst(args []string) (dir string, rest []string, err error) {
+// cutDirFlag takes --dir DIR or --dir=DIR from the front of args.
+func cutDirFlag(args []string) (dir string, rest []string, err error) {
 	switch {
 	case len(args) > 0 && (args[0] == "-h" || args[0] == "--help"), len(args) == 0:
 		return "", nil, nil
@@ -185,7 +185,7 @@ func tourCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "tour", Short: "Show the main job from nothing, in under two minutes", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			bin, err := ownFolder()
+			bin, err := executableDir()
 			if err != nil {
 				return err
 			}
@@ -232,7 +232,7 @@ func hostCommand() *cobra.Command {
 
 	return runInLab(cmd, func(ctx context.Context, l *Lab, args []string) error {
 		if *own {
-			if err := l.layOwnHost(args[0], time.Now()); err != nil {
+			if err := l.setUpOwnHost(args[0], time.Now()); err != nil {
 				return fmt.Errorf("make %s of this machine: %w", args[0], err)
 			}
 		}

@@ -20,36 +20,36 @@ import (
 
 // scenario is one part of the demo. Each scenario runs in a new lab.
 type scenario struct {
-	name  string
-	says  string // what it shows
-	hosts int
-	play  func(d *demo, ctx context.Context) error
+	name        string
+	description string // what it shows
+	hosts       int
+	play        func(d *demo, ctx context.Context) error
 }
 
 var scenarios = []scenario{
 	{
-		name: "stuck-vm",
-		says: "a stopped, paused, hung or crashed server is recreated and rejoins", hosts: 3,
+		name:        "stuck-vm",
+		description: "a stopped, paused, hung or crashed server is recreated and rejoins", hosts: 3,
 		play: (*demo).stuckVM,
 	},
-	{name: "new-node", says: "a host and a guest are added, nothing else is touched", hosts: 3, play: (*demo).newNode},
-	{name: "second-run", says: "the same apply again changes nothing", hosts: 5, play: (*demo).secondRun},
+	{name: "new-node", description: "a host and a guest are added, nothing else is touched", hosts: 3, play: (*demo).newNode},
+	{name: "second-run", description: "the same apply again changes nothing", hosts: 5, play: (*demo).secondRun},
 	{
-		name: "api-closed", says: "an expired API certificate and a closed port 8006 make no difference",
+		name: "api-closed", description: "an expired API certificate and a closed port 8006 make no difference",
 		hosts: 3, play: (*demo).apiClosed,
 	},
 	{
-		name:  "ssl",
-		says:  "init --from-api writes the same Spec with a good certificate, a broken one and a closed port",
-		hosts: 3, play: (*demo).brokenCertificates,
+		name:        "ssl",
+		description: "init --from-api writes the same Spec with a good certificate, a broken one and a closed port",
+		hosts:       3, play: (*demo).brokenCertificates,
 	},
-	{name: "upgrade", says: "k3s is upgraded, one node at a time", hosts: 3, play: (*demo).upgradeCluster},
+	{name: "upgrade", description: "k3s is upgraded, one node at a time", hosts: 3, play: (*demo).upgradeCluster},
 	{
-		name: "restore", says: "all servers are destroyed, and the cluster is restored from a snapshot",
+		name: "restore", description: "all servers are destroyed, and the cluster is restored from a snapshot",
 		hosts: 3, play: (*demo).restoreCluster,
 	},
 	{
-		name: "join", says: "guests become a cluster of the pinned version, and the token stays secret",
+		name: "join", description: "guests become a cluster of the pinned version, and the token stays secret",
 		hosts: 3, play: (*demo).joinCluster,
 	},
 }
@@ -57,13 +57,13 @@ var scenarios = []scenario{
 func demoCommand() *cobra.Command {
 	var list strings.Builder
 	for _, s := range scenarios {
-		fmt.Fprintf(&list, "  %-11s %s\n", s.name, s.says)
+		fmt.Fprintf(&list, "  %-11s %s\n", s.name, s.description)
 	}
 	return &cobra.Command{
 		Use: "demo [NAME...]", Short: "Run and check the validation scenarios",
 		Long: "demo runs each scenario in a new lab, and prints a table of the results.\n\n" + list.String(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			bin, err := ownFolder()
+			bin, err := executableDir()
 			if err != nil {
 				return err
 			}
@@ -208,8 +208,8 @@ func (d *demo) apply(ctx context.Context, spec string) (callResult, error) {
 	return d.hlctl(ctx, "apply", "-f", spec, "--yes")
 }
 
-// applyAndSettle applies a Spec, and waits until its n guests are healthy.
-func (d *demo) applyAndSettle(ctx context.Context, spec string, n int) error {
+// applyAndWait applies a Spec, and waits until its n guests are healthy.
+func (d *demo) applyAndWait(ctx context.Context, spec string, n int) error {
 	if _, err := d.apply(ctx, spec); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ func (d *demo) upgradeCluster(ctx context.Context) error {
 		return err
 	}
 
-	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
+	if err := d.applyAndWait(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 

@@ -98,11 +98,11 @@ func (c *cluster) members(ctx context.Context) ([]*etcdserverpb.Member, error) {
 
 const (
 	// sampleInterval is how often the quorum is checked.
-	sampleEvery = 250 * time.Millisecond
+	sampleInterval = 250 * time.Millisecond
 	// sampleTimeout bounds one probe of one etcd member.
 	sampleTimeout = 2 * time.Second
-	// leaderless is how long an election may take: the lab's etcd has a long timeout.
-	leaderless = 20 * time.Second
+	// electionTimeout is how long an election may take: the lab's etcd has a long timeout.
+	electionTimeout = 20 * time.Second
 )
 
 // watchQuorum samples all etcd members except the one at the broken address, until stop is called. stop returns an error if
@@ -134,8 +134,8 @@ func (c *cluster) watchQuorum(ctx context.Context, broken string) (stop func() e
 			if ok {
 				read = time.Now()
 			}
-			if err == nil && time.Since(read) > leaderless {
-				err = fmt.Errorf("etcd could not be read for %s", leaderless)
+			if err == nil && time.Since(read) > electionTimeout {
+				err = fmt.Errorf("etcd could not be read for %s", electionTimeout)
 			}
 			if err != nil && ctx.Err() == nil {
 				lost = fmt.Errorf("etcd lost its quorum: %w", err)
@@ -143,7 +143,7 @@ func (c *cluster) watchQuorum(ctx context.Context, broken string) (stop func() e
 
 			select {
 			case <-ctx.Done():
-			case <-time.After(sampleEvery):
+			case <-time.After(sampleInterval):
 			}
 		}
 	})

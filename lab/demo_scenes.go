@@ -45,7 +45,7 @@ func (d *demo) checkNoAPIConnections() error {
 }
 
 func (d *demo) newNode(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
+	if err := d.applyAndWait(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
@@ -61,7 +61,7 @@ func (d *demo) newNode(ctx context.Context) error {
 	if err := d.startLab(ctx, 4); err != nil {
 		return err
 	}
-	if err := d.applyAndSettle(ctx, d.path("homelab-4.yaml"), 4); err != nil {
+	if err := d.applyAndWait(ctx, d.path("homelab-4.yaml"), 4); err != nil {
 		return err
 	}
 
@@ -92,7 +92,7 @@ func (d *demo) newNode(ctx context.Context) error {
 }
 
 func (d *demo) secondRun(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.specPath(), 5); err != nil {
+	if err := d.applyAndWait(ctx, d.specPath(), 5); err != nil {
 		return err
 	}
 	earlier, err := d.programCalls()
@@ -149,7 +149,7 @@ func (d *demo) apiClosed(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.applyAndSettle(ctx, d.path("homelab-4.yaml"), 4); err != nil {
+	if err := d.applyAndWait(ctx, d.path("homelab-4.yaml"), 4); err != nil {
 		return err
 	}
 
@@ -164,7 +164,7 @@ func (d *demo) apiClosed(ctx context.Context) error {
 }
 
 func (d *demo) joinCluster(ctx context.Context) error {
-	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
+	if err := d.applyAndWait(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 

@@ -16,7 +16,7 @@ type stuckCase struct {
 	words        []string
 }
 
-var breakings = []stuckCase{
+var stuckCases = []stuckCase{
 	{"guest-stop", "k3s-2", []string{"stopped"}},
 	{"guest-pause", "k3s-3", []string{"paused"}},
 	{"guest-hang", "k3s-1", []string{"neither the QEMU guest agent"}},
@@ -37,7 +37,7 @@ func (d *demo) stuckVM(ctx context.Context) error {
 		return err
 	}
 
-	if err := d.applyAndSettle(ctx, d.specPath(), 3); err != nil {
+	if err := d.applyAndWait(ctx, d.specPath(), 3); err != nil {
 		return err
 	}
 
@@ -46,15 +46,15 @@ func (d *demo) stuckVM(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	for _, b := range breakings {
-		if err := d.breakOne(ctx, c, b); err != nil {
+	for _, b := range stuckCases {
+		if err := d.breakAndRepair(ctx, c, b); err != nil {
 			return fmt.Errorf("%s %s: %w", b.fault, b.guest, err)
 		}
 	}
 	return nil
 }
 
-func (d *demo) breakOne(ctx context.Context, c *cluster, b stuckCase) error {
+func (d *demo) breakAndRepair(ctx context.Context, c *cluster, b stuckCase) error {
 	before, err := d.readGuestProperties(ctx, c, b.guest)
 	if err != nil {
 		return err

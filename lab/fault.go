@@ -19,9 +19,9 @@ import (
 
 // fault is one way of breaking the lab.
 type fault struct {
-	target string // what TARGET is, for --help
-	does   string
-	inject func(l *Lab, target string, values []string) error
+	target      string // what TARGET is, for --help
+	description string
+	inject      func(l *Lab, target string, values []string) error
 }
 
 // defaultOnbootDelay is how long a host takes from power-on to the start of its guests.
@@ -46,10 +46,10 @@ var faults = map[string]fault{
 	"ssh-refuse":       {"GUEST", "its SSH port refuses, all else goes on (off: it listens again)", switchable((*Lab).faultSSHRefuse)},
 	"ssh-filter":       {"GUEST", "connecting to its SSH port times out (off: it answers again)", switchable((*Lab).faultSSHFilter)},
 	"ssh-wrong":        {"GUEST", "another machine answers there, and notes what it is told in DIR/impostors/GUEST.jsonl (off: gone)", switchable((*Lab).faultSSHWrong)},
-	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", switchable((*Lab).faultK3sSilent)},
+	"k3s-silent":       {"GUEST", "its k3s API and etcd client port time out (off: they answer again)", switchable((*Lab).faultK3sUnreachable)},
 	"etcd-full":        {"GUEST", "this server fills etcd with history, or with [data] in use, and NOSPACE is raised (off: emptied)", (*Lab).faultEtcdFull},
 	"etcd-slow":        {"GUEST", "the metrics of its etcd say that each write takes [2s] or another DURATION; nothing is slowed down (off: 3ms)", (*Lab).faultEtcdSlow},
-	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the virtual IP until its server boots (off: it answers)", switchable((*Lab).faultVIPSilent)},
+	"vip-silent":       {"GUEST", "in this guest's cluster, nothing answers at the virtual IP until its server boots (off: it answers)", switchable((*Lab).faultVIPUnreachable)},
 	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", switchable((*Lab).faultNodeCordon)},
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},
 	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", switchable((*Lab).faultAddressTaken)},
@@ -84,7 +84,7 @@ var faults = map[string]fault{
 func FaultKinds() []string {
 	var list []string
 	for kind, f := range faults {
-		list = append(list, fmt.Sprintf("%-17s %-13s %s", kind, f.target, f.does))
+		list = append(list, fmt.Sprintf("%-17s %-13s %s", kind, f.target, f.description))
 	}
 	sort.Strings(list)
 	return list
@@ -103,7 +103,7 @@ func (l *Lab) Fault(kind, target string, values ...string) error {
 }
 
 // parseOff accepts either no value or "off".
-func offValue(values []string) (off bool, err error) {
+func parseOff(values []string) (off bool, err error) {
 	off = len(values) == 1 && values[0] == "off"
 	if len(values) > 0 && !off {
 		return false, fmt.Errorf("takes no value but off, got %q", values)
@@ -114,7 +114,7 @@ func offValue(values []string) (off bool, err error) {
 // switchable adapts a fault whose only value is off.
 func switchable(set func(l *Lab, target string, off bool) error) func(*Lab, string, []string) error {
 	return func(l *Lab, target string, values []string) error {
-		off, err := offValue(values)
+		off, err := parseOff(values)
 		if err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func switchable(set func(l *Lab, target string, off bool) error) func(*Lab, stri
 	}
 }
 
-func noValue(values []string) error {
+func checkNoValue(values []string) error {
 	if len(values) > 0 {
 		return fmt.Errorf("takes no value, got %q", values)
 	}
@@ -136,10 +136,10 @@ func (l *Lab) faultHostOff(target string, values []string) error {
 	if port, err := netip.ParseAddrPort(strings.Join(values, "")); err == nil { // a guest asks for it
 		return l.freePort(target, port)
 	}
-	if err := noValue(values); err != nil {
+	if err := checkNoValue(values); err != nil {
 		return err
 	}
-	return l.hostOff(target)
+	return l.powerOffHost(target)
 }
 
 func (l *Lab) faultHostOn(target string, values []string) error {
@@ -158,7 +158,7 @@ func (l *Lab) faultHostOn(target string, values []string) error {
 		}
 		times[i] = d
 	}
-	return l.hostOn(target, times[0], times[1])
+	return l.powerOnHost(target, times[0], times[1])
 }
 
 func (l *Lab) faultAgentKill(target string, values []string) error {
@@ -186,7 +186,7 @@ func (l *Lab) checkHostRunning(target string, values []string) error {
 	if l.isOff(target) {
 		return errors.New("the host is switched off; hl-lab fault host-on " + target)
 	}
-	return noValue(values)
+	return checkNoValue(values)
 }
 
 func (l *Lab) faultControllerKill(target string, values []string) error {
@@ -229,7 +229,7 @@ func (l *Lab) checkControllerTarget(target string, values []string) error {
 	if !slices.Contains(l.controllerNames(), target) {
 		return fmt.Errorf("no such controller; there are %s", strings.Join(l.controllerNames(), ", "))
 	}
-	return noValue(values)
+	return checkNoValue(values)
 }
 
 // findGuest finds the one VM of a name.
@@ -263,7 +263,7 @@ func (l *Lab) QM(ctx context.Context, host string, args []string, stdin *os.File
 }
 
 // runAs is like QM for any program in /usr/sbin, and for any caller, whom calls.jsonl names.
-func (l *Lab) runAs(ctx context.Context, hand, host, program string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
+func (l *Lab) runAs(ctx context.Context, caller, host, program string, args []string, stdin *os.File, stdout, stderr io.Writer) int {
 	if _, err := l.hostIndex(host); err != nil {
 		fmt.Fprintln(stderr, "hl-lab:", err)
 		return 1
@@ -275,7 +275,7 @@ func (l *Lab) runAs(ctx context.Context, hand, host, program string, args []stri
 
 	cmd := exec.CommandContext(ctx, filepath.Join(l.hostRoot(host), "usr/sbin", program), args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "LANG=C.UTF-8", "HL_LAB_HAND=" + hand}
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin", "LANG=C.UTF-8", "HL_LAB_HAND=" + caller}
 	cmd.Stdout, cmd.Stderr = stdout, stderr
 	if stdin != nil {
 		cmd.Stdin = stdin

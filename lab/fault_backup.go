@@ -20,7 +20,7 @@ func (l *Lab) backupsOf(guest string) string {
 
 func (l *Lab) faultVzdump(target string, values []string) error {
 	host, vmid, err := l.findGuest(target)
-	if err := cmp.Or(noValue(values), err); err != nil {
+	if err := cmp.Or(checkNoValue(values), err); err != nil {
 		return err
 	}
 	h, err := pve.Open(l.hostDir(host))
@@ -38,7 +38,7 @@ func (l *Lab) faultVzdump(target string, values []string) error {
 
 // faultQMRestore restores a backup under its VMID: on the host that has that VMID now, or else on the one that had it.
 func (l *Lab) faultQMRestore(target string, values []string) error {
-	if err := noValue(values); err != nil {
+	if err := checkNoValue(values); err != nil {
 		return err
 	}
 	found, _ := filepath.Glob(filepath.Join(l.backupsOf(target), "*", "*")) // a bad pattern finds nothing

@@ -122,7 +122,7 @@ const (
 
 func (l *Lab) faultEtcdFull(target string, values []string) error {
 	inUse := slices.Equal(values, []string{"data"})
-	off, err := offValue(values)
+	off, err := parseOff(values)
 	if err != nil && !inUse {
 		return fmt.Errorf("takes no value but data or off, got %q", values)
 	}
@@ -242,7 +242,7 @@ func (l *Lab) faultEtcdSlow(target string, values []string) error {
 	return os.WriteFile(file, []byte(took+"\n"), 0o600)
 }
 
-func (l *Lab) faultVIPSilent(target string, off bool) error {
+func (l *Lab) faultVIPUnreachable(target string, off bool) error {
 	servers, err := l.k3sServers(target)
 	if err != nil {
 		return err
@@ -250,7 +250,7 @@ func (l *Lab) faultVIPSilent(target string, off bool) error {
 
 	if off {
 		for _, s := range servers {
-			if err := os.RemoveAll(filepath.Join(s.tree, k3s.SilentVIPFile)); err != nil {
+			if err := os.RemoveAll(filepath.Join(s.tree, k3s.UnreachableVIPFile)); err != nil {
 				return err
 			}
 		}
@@ -270,7 +270,7 @@ func (l *Lab) faultVIPSilent(target string, off bool) error {
 				return err
 			}
 			if i := slices.IndexFunc(servers, func(s k3sServer) bool { return s.name == lease.Holder }); i >= 0 {
-				return os.WriteFile(filepath.Join(servers[i].tree, k3s.SilentVIPFile), nil, 0o600)
+				return os.WriteFile(filepath.Join(servers[i].tree, k3s.UnreachableVIPFile), nil, 0o600)
 			}
 		}
 		return errors.New("no server holds a shared address; set k3s.endpoint.vip in the Spec, then: hlctl apply")

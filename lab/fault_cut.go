@@ -15,12 +15,12 @@ import (
 // faultNetworkCut parts a host from the controllers and from all hosts that are not cut. The etcd members on each side
 // still reach each other. The agent is a real program whose packets only root could filter, so it is frozen instead.
 func (l *Lab) faultNetworkCut(target string, values []string) error {
-	off, err := offValue(values)
+	off, err := parseOff(values)
 	if err = errors.Join(err, l.checkHostRunning(target, nil)); err != nil {
 		return err
 	}
 
-	cut, err := system.ReadCut(l.Dir)
+	cut, err := system.ReadPartition(l.Dir)
 	if err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (l *Lab) faultNetworkCut(target string, values []string) error {
 			return err
 		}
 	}
-	if err := errors.Join(writeJSON(system.CutFile(l.Dir), cut), l.refreshMembers()); err != nil {
+	if err := errors.Join(writeJSON(system.PartitionFile(l.Dir), cut), l.refreshMembers()); err != nil {
 		return err
 	}
 

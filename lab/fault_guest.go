@@ -19,7 +19,7 @@ import (
 )
 
 func (l *Lab) faultGuestStop(target string, values []string) error {
-	if err := noValue(values); err != nil {
+	if err := checkNoValue(values); err != nil {
 		return err
 	}
 	return l.adminQM("stop", target)
@@ -63,23 +63,23 @@ func (l *Lab) faultGuestConsole(target string, off bool) error {
 }
 
 // vmProcesses has the PIDs of a running VM.
-type machine struct {
+type vmProcesses struct {
 	kvm int
 	os  int // 0 for a VM without the lab's guest OS
 }
 
 // runningGuest finds the processes of the VM of that name.
-func (l *Lab) runningGuest(name string) (machine, error) {
+func (l *Lab) runningGuest(name string) (vmProcesses, error) {
 	host, vmid, err := l.findGuest(name)
 	if err != nil {
-		return machine{}, err
+		return vmProcesses{}, err
 	}
 	h, err := pve.Open(l.hostDir(host))
 	if err != nil {
-		return machine{}, err
+		return vmProcesses{}, err
 	}
 
-	m := machine{kvm: h.Running(strconv.Itoa(vmid))}
+	m := vmProcesses{kvm: h.RunningPID(strconv.Itoa(vmid))}
 	if m.kvm == 0 {
 		return m, fmt.Errorf("VM %d on %s does not run; hl-lab qm --dir %s %s start %d", vmid, host, l.Dir, host, vmid)
 	}
@@ -145,7 +145,7 @@ func freezeProcesses(pids ...int) error {
 	}
 	var filling errgroup.Group
 	for _, address := range listening {
-		if isShared(address, listening) {
+		if isVirtualIPSocket(address, listening) {
 			continue // another server takes over the virtual IP, and would accept the connections
 		}
 		filling.Go(func() error {
@@ -158,8 +158,8 @@ func freezeProcesses(pids ...int) error {
 	return filling.Wait()
 }
 
-// isShared reports whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.
-func isShared(socket netip.AddrPort, all []netip.AddrPort) bool {
+// isVirtualIPSocket reports whether a socket is that of kube-vip: the k3s API at an address where nothing else listens.
+func isVirtualIPSocket(socket netip.AddrPort, all []netip.AddrPort) bool {
 	const apiPort = 6443
 	return !slices.ContainsFunc(all, func(a netip.AddrPort) bool { return a.Addr() == socket.Addr() && a.Port() != apiPort })
 }
@@ -190,7 +190,7 @@ func (l *Lab) faultKVMHang(target string, off bool) error {
 }
 
 func (l *Lab) faultGuestCrash(target string, values []string) error {
-	if err := noValue(values); err != nil {
+	if err := checkNoValue(values); err != nil {
 		return err
 	}
 	m, err := l.runningGuest(target)

@@ -19,7 +19,7 @@ func (l *Lab) parseHostPart(target string, values []string) (h *pve.Host, part s
 	if !ok || part == "" {
 		return nil, "", false, errors.New("the target is HOST/NAME, as in pve2/vmbr0")
 	}
-	h, off, err = l.onHost(host, values)
+	h, off, err = l.openFaultTarget(host, values)
 	return h, part, off, err
 }
 
@@ -44,12 +44,12 @@ func (l *Lab) faultBridgeDown(target string, values []string) error {
 	return err
 }
 
-// onHost opens a host for a fault that is switched on and off.
-func (l *Lab) onHost(target string, values []string) (h *pve.Host, off bool, err error) {
+// openFaultTarget opens a host for a fault that is switched on and off.
+func (l *Lab) openFaultTarget(target string, values []string) (h *pve.Host, off bool, err error) {
 	if _, err := l.hostIndex(target); err != nil {
 		return nil, false, err
 	}
-	if off, err = offValue(values); err != nil {
+	if off, err = parseOff(values); err != nil {
 		return nil, false, err
 	}
 	h, err = pve.Open(l.hostDir(target))
@@ -57,7 +57,7 @@ func (l *Lab) onHost(target string, values []string) (h *pve.Host, off bool, err
 }
 
 func (l *Lab) faultQMHang(target string, values []string) error {
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (l *Lab) faultQMFail(target string, values []string) error {
 		values = nil
 	}
 
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (l *Lab) faultQMKill(target string, values []string) error {
 		values = nil
 	}
 
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (l *Lab) faultQMKill(target string, values []string) error {
 }
 
 func (l *Lab) faultPVEClusterDown(target string, values []string) error {
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (l *Lab) faultPVEClusterDown(target string, values []string) error {
 }
 
 func (l *Lab) faultCorosyncDown(target string, values []string) error {
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (l *Lab) faultCorosyncDown(target string, values []string) error {
 }
 
 func (l *Lab) faultOtherCPU(target string, values []string) error {
-	h, off, err := l.onHost(target, values)
+	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (l *Lab) faultClockSkew(target string, values []string) error {
 		}
 	}
 
-	h, _, err := l.onHost(target, nil)
+	h, _, err := l.openFaultTarget(target, nil)
 	if err != nil {
 		return err
 	}
@@ -166,10 +166,10 @@ func (l *Lab) faultClockSkew(target string, values []string) error {
 }
 
 // await polls until done returns true or the timeout expires.
-func await(limit time.Duration, what string, done func() bool) error {
-	for deadline := time.Now().Add(limit); !done(); {
+func await(timeout time.Duration, what string, done func() bool) error {
+	for deadline := time.Now().Add(timeout); !done(); {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("waited %s for %s", limit, what)
+			return fmt.Errorf("waited %s for %s", timeout, what)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}

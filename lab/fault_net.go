@@ -31,7 +31,7 @@ func (l *Lab) faultSSHFilter(target string, off bool) error {
 	return l.faultWire(target, off, system.WireDrop, l.SSHPort)
 }
 
-func (l *Lab) faultK3sSilent(target string, off bool) error {
+func (l *Lab) faultK3sUnreachable(target string, off bool) error {
 	return l.faultWire(target, off, system.WireDrop, k3sPorts...)
 }
 

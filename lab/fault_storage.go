@@ -62,7 +62,7 @@ func (l *Lab) faultStorageOff(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	return h.TakeStorage(storage, !off)
+	return h.SetStorageOffline(storage, !off)
 }
 
 func (l *Lab) faultMetadataFull(target string, values []string) error {
@@ -88,12 +88,12 @@ func (l *Lab) faultStorageHang(target string, values []string) error {
 	folder := h.Storages().Folder(s)
 	info, err := os.Lstat(folder)
 	switch hangs := err == nil && info.Mode()&fs.ModeNamedPipe != 0; {
-	case !s.Files():
+	case !s.IsFileBased():
 		return fmt.Errorf("storage %s has no folder", storage)
 	case hangs != off:
 		return nil
 	case !off:
-		return errors.Join(h.TakeStorage(storage, true), os.MkdirAll(filepath.Dir(folder), 0o755), unix.Mkfifo(folder, 0o600))
+		return errors.Join(h.SetStorageOffline(storage, true), os.MkdirAll(filepath.Dir(folder), 0o755), unix.Mkfifo(folder, 0o600))
 	}
 
 	writer, err := os.OpenFile(folder, os.O_RDWR, 0) // lets all readers go on
@@ -101,5 +101,5 @@ func (l *Lab) faultStorageHang(target string, values []string) error {
 		return err
 	}
 	defer writer.Close()
-	return errors.Join(os.Remove(folder), h.TakeStorage(storage, false))
+	return errors.Join(os.Remove(folder), h.SetStorageOffline(storage, false))
 }

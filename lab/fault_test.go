@@ -365,7 +365,7 @@ func TestHostFaultsCanBeSwitchedOff(t *testing.T) {
 	})
 }
 
-func TestDownEndsWhatFaultsLeft(t *testing.T) {
+func TestDownStopsProcessesLeftByFaults(t *testing.T) {
 	for _, kinds := range [][]string{{"ssh-wrong", "guest-hang"}, {"kvm-hang"}, {"ssh-filter", "guest-pause"}} {
 		t.Run(strings.Join(kinds, " "), func(t *testing.T) {
 			l := testLab(t) // its cleanup checks for leftover processes
@@ -376,7 +376,7 @@ func TestDownEndsWhatFaultsLeft(t *testing.T) {
 	}
 }
 
-func TestOnlyMachinesThatRunAnswerARP(t *testing.T) {
+func TestARPListsOnlyRunningMachines(t *testing.T) {
 	l := testLab(t)
 	answers := func(want string) {
 		t.Helper()

@@ -95,9 +95,9 @@ func (l *Lab) faultDKMSFails(target string, off bool) error {
 	return l.changeMirror(target, func(m *apt.Mirror) { m.DKMSFails = !off })
 }
 
-// hostFiles creates empty files for a host, or removes them for the value off.
-func (l *Lab) hostFiles(target string, values []string, files ...string) error {
-	_, off, err := l.onHost(target, values)
+// setMarkerFiles creates empty files for a host, or removes them for the value off.
+func (l *Lab) setMarkerFiles(target string, values []string, files ...string) error {
+	_, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}
@@ -114,13 +114,13 @@ func (l *Lab) hostFiles(target string, values []string, files ...string) error {
 func (l *Lab) faultCeph(target string, values []string) error {
 	data := filepath.Join(l.hostRoot(target), "var/lib/ceph")
 	osd := fmt.Sprintf("ceph-%d", slices.Index(l.HostNames(), target))
-	return l.hostFiles(target, values, filepath.Join(data, "osd", osd, "whoami"), filepath.Join(data, "mon", "ceph-"+target, "kv_backend"))
+	return l.setMarkerFiles(target, values, filepath.Join(data, "osd", osd, "whoami"), filepath.Join(data, "mon", "ceph-"+target, "kv_backend"))
 }
 
 func (l *Lab) faultNoReturn(target string, values []string) error {
-	return l.hostFiles(target, values, l.noReturnFile(target))
+	return l.setMarkerFiles(target, values, l.noReturnFile(target))
 }
 
 func (l *Lab) faultControllerOn(target string, values []string) error {
-	return l.hostFiles(target, values, l.controllerFile(target))
+	return l.setMarkerFiles(target, values, l.controllerFile(target))
 }

@@ -77,7 +77,7 @@ func (m *Machine) collectStats() error {
 	if err := h.WriteStat(h.Now()); err != nil || !m.lab.LivedIn {
 		return err
 	}
-	return m.lrm.Round(h.Node, h.Now())
+	return m.lrm.WriteStatus(h.Node, h.Now())
 }
 
 func (m *Machine) runEvery(ctx context.Context, interval time.Duration, do func() error) error {

@@ -40,7 +40,7 @@ func (l *Lab) addTokens(name string) error {
 	}
 
 	for _, t := range apiTokens {
-		err := writeNew(l.path(t.file), 0o600, func() ([]byte, error) { return []byte(t.id + "=" + uuid.NewString() + "\n"), nil })
+		err := writeIfMissing(l.path(t.file), 0o600, func() ([]byte, error) { return []byte(t.id + "=" + uuid.NewString() + "\n"), nil })
 		if err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (m *Machine) serveAPI(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = writeNew(filepath.Join(m.lab.hostDir(m.name), ownCertificate), 0o600, func() ([]byte, error) {
+	err = writeIfMissing(filepath.Join(m.lab.hostDir(m.name), ownCertificate), 0o600, func() ([]byte, error) {
 		return pve.NewCertificate(m.name, m.lab.hostAddress(i), time.Now().AddDate(2, 0, -1))
 	})
 	if err != nil {
@@ -153,7 +153,7 @@ func (l *Lab) apiClosedFile(host string) string {
 }
 
 func (l *Lab) faultAPIClose(target string, values []string) error {
-	_, off, err := l.onHost(target, values)
+	_, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
 	}

@@ -57,5 +57,5 @@ func (l *Lab) faultK3sChannel(target string, values []string) error {
 	if len(values) != 1 {
 		return fmt.Errorf("takes a version of k3s or off, got %q", values)
 	}
-	return l.internet().Move(target, values[0])
+	return l.internet().MoveChannel(target, values[0])
 }

@@ -60,7 +60,7 @@ func openHostShell(path string) (*shell.Shell, error) {
 	}
 
 	h := hostShell{path: path, node: n, apt: apt.System{
-		Distribution: apt.Proxmox, FS: t.Super(), LabDir: n.Config().LabDir, Name: n.Config().Name,
+		Distribution: apt.Proxmox, FS: t.AsRoot(), LabDir: n.Config().LabDir, Name: n.Config().Name,
 		Wait: func(ctx context.Context, _ string, d time.Duration) { sleep.For(ctx, d) },
 	}}
 	s := shell.New(t)
@@ -73,7 +73,7 @@ func openHostShell(path string) (*shell.Shell, error) {
 
 // placeTools writes the files of the tools, at a host's first script.
 func (h hostShell) placeTools(names []string) error {
-	unlock, err := node.LockFile(h.node.Outside(".tools.lock"))
+	unlock, err := node.LockFile(h.node.OutsidePath(".tools.lock"))
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (h hostShell) quorumtool(_ context.Context, c *shell.Call) int {
 		return c.Refuse("anything but -s")
 	case err != nil:
 		return c.Fail("%v", err)
-	case cluster.Cluster == "" || !h.node.Votes():
+	case cluster.Cluster == "" || !h.node.RunsCorosync():
 		fmt.Fprintln(c.Stderr, "Cannot initialize CMAP service")
 		return 1
 	}
@@ -141,7 +141,7 @@ func (h hostShell) quorumtool(_ context.Context, c *shell.Call) int {
 
 // withUnit calls do with the locked file of a transient unit, or with nil while the unit's process holds that lock.
 func (h hostShell) withUnit(name string, do func(lock *os.File) error) error {
-	unlock, err := node.LockFile(h.node.Outside(".units.lock")) // or another caller would look like the unit
+	unlock, err := node.LockFile(h.node.OutsidePath(".units.lock")) // or another caller would look like the unit
 	if err != nil {
 		return err
 	}

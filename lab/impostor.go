@@ -22,7 +22,7 @@ import (
 )
 
 // maxImpostorInput is how many bytes of a command's input are logged.
-const impostorInput = 64 << 10
+const maxImpostorInput = 64 << 10
 
 // impostorLogLine is one line of DIR/impostors/GUEST.jsonl: a command that was sent to the wrong machine.
 type impostorLogLine struct {
@@ -66,7 +66,7 @@ func (l *Lab) RunImpostor(ctx context.Context, guest string) error {
 		"/proc/sys/kernel/hostname": "printer\n", "/etc/hostname": "printer\n", "/etc/machine-id": hex.EncodeToString(id) + "\n",
 	}}
 	s := &sshd.Server{
-		HostKeys: []ssh.Signer{signer}, Anybody: true, Run: w.run,
+		HostKeys: []ssh.Signer{signer}, AcceptAnyKey: true, Run: w.run,
 		Dial: func(context.Context, string, int) (net.Conn, error) {
 			return nil, errors.New("connect: connection refused")
 		},
@@ -84,7 +84,7 @@ type wrongMachine struct {
 
 func (w *wrongMachine) run(_ context.Context, user, command string, stdin io.Reader, stdout, _ io.Writer) int {
 	t := impostorLogLine{Time: time.Now().UTC(), User: user, Command: command}
-	w.note(t) // before its input, which may never end
+	w.logCommand(t) // before its input, which may never end
 	for _, word := range strings.Fields(command) {
 		if text, ok := w.files[word]; ok {
 			_, _ = io.WriteString(stdout, text)
@@ -92,14 +92,14 @@ func (w *wrongMachine) run(_ context.Context, user, command string, stdin io.Rea
 			_, _ = io.WriteString(stdout, w.files["/etc/hostname"])
 		}
 	}
-	if in, err := io.ReadAll(io.LimitReader(stdin, impostorInput)); err == nil && len(in) > 0 {
+	if in, err := io.ReadAll(io.LimitReader(stdin, maxImpostorInput)); err == nil && len(in) > 0 {
 		t.Input = string(in)
-		w.note(t)
+		w.logCommand(t)
 	}
 	return 0
 }
 
-func (w *wrongMachine) note(t impostorLogLine) {
+func (w *wrongMachine) logCommand(t impostorLogLine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	line, err := json.Marshal(t)

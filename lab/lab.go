@@ -72,8 +72,8 @@ type Options struct {
 	// SSHPort the guests' SSH port, 2222 when 0.
 	Net     string
 	SSHPort int
-	// Settle is how long Up waits for everything to answer.
-	Settle time.Duration
+	// ReadyTimeout is how long Up waits for everything to answer.
+	ReadyTimeout time.Duration
 }
 
 // Ports of a lab; every machine has an address of its own, so they are the same everywhere.
@@ -94,8 +94,8 @@ const (
 	maxControllers = 9
 	k3sVersion     = "v1.35.0+k3s1"
 	fleetName      = "homelab"
-	// longestDir keeps the socket paths under a host's root below the 107 bytes of sockaddr_un.
-	longestDir = 60
+	// maxDirLength keeps the socket paths under a host's root below the 107 bytes of sockaddr_un.
+	maxDirLength = 60
 )
 
 // Lab is one datacenter.
@@ -126,12 +126,12 @@ func Open(dir string) (*Lab, error) {
 	if err := json.Unmarshal(data, &l.Config); err != nil {
 		return nil, fmt.Errorf("read %s: %w", filepath.Join(dir, "lab.json"), err)
 	}
-	l.bin, err = ownFolder()
+	l.bin, err = executableDir()
 	return l, err
 }
 
 // executableDir returns the folder of the running program, which also has the other programs.
-func ownFolder() (string, error) {
+func executableDir() (string, error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return "", err
@@ -207,8 +207,8 @@ func writeFile(path string, data []byte, mode fs.FileMode) error {
 	return os.Rename(tmp, path)
 }
 
-// writeNew writes path unless it is there.
-func writeNew(path string, mode fs.FileMode, data func() ([]byte, error)) error {
+// writeIfMissing writes path unless it is there.
+func writeIfMissing(path string, mode fs.FileMode, data func() ([]byte, error)) error {
 	if exists(path) {
 		return nil
 	}

@@ -41,12 +41,12 @@ func (l *Lab) writeLabFiles(now time.Time) error {
 
 	// Controllers come first, because an added host copies their current roots and keys.
 	for i, name := range l.controllerNames() {
-		if err := l.layController(i+1, name); err != nil {
+		if err := l.setUpController(i+1, name); err != nil {
 			return fmt.Errorf("lay out %s: %w", name, err)
 		}
 	}
 	for i, name := range l.HostNames() {
-		if err := l.layHost(i+1, name, now); err != nil {
+		if err := l.setUpHost(i+1, name, now); err != nil {
 			return fmt.Errorf("lay out %s: %w", name, err)
 		}
 	}
@@ -94,7 +94,7 @@ func havePerl() bool {
 	return err == nil
 }
 
-func (l *Lab) layHost(i int, name string, now time.Time) error {
+func (l *Lab) setUpHost(i int, name string, now time.Time) error {
 	if _, err := os.Stat(l.hostDir(name) + "/host.json"); errors.Is(err, os.ErrNotExist) {
 		cfg := node.Config{
 			Name: name, NodeName: name, LabDir: l.Dir, Address: l.hostAddress(i),
@@ -104,7 +104,7 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 			Storages: l.layoutOf(i).storages(),
 		}
 		if l.LivedIn {
-			l.liveIn(i, &cfg)
+			l.configureLivedIn(i, &cfg)
 		}
 		if l.Cluster {
 			cfg.Cluster = "lab"
@@ -147,7 +147,7 @@ func (l *Lab) layHost(i int, name string, now time.Time) error {
 	})
 }
 
-func (l *Lab) layController(i int, name string) error {
+func (l *Lab) setUpController(i int, name string) error {
 	if err := l.copyTrust(l.path("pki"), filepath.Dir(l.controllerConfig(name))); err != nil {
 		return err
 	}
@@ -157,9 +157,9 @@ func (l *Lab) layController(i int, name string) error {
 	})
 }
 
-// layOwnHost makes this machine a host of the lab, at each of its boots. Its disks are
+// setUpOwnHost makes this machine a host of the lab, at each of its boots. Its disks are
 // files: there is no pool or volume group behind the device nodes of the others.
-func (l *Lab) layOwnHost(name string, now time.Time) error {
+func (l *Lab) setUpOwnHost(name string, now time.Time) error {
 	i, err := l.hostIndex(name)
 	if err != nil {
 		return err
@@ -303,5 +303,5 @@ func (l *Lab) writeClient() error {
 		return err
 	}
 	// The user may have edited homelab.yaml, so do not overwrite it.
-	return writeNew(l.path(fmt.Sprintf("homelab-%d.yaml", l.Hosts)), 0o644, func() ([]byte, error) { return text, nil })
+	return writeIfMissing(l.path(fmt.Sprintf("homelab-%d.yaml", l.Hosts)), 0o644, func() ([]byte, error) { return text, nil })
 }

@@ -18,9 +18,9 @@ const (
 	nasVMID           = 10000
 )
 
-// liveIn makes host i one that has been in use for years: its memory differs from the others', its address is in a VLAN, it
+// configureLivedIn makes host i one that has been in use for years: its memory differs from the others', its address is in a VLAN, it
 // runs containers, and its backups go to a NAS.
-func (l *Lab) liveIn(i int, cfg *node.Config) {
+func (l *Lab) configureLivedIn(i int, cfg *node.Config) {
 	cfg.MemoryBytes = []int64{16 << 30, 32 << 30, 8 << 30}[(i-1)%3]
 	cfg.Bridges[0].VLANAware = true
 	cfg.Bridges[0].VLAN = livedInVLAN

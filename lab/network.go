@@ -35,7 +35,7 @@ func (l *Lab) reserveNetwork() error {
 		l.claim = n.Claim
 	}
 	defer l.claim.Close()
-	return l.daemonWith(inherited{files: []*os.File{l.claim}}, "network", "hl-lab", "network", "--dir", l.Dir)
+	return l.startDaemonWith(inherited{files: []*os.File{l.claim}}, "network", "hl-lab", "network", "--dir", l.Dir)
 }
 
 func portFree(address string, port int) bool {

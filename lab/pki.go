@@ -26,7 +26,7 @@ func (l *Lab) makeTrust(now time.Time) error {
 	if err != nil {
 		return err
 	}
-	issuing, err := l.makeIssuing(root, now)
+	issuing, err := l.ensureIssuingCAs(root, now)
 	if err != nil {
 		return err
 	}
@@ -60,12 +60,12 @@ func (l *Lab) makeTrust(now time.Time) error {
 	}
 
 	for _, name := range []string{"gossip.keys", "fleet.key"} {
-		if err := writeNew(l.path("pki", name), 0o600, randomKey); err != nil {
+		if err := writeIfMissing(l.path("pki", name), 0o600, randomKey); err != nil {
 			return err
 		}
 	}
 	// The admin gets a copy, because the list of trusted roots can change while the root's file must not.
-	if err := copyNew(l.path("pki", "ca.pem"), l.path("pki", "trusted.pem")); err != nil {
+	if err := copyIfMissing(l.path("pki", "ca.pem"), l.path("pki", "trusted.pem")); err != nil {
 		return err
 	}
 	return l.makeSSHKey()
@@ -78,13 +78,13 @@ func (l *Lab) copyTrust(from, to string) error {
 		return err
 	}
 	return errors.Join(
-		copyNew(filepath.Join(from, "ca.pem"), filepath.Join(to, "ca.pem")),
-		copyNew(filepath.Join(from, "gossip.keys"), filepath.Join(to, "gossip.keys")),
+		copyIfMissing(filepath.Join(from, "ca.pem"), filepath.Join(to, "ca.pem")),
+		copyIfMissing(filepath.Join(from, "gossip.keys"), filepath.Join(to, "gossip.keys")),
 	)
 }
 
-func copyNew(from, to string) error {
-	return writeNew(to, 0o600, func() ([]byte, error) { return os.ReadFile(from) })
+func copyIfMissing(from, to string) error {
+	return writeIfMissing(to, 0o600, func() ([]byte, error) { return os.ReadFile(from) })
 }
 
 func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
@@ -105,7 +105,7 @@ func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
 
 // ensureIssuingCAs creates the controllers' missing issuing CAs and returns the first. The root of an older lab may not sign
 // CAs, so such a lab keeps using the root alone.
-func (l *Lab) makeIssuing(root *pki.CA, now time.Time) (*pki.CA, error) {
+func (l *Lab) ensureIssuingCAs(root *pki.CA, now time.Time) (*pki.CA, error) {
 	var first *pki.CA
 	for _, name := range l.controllerNames() {
 		cert, key := l.issuingFiles(name)
@@ -113,7 +113,7 @@ func (l *Lab) makeIssuing(root *pki.CA, now time.Time) (*pki.CA, error) {
 		_, err := os.Stat(cert)
 		if err == nil {
 			ca, err = pki.LoadCA(cert, key, nil)
-		} else if ca, err = root.NewIssuing(name, certLifetime, now); err == nil {
+		} else if ca, err = root.NewIssuingCA(name, certLifetime, now); err == nil {
 			err = ca.Write(cert, key)
 		}
 		if errors.Is(err, errdefs.ErrRefused) {

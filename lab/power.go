@@ -23,7 +23,7 @@ func (l *Lab) isOff(name string) bool {
 
 // powerOffHost simulates a power cut: nothing answers, no connection is reset, and new connections time out. It suspends the
 // host's processes and fills their accept queues, because the kernel would otherwise still accept connections for them.
-func (l *Lab) hostOff(name string) error {
+func (l *Lab) powerOffHost(name string) error {
 	if l.isOff(name) {
 		return nil
 	}
@@ -42,7 +42,7 @@ func (l *Lab) hostOff(name string) error {
 	for _, p := range list {
 		shortenQueues(p.pid)
 	}
-	if err := errors.Join(l.controllerOff(name), freezeProcesses(pids(list)...)); err != nil {
+	if err := errors.Join(l.stopControllerOn(name), freezeProcesses(pids(list)...)); err != nil {
 		return err
 	}
 	return l.refreshMembers()
@@ -81,7 +81,7 @@ func (l *Lab) ensureUptime(name string, uptime time.Duration) error {
 
 // powerOnHost kills a host's suspended processes and starts everything again with the given uptime. If the host is already on,
 // only its uptime increases.
-func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
+func (l *Lab) powerOnHost(name string, uptime, onbootDelay time.Duration) error {
 	if !l.isOff(name) {
 		return l.ensureUptime(name, uptime)
 	}
@@ -129,7 +129,7 @@ func (l *Lab) hostOn(name string, uptime, onbootDelay time.Duration) error {
 	if err := l.refreshMembers(); err != nil {
 		return err
 	}
-	return errors.Join(l.controllerOn(name), l.startHost(name))
+	return errors.Join(l.startControllerOn(name), l.startHost(name))
 }
 
 // awaitPort waits until the killed agent's port is free: the kernel takes a moment
@@ -147,7 +147,7 @@ func (l *Lab) refreshMembers() error {
 	if !l.Cluster {
 		return nil
 	}
-	cut, err := system.ReadCut(l.Dir)
+	cut, err := system.ReadPartition(l.Dir)
 	if err != nil {
 		return err
 	}
@@ -159,11 +159,11 @@ func (l *Lab) refreshMembers() error {
 		if err != nil {
 			return err
 		}
-		on := !l.isOff(name) && cut[name] == nil && h.Votes()
+		on := !l.isOff(name) && cut[name] == nil && h.RunsCorosync()
 		if on {
 			up++ // corosync votes also where pmxcfs is gone
 		}
-		online[name] = on && h.Mounted()
+		online[name] = on && h.IsPmxcfsMounted()
 	}
 	return node.SetMembers(l.path("pmxcfs"), online, up > l.Hosts/2)
 }

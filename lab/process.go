@@ -62,7 +62,7 @@ func (l *Lab) listProcesses(folder string) ([]process, error) {
 // startDaemon starts a program of the lab in a session of its own, so that it
 // goes on when the process that started it ends.
 func (l *Lab) startDaemon(name, program string, args ...string) error {
-	return l.daemonWith(inherited{}, name, program, args...)
+	return l.startDaemonWith(inherited{}, name, program, args...)
 }
 
 // inherited is what a daemon gets besides its arguments.
@@ -71,7 +71,7 @@ type inherited struct {
 	files []*os.File
 }
 
-func (l *Lab) daemonWith(with inherited, name, program string, args ...string) error {
+func (l *Lab) startDaemonWith(with inherited, name, program string, args ...string) error {
 	if err := os.MkdirAll(l.path("log"), 0o755); err != nil {
 		return err
 	}
@@ -158,15 +158,15 @@ func terminateProcesses(grace time.Duration, pids ...int) error {
 	return killProcesses(slices.DeleteFunc(slices.Clone(pids), hasExited)...)
 }
 
-func waitGone(limit time.Duration, pids ...int) error {
-	deadline := time.Now().Add(limit)
+func waitGone(timeout time.Duration, pids ...int) error {
+	deadline := time.Now().Add(timeout)
 	for {
 		left := slices.DeleteFunc(slices.Clone(pids), hasExited)
 		if len(left) == 0 {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("processes %v did not end within %s", left, limit)
+			return fmt.Errorf("processes %v did not end within %s", left, timeout)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

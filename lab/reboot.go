@@ -76,7 +76,7 @@ func (l *Lab) rebootHost(ctx context.Context, name string) error {
 
 	var shutdowns sync.WaitGroup
 	for _, g := range guests {
-		if vmid := strconv.Itoa(g.vmid); h.Running(vmid) != 0 {
+		if vmid := strconv.Itoa(g.vmid); h.RunningPID(vmid) != 0 {
 			// A VM that does not shut down is powered off. A VM with an empty disk simulates a user's VM, which would shut down.
 			args := []string{"stop", vmid}
 			if slices.ContainsFunc(processes, func(p process) bool { return guest.IsOS(p.argv, vmid) }) {
@@ -87,7 +87,7 @@ func (l *Lab) rebootHost(ctx context.Context, name string) error {
 	}
 	shutdowns.Wait()
 
-	if err := l.hostOff(name); err != nil {
+	if err := l.powerOffHost(name); err != nil {
 		return err
 	}
 	if exists(l.noReturnFile(name)) {
@@ -96,7 +96,7 @@ func (l *Lab) rebootHost(ctx context.Context, name string) error {
 	if !sleep.For(ctx, rebootTime) {
 		return ctx.Err()
 	}
-	return l.hostOn(name, 0, defaultOnbootDelay)
+	return l.powerOnHost(name, 0, defaultOnbootDelay)
 }
 
 // newBoot gives a host that is switched on a new boot id and its newest kernel.
@@ -114,7 +114,7 @@ func (l *Lab) newBoot(h *pve.Host, uptime time.Duration) error {
 }
 
 // stopControllerOn stops the controller that runs on a host.
-func (l *Lab) controllerOff(host string) error {
+func (l *Lab) stopControllerOn(host string) error {
 	if pid, ok := l.controllerProcess(l.controllerNames()[0]); ok && exists(l.controllerFile(host)) {
 		return killProcesses(pid)
 	}
@@ -122,7 +122,7 @@ func (l *Lab) controllerOff(host string) error {
 }
 
 // startControllerOn starts the controller that runs on a host.
-func (l *Lab) controllerOn(host string) error {
+func (l *Lab) startControllerOn(host string) error {
 	if !exists(l.controllerFile(host)) {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (l *Lab) installController(name, folder string) error {
 
 	cert, key := l.certFiles(name)
 	issuingCert, issuingKey := l.issuingFiles(name)
-	errs := []error{takeSettings(l.controllerConfig(name), state)}
+	errs := []error{applyRecoveredSettings(l.controllerConfig(name), state)}
 	for file, place := range map[string]string{
 		"controller.crt": cert, "controller.key": key, "issuing-ca.pem": issuingCert, "issuing-ca.key": issuingKey,
 		"ca.crt": filepath.Join(home, "ca.pem"), "gossip.keys": filepath.Join(home, "gossip.keys"), "fleet.key": l.path("pki", "fleet.key"),
@@ -38,8 +38,8 @@ func (l *Lab) installController(name, folder string) error {
 	return errors.Join(errs...)
 }
 
-// takeSettings gives a configuration only those optional sections that hlctl recover wrote, as on a new host.
-func takeSettings(config, state string) error {
+// applyRecoveredSettings gives a configuration only those optional sections that hlctl recover wrote, as on a new host.
+func applyRecoveredSettings(config, state string) error {
 	old, oldErr := os.ReadFile(config)
 	written, writtenErr := os.ReadFile(filepath.Join(state, "controller.yaml"))
 	written = bytes.ReplaceAll(written, []byte("/var/lib/hl-controller"), []byte(state))

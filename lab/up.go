@@ -33,7 +33,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 		return nil, err
 	}
 
-	settle := o.Settle
+	settle := o.ReadyTimeout
 	if settle == 0 {
 		settle = 30 * time.Second
 	}
@@ -118,8 +118,8 @@ func newLab(o Options) (*Lab, error) {
 		return nil, err
 	}
 
-	if len(dir) > longestDir {
-		return nil, fmt.Errorf("the path %s is too long for a lab: the sockets of its guests must stay below 108 characters; use a folder of at most %d characters", dir, longestDir)
+	if len(dir) > maxDirLength {
+		return nil, fmt.Errorf("the path %s is too long for a lab: the sockets of its guests must stay below 108 characters; use a folder of at most %d characters", dir, maxDirLength)
 	}
 	if strings.ContainsAny(dir, " \"'\n:{}[],#&*") {
 		return nil, fmt.Errorf("the path %s holds characters that a lab's files cannot; choose another folder", dir)
@@ -136,7 +136,7 @@ func newLab(o Options) (*Lab, error) {
 		return nil, fmt.Errorf("--layout %q: dir, zfs, lvm or btrfs", o.Layout)
 	}
 
-	bin, err := ownFolder()
+	bin, err := executableDir()
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func (l *Lab) startAgent(name string) error {
 	if err != nil {
 		return err
 	}
-	return l.daemonWith(inherited{env: l.internet().Env(proxy)}, "agent-"+name, "hl-agent", "--config", l.agentConfig(name))
+	return l.startDaemonWith(inherited{env: l.internet().Env(proxy)}, "agent-"+name, "hl-agent", "--config", l.agentConfig(name))
 }
 
 // awaitReady asks the controllers until each of them sees every host that is
@@ -214,7 +214,7 @@ func (l *Lab) startAgent(name string) error {
 func (l *Lab) awaitReady(ctx context.Context) error {
 	for i, name := range l.controllerNames() {
 		for {
-			err := l.askReady(ctx, l.controllerEndpoints()[i])
+			err := l.checkReady(ctx, l.controllerEndpoints()[i])
 			if err == nil {
 				break
 			}
@@ -229,7 +229,7 @@ func (l *Lab) awaitReady(ctx context.Context) error {
 	return nil
 }
 
-func (l *Lab) askReady(ctx context.Context, endpoint string) error {
+func (l *Lab) checkReady(ctx context.Context, endpoint string) error {
 	cert, key := l.certFiles("admin")
 	creds, err := rpc.LoadTLS(l.path("pki", "trusted.pem"), cert, key)
 	if err != nil {

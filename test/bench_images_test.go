@@ -250,7 +250,7 @@ func (b *bench) imageSpec(image source, hosts ...int) {
 func TestBenchImageOnce(t *testing.T) {
 	b := newBench(t, "--hosts", "5")
 	content := wan.Synthetic{Seed: 2, Size: transferBytes}
-	server := wan.Of(content, content.Size)
+	server := wan.FromReader(content, content.Size)
 	hash := sha256.New()
 	if _, err := io.Copy(hash, io.NewSectionReader(content, 0, content.Size)); err != nil {
 		t.Fatal(err)

@@ -63,7 +63,7 @@ func newBenchOf(t *testing.T, bin string, args ...string) *bench {
 	}
 	own := t.TempDir()
 	linkPrograms(t, own)
-	endWithTest(t, own, dir)
+	stopLabAfterTest(t, own, dir)
 
 	b := &bench{t: t, bin: bin, temp: own, dir: dir, spec: filepath.Join(dir, "homelab.yaml")}
 	b.run(0, "hl-lab", append([]string{"up", "--dir", dir, "--detach"}, args...)...)

@@ -78,7 +78,7 @@ func (b *busyRun) Recv() (*controllerv1.FollowRunResponse, error) {
 }
 
 // TestBenchLivePage follows the page of a run with 100 events a second, and measures each event's delay until it reaches the page.
-func TestBenchALivePage(t *testing.T) {
+func TestBenchLivePage(t *testing.T) {
 	server := httptest.NewServer(web.New(t.Context(), web.Options{Client: largeFleet{}}))
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
@@ -117,7 +117,7 @@ func TestBenchALivePage(t *testing.T) {
 	plantest.Report("dashboard: with 100 events a second, an open page is at most %s late", late.Round(time.Millisecond))
 }
 
-func TestBenchTheHomePage(t *testing.T) {
+func TestBenchHomePage(t *testing.T) {
 	pages := web.New(t.Context(), web.Options{Client: largeFleet{}})
 	for _, c := range []struct{ name, path string }{{"the home page", "/"}, {"a list", "/?state=healthy"}} {
 		began := time.Now()

@@ -156,7 +156,7 @@ func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
 	}
 }
 
-func TestDistTheARM64ProgramsRun(t *testing.T) {
+func TestDistARM64ProgramsRun(t *testing.T) {
 	qemu := ""
 	if runtime.GOARCH != "arm64" {
 		qemu = requireProgram(t, "qemu-aarch64-static")
@@ -197,7 +197,7 @@ func packageFiles(t *testing.T, pattern string) []string {
 	return files
 }
 
-func TestDistThePackagesHoldProgramsManualAndCompletions(t *testing.T) {
+func TestDistPackagesContainProgramsManualAndCompletions(t *testing.T) {
 	hosts, _ := builtTargets()
 	for _, arch := range hosts {
 		for name, programs := range map[string][]string{"homelab": {"hl-agent", "hl-controller"}, "hlctl": {"hlctl"}} {
@@ -299,7 +299,7 @@ func TestDistEachOverrideOfLintianHasAReason(t *testing.T) {
 	}
 }
 
-func TestDistTheBillOfMaterialsNamesWhatIsInTheProgram(t *testing.T) {
+func TestDistBillOfMaterialsMatchesTheProgram(t *testing.T) {
 	for _, program := range []string{"hlctl", "hl-agent", "hl-controller"} {
 		data, err := os.ReadFile(mustGlobOne(t, program+".cdx.json"))
 		if err != nil {

@@ -268,7 +268,7 @@ func parseSource(set *token.FileSet, name string, src []byte) (file, error) {
 }
 
 // The import rules need a test of their own, because rules that allow everything would also report no violation.
-func TestWalls(t *testing.T) {
+func TestImportRules(t *testing.T) {
 	for _, c := range []struct {
 		from, to string
 		test, ok bool
@@ -308,7 +308,7 @@ func TestWalls(t *testing.T) {
 	}
 }
 
-func TestPureIsPure(t *testing.T) {
+func TestPurityRules(t *testing.T) {
 	for _, c := range []struct {
 		name, src string
 		want      []string

@@ -17,13 +17,13 @@ var (
 	heading   = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	link      = regexp.MustCompile(`\]\(([^)\s]+)\)|\bsrc(?:set)?="([^"]+)"`)
 	notInSlug = regexp.MustCompile(`[^\pL\pN _-]`)
-	// keptAnchor is the former anchor of a renamed heading, which the JSON Schema links to.
-	keptAnchor = regexp.MustCompile(`<a id="([^"]+)">`)
+	// formerAnchor is the former anchor of a renamed heading, which the JSON Schema links to.
+	formerAnchor = regexp.MustCompile(`<a id="([^"]+)">`)
 	// namedPage is a path from the repository's root, and not the end of a URL.
 	namedPage = regexp.MustCompile(`(?:^|[^/\w]|\.\./)(docs/[\w/-]+\.md(?:#[\w-]+)?)`)
 )
 
-func TestEveryLinkInTheDocsLeadsSomewhere(t *testing.T) {
+func TestDocLinksResolve(t *testing.T) {
 	found := 0
 	for _, page := range filesWith(t, ".md") {
 		for _, target := range linksOf(t, page) {
@@ -42,7 +42,7 @@ func TestEveryLinkInTheDocsLeadsSomewhere(t *testing.T) {
 	}
 }
 
-func TestEveryPageThatTheCodeNamesExists(t *testing.T) {
+func TestDocPagesNamedInCodeExist(t *testing.T) {
 	for _, file := range filesWith(t, ".go", ".proto", ".sh", ".yaml", ".yml", ".md", "Makefile") {
 		text := textOf(t, file)
 		if !strings.Contains(text, "docs/") {
@@ -90,7 +90,7 @@ func anchorsOf(t *testing.T, page string) []string {
 		for _, m := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(textOf(t, page), ""), -1) {
 			anchors[page] = append(anchors[page], strings.ReplaceAll(notInSlug.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
 		}
-		for _, m := range keptAnchor.FindAllStringSubmatch(textOf(t, page), -1) {
+		for _, m := range formerAnchor.FindAllStringSubmatch(textOf(t, page), -1) {
 			anchors[page] = append(anchors[page], m[1])
 		}
 	}

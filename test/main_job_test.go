@@ -52,7 +52,7 @@ var programs = map[string]func(ctx context.Context, args []string) int{
 			signal.Ignore(os.Interrupt)
 			cfg := proxmox.Config{Root: flagValue(args, "--root"), Proc: flagValue(args, "--proc"), State: flagValue(args, "--state"), Log: driver.PluginLog()}
 			d := proxmox.New(cfg)
-			context.AfterFunc(ctx, d.End)
+			context.AfterFunc(ctx, d.BeginShutdown)
 			driver.Serve(d)
 			return 0
 		}
@@ -139,7 +139,7 @@ func linkPrograms(t *testing.T, dir string) {
 
 // stopLabAfterTest stops and removes the lab in dir when the test finishes or is killed.
 // Cleanups that are registered later still see the lab's files.
-func endWithTest(t *testing.T, bin, dir string) {
+func stopLabAfterTest(t *testing.T, bin, dir string) {
 	t.Helper()
 	undertaker := exec.Command(filepath.Join(bin, "hl-undertaker"), "--dir", dir)
 	undertaker.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -159,7 +159,7 @@ func endWithTest(t *testing.T, bin, dir string) {
 }
 
 // hangTimeout stops a command that hangs, so that its output is shown. It is not a speed requirement.
-const hangsAfter = 5 * time.Minute
+const hangTimeout = 5 * time.Minute
 
 // The main job once, in real processes: three hosts, one file in, a cluster
 // out, and the second run does nothing.
@@ -170,11 +170,11 @@ func TestMainJob(t *testing.T) {
 	}
 	bin := t.TempDir()
 	linkPrograms(t, bin)
-	endWithTest(t, bin, dir)
+	stopLabAfterTest(t, bin, dir)
 
 	o := lab.Options{
 		Dir: dir, Hosts: 3, Bin: bin, LearnerTick: 500 * time.Millisecond, Boot: 100 * time.Millisecond, CloudInit: 100 * time.Millisecond,
-		Settle: hangsAfter, ImageBytes: 1 << 20,
+		ReadyTimeout: hangTimeout, ImageBytes: 1 << 20,
 	}
 	t.Cleanup(func() {
 		if l, err := lab.Open(dir); err == nil {
@@ -182,7 +182,7 @@ func TestMainJob(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		racesIn(t, dir)
+		reportRaces(t, dir)
 	})
 	if _, err := lab.Up(t.Context(), o); err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestMainJob(t *testing.T) {
 	spec := filepath.Join(dir, "homelab.yaml")
 	hlctl := func(exit int, args ...string) string {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), hangsAfter)
+		ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", filepath.Join(dir, "hlctl.yaml")}, args...)...)
 		var out, errw bytes.Buffer
@@ -236,13 +236,13 @@ func TestMainJob(t *testing.T) {
 	hlctl(0, "plan", "-f", spec)
 }
 
-// laterTerms are the terms that the everyday screens do without. Those need only Spec, host, guest, cluster, plan, snapshot
+// advancedTerms are the terms that the everyday screens do without. Those need only Spec, host, guest, cluster, plan, snapshot
 // and backup, k3s's server and agent, and Proxmox's snippets.
-var laterTerms = regexp.MustCompile(`(?i)\b(fleet|voter|learner|quorum|etcd|member|run|goal|template|clone|generation|holder|policy|soak|standby)s?\b`)
+var advancedTerms = regexp.MustCompile(`(?i)\b(fleet|voter|learner|quorum|etcd|member|run|goal|template|clone|generation|holder|policy|soak|standby)s?\b`)
 
 func mustBeInEverydayWords(t *testing.T, screen string) {
 	t.Helper()
-	if terms := laterTerms.FindAllString(screen, -1); len(terms) > 0 {
+	if terms := advancedTerms.FindAllString(screen, -1); len(terms) > 0 {
 		t.Errorf("an everyday screen says %q:\n%s", terms, screen)
 	}
 }
@@ -256,9 +256,9 @@ func readFile(t *testing.T, path string) string {
 	return string(data)
 }
 
-// racesIn looks for what the race detector found in the lab's processes, and
+// reportRaces looks for what the race detector found in the lab's processes, and
 // after a failure shows the end of each log.
-func racesIn(t *testing.T, dir string) {
+func reportRaces(t *testing.T, dir string) {
 	t.Helper()
 	logs, _ := filepath.Glob(filepath.Join(dir, "log/*.log"))
 	guests, _ := filepath.Glob(filepath.Join(dir, "hosts/*/root/var/log/kvm/*.log"))

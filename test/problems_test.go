@@ -56,7 +56,7 @@ func TestAllConsumersAgree(t *testing.T) {
 	}{
 		{"healthy", func(*fleetState) {}, ""},
 		{"two of three servers crashed", func(f *fleetState) { f.Crash(1, 2) }, "cluster-down critical"},
-		{"a host is off", func(f *fleetState) { f.HostOff(2) }, "host-silent critical"},
+		{"a host is off", func(f *fleetState) { f.PowerOffHosts(2) }, "host-silent critical"},
 		{"a storage with guests is full", func(f *fleetState) { f.Storage(1).FreeBytes = 0 }, "storage-full critical"},
 		{"a storage fills up", func(f *fleetState) { f.Host(1).StorageGrowth = map[string]int64{"local": 10 << 30} }, "storage-filling warning"},
 		{"etcd is full", (*fleetState).FillEtcd, "etcd-full critical"},
@@ -77,7 +77,7 @@ func TestAllConsumersAgree(t *testing.T) {
 			t.Parallel()
 			f := problemtest.Healthy(time.Now())
 			c.cause(f)
-			f.Seen()
+			f.MarkProblemsSeen()
 
 			for name, shows := range consumers {
 				want := c.want
@@ -282,7 +282,7 @@ func inNotifications(t *testing.T, s *fleetStatus) string {
 	n.Log = slog.New(slog.DiscardHandler)
 	n.Now = time.Now
 	n.Go = func(f func(context.Context)) { sending.Go(func() { f(t.Context()) }) }
-	n.Observed(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
+	n.HandleObservation(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
 	sending.Wait()
 	var all []string
 	for len(sent) > 0 {

@@ -60,7 +60,7 @@ func TestSystemdUnderstandsTheUnits(t *testing.T) {
 	}
 }
 
-func TestEachPointThatSystemdCountsAgainstAUnitIsExplainedInIt(t *testing.T) {
+func TestUnitsExplainEachSystemdSecurityFinding(t *testing.T) {
 	for _, name := range units {
 		text := readUnitFile(t, name)
 		said := regexp.MustCompile(`[A-Z][A-Za-z]+\*?`).FindAllString(strings.Join(regexp.MustCompile(`(?m)^#.*$`).FindAllString(text, -1), "\n"), -1)
@@ -81,7 +81,7 @@ func TestEachPointThatSystemdCountsAgainstAUnitIsExplainedInIt(t *testing.T) {
 }
 
 // The unit must have no setting that a guest would inherit permanently, or that would kill a running qm.
-func TestAgentUnitGivesNothingToItsChildren(t *testing.T) {
+func TestAgentUnitDoesNotAffectChildProcesses(t *testing.T) {
 	text := readUnitFile(t, "hl-agent.service")
 	inherited := regexp.MustCompile(`(?m)^(User|Group|DynamicUser|Private\w+|Protect\w+|Restrict[A-QS-Z]\w+|ReadOnlyPaths|ReadWritePaths|InaccessiblePaths|BindPaths|RootDirectory|` +
 		`NoNewPrivileges|SystemCall\w+|LockPersonality|MemoryDenyWriteExecute|CapabilityBoundingSet|AmbientCapabilities|SecureBits|Limit\w+|OOMScoreAdjust|UMask|` +

@@ -32,8 +32,8 @@ func TestProbeHasNoSenderAddress(t *testing.T) {
 	}
 }
 
-// wire is a link with machines that each miss some probes, and answer after a delay.
-type wire struct {
+// fakeLink is a link with machines that each miss some probes, and answer after a delay.
+type fakeLink struct {
 	misses   map[netip.Addr]int
 	delay    time.Duration
 	down     string
@@ -41,7 +41,7 @@ type wire struct {
 	ended    chan struct{}
 }
 
-func (w *wire) send(port string, frame []byte) error {
+func (w *fakeLink) send(port string, frame []byte) error {
 	if port == w.down {
 		return errors.New(port + " is down")
 	}
@@ -56,7 +56,7 @@ func (w *wire) send(port string, frame []byte) error {
 	return nil
 }
 
-func (w *wire) Read(frame []byte) (int, error) {
+func (w *fakeLink) Read(frame []byte) (int, error) {
 	select {
 	case got := <-w.received:
 		return copy(frame, got), nil
@@ -65,13 +65,13 @@ func (w *wire) Read(frame []byte) (int, error) {
 	}
 }
 
-func (w *wire) SetReadDeadline(at time.Time) error {
+func (w *fakeLink) SetReadDeadline(at time.Time) error {
 	time.AfterFunc(time.Until(at), func() { close(w.ended) })
 	return nil
 }
 
-func newWire(down string, misses map[netip.Addr]int) *wire {
-	return &wire{misses: misses, delay: 250 * time.Millisecond, down: down, received: make(chan []byte, 16), ended: make(chan struct{})}
+func newFakeLink(down string, misses map[netip.Addr]int) *fakeLink {
+	return &fakeLink{misses: misses, delay: 250 * time.Millisecond, down: down, received: make(chan []byte, 16), ended: make(chan struct{})}
 }
 
 func TestThousandsOfAddressesAreProbedWithinASecond(t *testing.T) {
@@ -81,7 +81,7 @@ func TestThousandsOfAddressesAreProbedWithinASecond(t *testing.T) {
 			all = append(all, all[len(all)-1].Next())
 		}
 		first, last := all[0], all[len(all)-1]
-		w := newWire("tap100i0", map[netip.Addr]int{first: 0, last: 2})
+		w := newFakeLink("tap100i0", map[netip.Addr]int{first: 0, last: 2})
 		// Neither a short frame nor a machine that nobody asked for is an answer.
 		w.received <- []byte("short")
 		w.received <- slices.Concat(ours, theirs, []byte(header+opRequest), theirs, []byte{192, 0, 2, 1}, ours, all[1].AsSlice())
@@ -103,7 +103,7 @@ func TestThousandsOfAddressesAreProbedWithinASecond(t *testing.T) {
 
 func TestProbeFailsWithoutAnswerIfBridgeCannotSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, err := probe(t.Context(), newWire("vmbr0", nil), ours, []Port{{Name: "vmbr0"}}, []netip.Addr{netip.MustParseAddr("192.0.2.20")})
+		_, err := probe(t.Context(), newFakeLink("vmbr0", nil), ours, []Port{{Name: "vmbr0"}}, []netip.Addr{netip.MustParseAddr("192.0.2.20")})
 		if err == nil || err.Error() != "vmbr0 is down" {
 			t.Errorf("probe: got %v, want the error of the bridge that is down", err)
 		}

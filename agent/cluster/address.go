@@ -17,12 +17,12 @@ import (
 // current address of the server it joined through. k3s does not start with an address that the
 // guest no longer has. A server then waits until etcd knows its new address (updatePeerAddress), even after
 // an interrupted attempt.
-func (j *joining) updateAddresses(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) updateAddresses(ctx context.Context, p k3s.Probe) error {
 	if err := j.startWithToken(ctx, p); err != nil {
 		return err
 	}
 
-	used, server := k3s.Uses(p.Config.Value)
+	used, server := k3s.ConfigAddresses(p.Config.Value)
 	own, lost := currentAddresses(used, ownAddresses(j.want, j.k3s.GetVip(), p), p)
 	if j.role == k3s.Server && len(own) > 0 {
 		j.health.peer = own[0]
@@ -79,7 +79,7 @@ func currentAddresses(used []string, has []netip.Addr, p k3s.Probe) (own []netip
 // replacementServerAddress returns another server address for a worker whose configured address no longer
 // belongs to any server. Otherwise it returns the zero Addr. A server with etcd data does not use
 // this address.
-func (j *joining) replacementServerAddress(ctx context.Context, used string) (netip.Addr, error) {
+func (j *joiner) replacementServerAddress(ctx context.Context, used string) (netip.Addr, error) {
 	servers := j.k3s.GetServers()
 	serversKnown := len(servers) > 0 && j.k3s.GetServerUrl() != ""
 	outdated := used != "" && !slices.Contains(slices.Concat(servers, j.k3s.GetTlsSans()), used)

@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// longestPage bounds a page of 500 objects, in bytes.
-const longestPage = 64 << 20
+// maxPageBytes bounds a page of 500 objects, in bytes.
+const maxPageBytes = 64 << 20
 
 // pageTimeout bounds the request for one page.
 const pageTimeout = 15 * time.Second
@@ -77,7 +77,7 @@ func (api *apiReader) readPage(ctx context.Context, c k3s.Collection, next strin
 		}
 	}
 
-	res, err := api.sh.RunLong(ctx, k3s.PageScript(c, next), longestPage)
+	res, err := api.sh.RunLong(ctx, k3s.PageScript(c, next), maxPageBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (api *apiReader) get(ctx context.Context, path string) ([]byte, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("get %s: %s", path, resp.Status)
 	}
-	return io.ReadAll(http.MaxBytesReader(nil, resp.Body, longestPage))
+	return io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxPageBytes))
 }
 
 func errNoAnswer(err error) error {

@@ -22,7 +22,7 @@ import (
 // answers, cloud-init is done, its hostname is the node name and its addresses
 // are the expected ones. It changes nothing, unless it reclaims the guest.
 func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	b := &booting{s: s, want: req.GetWant(), began: time.Now()}
+	b := &bootWaiter{s: s, want: req.GetWant(), began: time.Now()}
 	defer b.closeShell()
 	if err := b.awaitShell(ctx, e); err != nil {
 		return nil, err
@@ -36,7 +36,7 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if id := want.GetMachineId(); id != "" && p.MachineID.Known && p.MachineID.Value != id {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "another machine answers: its machine-id is %s and should be %s", p.MachineID.Value, id)
 	}
-	s.Looker.memory.change(want.GetIdentity(), func(l *cachedGuest) { l.boot = max(time.Since(b.began), l.boot*3/4) })
+	s.Inspector.cache.update(want.GetIdentity(), func(l *cachedGuest) { l.boot = max(time.Since(b.began), l.boot*3/4) })
 	if firstBoot := want.GetMachineId() == "" && want.GetIdentity().GetGeneration() > 0; firstBoot && p.MappedRoot {
 		e.Warn("the root file system of " + want.GetIdentity().GetGuest() + " is on LVM or encrypted, so it may not fill the disk; for LVM, run growpart, pvresize and lvextend -r in the guest")
 	}
@@ -45,7 +45,7 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err := b.sh.SSHError(); err != nil {
 		text = fmt.Sprintf("booted, reached through the guest agent only (%v)", err)
 	}
-	text += b.takenBack
+	text += b.reclaimedText
 	if c := p.CloudInit.Value; len(c.Errors) > 0 {
 		text += "; cloud-init continued after this error: " + strings.Join(c.Errors, "; ")
 	}
@@ -64,8 +64,8 @@ func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	return r, nil
 }
 
-// booting holds the state of the wait for one guest to boot.
-type booting struct {
+// bootWaiter holds the state of the wait for one guest to boot.
+type bootWaiter struct {
 	s     *Steps
 	want  *homelabv1.GuestWant
 	began time.Time
@@ -77,13 +77,13 @@ type booting struct {
 	refused bool
 	vm      *homelabv1.VirtualMachine // as last seen
 	// learned is what reclaimGuest has read, or nil. reclaimedText is its part of the step's text.
-	learned   *agentv1.Learned
-	takenBack string
+	learned       *agentv1.Learned
+	reclaimedText string
 }
 
 // isUnreachableOrChanged reports whether a guest that has booted cannot be reached over SSH, or differs from its record.
-func (b *booting) isUnreachableOrChanged(p k3s.Probe) bool {
-	if b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.Finished(b.want, p) {
+func (b *bootWaiter) isUnreachableOrChanged(p k3s.Probe) bool {
+	if b.learned != nil || b.s.Guests.Agent(b.vm) == nil || !guest.IsCloudInitDone(b.want, p) {
 		return false
 	}
 	if !b.want.GetTakesBack() { // its user-data may be from an agent that has lost its key since
@@ -95,16 +95,16 @@ func (b *booting) isUnreachableOrChanged(p k3s.Probe) bool {
 
 // reclaimGuest corrects what is wanted of the guest through its guest agent, and gives this agent access. Nobody can know
 // that this is needed while the VM is stopped. A failure does not fail the boot: sshd may only be late.
-func (b *booting) reclaimGuest(ctx context.Context, e step.Emit) {
+func (b *bootWaiter) reclaimGuest(ctx context.Context, e step.Emit) {
 	b.learned = &agentv1.Learned{}
 	if text, err := b.s.Guests.GainAccess(ctx, b.vm, b.want, b.learned, e); err == nil {
-		b.takenBack = "; checked through its guest agent: " + text
+		b.reclaimedText = "; checked through its guest agent: " + text
 	}
-	b.want = guest.Corrected(b.want, b.learned)
+	b.want = guest.WithLearned(b.want, b.learned)
 	b.closeShell()
 }
 
-func (b *booting) closeShell() {
+func (b *bootWaiter) closeShell() {
 	if b.sh != nil {
 		_ = b.sh.Close()
 		b.sh = nil
@@ -113,7 +113,7 @@ func (b *booting) closeShell() {
 
 // connect connects to the guest. It switches from the guest agent to SSH as soon as SSH answers.
 // missing describes what it is still waiting for; an error means that waiting will not help.
-func (b *booting) connect(ctx context.Context) (missing string, err error) {
+func (b *bootWaiter) connect(ctx context.Context) (missing string, err error) {
 	if b.sh != nil && b.sh.SSHError() == nil {
 		return "", nil
 	}
@@ -173,56 +173,56 @@ func (b *booting) connect(ctx context.Context) (missing string, err error) {
 
 // templateHint names the likely cause if a guest from somebody's template cannot be reached at its first boot. Only a
 // guest agent could prove it.
-func (b *booting) templateHint() string {
+func (b *bootWaiter) templateHint() string {
 	src := b.want.GetImage()
-	if !image.IsOfTemplate(src) || b.want.GetMachineId() != "" {
+	if !image.IsTemplateCopy(src) || b.want.GetMachineId() != "" {
 		return ""
 	}
 	return "\nthe template of image " + src.GetName() + " probably has no cloud-init, or has it disabled; if so, rebuild it with cloud-init"
 }
 
 // delayOverLastBoot returns how much longer this boot has taken than the guest's last boot.
-func (b *booting) delayOverLastBoot() time.Duration {
-	return time.Since(b.began) - b.s.Looker.memory.get(b.want.GetIdentity()).boot
+func (b *bootWaiter) delayOverLastBoot() time.Duration {
+	return time.Since(b.began) - b.s.Inspector.cache.get(b.want.GetIdentity()).boot
 }
 
 // awaitShell waits until the guest can be reached.
-func (b *booting) awaitShell(ctx context.Context, e step.Emit) error {
-	limit := action.BootTimeout(b.want)
-	err := b.awaitReachable(ctx, e, limit)
+func (b *bootWaiter) awaitShell(ctx context.Context, e step.Emit) error {
+	timeout := action.BootTimeout(b.want)
+	err := b.awaitReachable(ctx, e, timeout)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		if extra := b.s.Looker.ExtraBootTime(b.want, b.hostCPU()); extra > 0 {
+		if extra := b.s.Inspector.ExtraBootTime(b.want, b.hostCPU()); extra > 0 {
 			// Remember this slow boot, so that the extra time still applies when the host is less
 			// busy.
-			b.s.Looker.memory.change(b.want.GetIdentity(), func(l *cachedGuest) { l.boot = max(l.boot, time.Since(b.began)) })
+			b.s.Inspector.cache.update(b.want.GetIdentity(), func(l *cachedGuest) { l.boot = max(l.boot, time.Since(b.began)) })
 			return b.awaitReachable(ctx, e, extra)
 		}
 	}
 	return err
 }
 
-func (b *booting) awaitReachable(ctx context.Context, e step.Emit, limit time.Duration) error {
-	return e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
+func (b *bootWaiter) awaitReachable(ctx context.Context, e step.Emit, timeout time.Duration) error {
+	return e.Wait(ctx, step.Condition{Phase: "booting", Timeout: timeout, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
 		missing, err := b.connect(ctx)
 		return b.sh != nil, missing, err
-	}, Soon: func() bool { return b.refused }, Overdue: func(text string) error {
+	}, Soon: func() bool { return b.refused }, OnTimeout: func(text string) error {
 		if hint := guest.ConsoleHint(b.want.GetIdentity().GetVmid()); !strings.Contains(text, hint) {
 			text += hint
 		}
 		waited := time.Since(b.began)
-		return errdefs.Errorf(errdefs.ErrUnavailable, "not reachable within %s: %s%s", waited.Round(min(time.Second, limit)), text, b.templateHint())
+		return errdefs.Errorf(errdefs.ErrUnavailable, "not reachable within %s: %s%s", waited.Round(min(time.Second, timeout)), text, b.templateHint())
 	}})
 }
 
 // hostCPU returns the host's CPU usage, from 0 to 1.
-func (b *booting) hostCPU() float64 { return b.s.Host.Observe(b.s.Now()).GetCpuLoad() }
+func (b *bootWaiter) hostCPU() float64 { return b.s.Host.Observe(b.s.Now()).GetCpuLoad() }
 
 // extraBootTime returns the extra boot time for a guest whose host is busy, or that booted slowly
 // before. It returns 0 otherwise, and if the Spec sets its own timeout. The total, with
 // cloud-init's time, stays within the step's deadline.
 func extraBootTime(want *homelabv1.GuestWant, cpu float64, before time.Duration) time.Duration {
-	quick := cpu < guest.BusyHost && before < action.DefaultBoot/2
-	if action.BootTimeout(want) != action.DefaultBoot || quick {
+	quick := cpu < guest.BusyHostCPU && before < action.DefaultBootTimeout/2
+	if action.BootTimeout(want) != action.DefaultBootTimeout || quick {
 		return 0
 	}
 	return action.CloudInitTimeout(want) * 2 / 3
@@ -230,22 +230,22 @@ func extraBootTime(want *homelabv1.GuestWant, cpu float64, before time.Duration)
 
 // awaitBooted waits until the boot has finished inside the guest. It keeps waiting if the guest
 // stops answering, because an image may reboot in the middle of cloud-init.
-func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, error) {
+func (b *bootWaiter) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, error) {
 	var p k3s.Probe
 	// Wait inside the guest only over SSH. Through the guest agent, each script starts a process on
 	// the host.
 	waitsInside := func() bool {
-		return b.sh != nil && b.sh.Conn() != nil && p.CloudInit.Known && !guest.Finished(b.want, p)
+		return b.sh != nil && b.sh.Conn() != nil && p.CloudInit.Known && !guest.IsCloudInitDone(b.want, p)
 	}
 
 	left := action.BootTimeout(b.want) + action.CloudInitTimeout(b.want) - time.Since(b.began)
-	limit := min(action.CloudInitTimeout(b.want), left)
-	err := e.Wait(ctx, step.Waiting{Phase: "booting", Limit: limit, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
+	timeout := min(action.CloudInitTimeout(b.want), left)
+	err := e.Wait(ctx, step.Condition{Phase: "booting", Timeout: timeout, Before: time.Since(b.began), Pause: step.ShortPoll, Check: func(ctx context.Context) (bool, string, error) {
 		if missing, err := b.connect(ctx); err != nil || b.sh == nil {
 			return false, missing, err
 		}
 
-		b.sh.Keep()
+		b.sh.EnableReuse()
 		if waitsInside() {
 			_, _ = b.sh.Run(ctx, k3s.AwaitCloudInitScript, nil) // the next script reports the same error
 		}
@@ -271,19 +271,19 @@ func (b *booting) awaitBooted(ctx context.Context, e step.Emit) (k3s.Probe, erro
 			return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", v.Wrong)
 		}
 		return v.Booted, v.Waiting, nil
-	}, Soon: waitsInside, Overdue: func(text string) error {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest did not finish booting within %s: %s%s", limit.Round(min(time.Second, limit)), text, b.cloudInitLogTail(context.WithoutCancel(ctx)))
+	}, Soon: waitsInside, OnTimeout: func(text string) error {
+		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest did not finish booting within %s: %s%s", timeout.Round(min(time.Second, timeout)), text, b.cloudInitLogTail(context.WithoutCancel(ctx)))
 	}})
 	return p, err
 }
 
 // cloudInitLogTail returns a newline and the end of cloud-init's log, or "" if the log cannot be read.
-func (b *booting) cloudInitLogTail(ctx context.Context) string {
+func (b *bootWaiter) cloudInitLogTail(ctx context.Context) string {
 	if b.sh == nil {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, slowCheckTimeout)
 	defer cancel()
-	res, _ := b.sh.Run(ctx, guest.CloudInitLog, nil)
+	res, _ := b.sh.Run(ctx, guest.CloudInitLogScript, nil)
 	return strings.TrimRight("\n"+strings.TrimSpace(string(res.Stdout)), "\n")
 }

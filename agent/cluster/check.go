@@ -63,7 +63,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 	if room.Free < need {
 		faults = append(faults, remediation.Errorf("%s has %s free at %s, and the new k3s needs %s\n%v",
-			in.guestName(), human.Size(room.Free), room.At, human.Size(need), remediation.InGuest(in.guestName(), "to remove unused container images", "sudo k3s crictl rmi --prune")))
+			in.guestName(), human.Size(room.Free), room.MountPoint, human.Size(need), remediation.InGuest(in.guestName(), "to remove unused container images", "sudo k3s crictl rmi --prune")))
 	}
 
 	release.supplied = hasVersion || release.binaryFile().sha256 != ""
@@ -83,7 +83,7 @@ func (s *Steps) check(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", errors.Join(faults...))
 	}
 	if req.GetReinstalls() {
-		pods.Of(in.sh, e, "checking").NotePriorities(ctx) // a restore stops all servers at once
+		pods.NewNode(in.sh, e, "checking").SavePriorities(ctx) // a restore stops all servers at once
 	}
 	return step.Done(false, "k3s %s is available, and %s are free", want.GetVersion(), human.Size(room.Free)), nil
 }

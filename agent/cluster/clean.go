@@ -27,7 +27,7 @@ func (l leftover) isEmpty() bool { return len(l.roles) == 0 && !l.data }
 // needsUninstaller reports whether k3s has a foreign unit that no uninstall script removes.
 func (l leftover) needsUninstaller() bool {
 	in := l.installation
-	return in.Foreign() && !(in.Uninstalls() && slices.Contains(l.roles, in.Role))
+	return in.IsForeign() && !(in.Uninstalls() && slices.Contains(l.roles, in.Role))
 }
 
 // leftoversFromProbe reads the remains of k3s from a probe. It returns an error if any reading is unknown.
@@ -76,7 +76,7 @@ func (s *Steps) clean(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 			running[0].Unit(), remediation.Remove.To("first remove the guest from the cluster", req.GetStep().GetGuest()))
 	}
 
-	if err := pods.Of(in.sh, e, "cleaning").EndAll(ctx); err != nil {
+	if err := pods.NewNode(in.sh, e, "cleaning").StopAll(ctx); err != nil {
 		return nil, err
 	}
 	if keeps {
@@ -97,7 +97,7 @@ func (s *Steps) uninstall(ctx context.Context, req *agentv1.RunRequest, in *sess
 	done := "removed k3s and its data"
 	if req.GetStep().GetKeepsData() && slices.Contains(l.roles, k3s.Server) {
 		done = "removed k3s, and moved its data to " + k3s.OldServerDir
-		if err := saveServerData(ctx, in, k3s.KeepServerScript); err != nil {
+		if err := saveServerData(ctx, in, k3s.SaveServerDataScript); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +112,7 @@ func (s *Steps) uninstall(ctx context.Context, req *agentv1.RunRequest, in *sess
 // because a plan repeats this step only while there is data.
 func (s *Steps) removeState(ctx context.Context, req *agentv1.RunRequest, in *session, l leftover) (*agentv1.StepResult, error) {
 	found, err := in.readInstallation(ctx)
-	if found != nil && (l.installation.Foreign() || found.HasSettingsInUnit()) {
+	if found != nil && (l.installation.IsForeign() || found.HasSettingsInUnit()) {
 		if err := s.takeOverStopped(ctx, req, in, found); err != nil {
 			return nil, err
 		}
@@ -173,7 +173,7 @@ func runRemoval(ctx context.Context, s *session, role k3s.Role, script func(k3s.
 		if err != nil {
 			return 0, err
 		}
-		if c := k3s.ParseStopped(res.Stdout, true); !c.Cleaned {
+		if c := k3s.ParseStopResult(res.Stdout, true); !c.Cleaned {
 			return res.Exit, uninstallError(s.guestName(), c)
 		}
 		return 0, nil
@@ -189,12 +189,12 @@ func findLeftovers(ctx context.Context, s *session) (leftover, error) {
 }
 
 // uninstallError returns the error for an uninstall that was not begun, or left something behind.
-func uninstallError(guestName string, c k3s.Stopped) error {
+func uninstallError(guestName string, c k3s.StopResult) error {
 	if len(c.Mounted) == 0 {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "k3s is stopped, but not removed: %s\n%v",
-		c.Reason, remediation.InGuest(guestName, "unmount these folders, then run the same command again", "umount --lazy "+sh.Typed(c.Mounted)))
+		c.Reason, remediation.InGuest(guestName, "unmount these folders, then run the same command again", "umount --lazy "+sh.ReadableLine(c.Mounted)))
 }
 
 // runUninstallScripts runs the existing uninstall scripts and verifies the result.
@@ -208,7 +208,7 @@ func runUninstallScripts(ctx context.Context, s *session, l leftover) error {
 	// The script of one role may fail while that of the other works. The last one decides, and the result is verified below.
 	var err error
 	for _, role := range roles {
-		s.progress("removing k3s with " + role.Uninstall())
+		s.progress("removing k3s with " + role.UninstallPath())
 		err = runRemoval(ctx, s, role, k3s.CleanScript)
 	}
 	if err != nil {
@@ -227,7 +227,7 @@ func runUninstallScripts(ctx context.Context, s *session, l leftover) error {
 	if !left.isEmpty() {
 		var what []string
 		for _, r := range left.roles {
-			what = append(what, r.Uninstall())
+			what = append(what, r.UninstallPath())
 		}
 		if left.data {
 			what = append(what, "the data directory")

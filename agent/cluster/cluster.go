@@ -21,7 +21,7 @@ type Steps struct {
 	Fleet     string
 	Host      *host.Host
 	Guests    *guest.Finder
-	Looker    *Inspector
+	Inspector *Inspector
 	Files     *image.Store // supplies the k3s install script and binary
 	Releases  image.Releases
 	Arch      k3s.Arch // of this host, and so of the files in Releases
@@ -40,7 +40,7 @@ type Steps struct {
 func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	return map[homelabv1.Action]step.Handler{
 		homelabv1.Action_ACTION_BOOT:     s.boot,
-		homelabv1.Action_ACTION_INIT:     s.start,
+		homelabv1.Action_ACTION_INIT:     s.initCluster,
 		homelabv1.Action_ACTION_RESTORE:  s.restore,
 		homelabv1.Action_ACTION_ADMIT:    s.admit,
 		homelabv1.Action_ACTION_SETTLE:   s.settle,
@@ -66,4 +66,4 @@ func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 }
 
 // checkHostReady returns an error if the host must not be changed now (see host.CheckReady).
-func (s *Steps) checkHostReady() error { return host.Ready(s.Host.Observe(s.Now())) }
+func (s *Steps) checkHostReady() error { return host.CheckReady(s.Host.Observe(s.Now())) }

@@ -64,7 +64,7 @@ func nodeSettings(want *homelabv1.K3SWant, own []netip.Addr, serverConfig string
 }
 
 // renderConfig returns the node's config.yaml.
-func (j *joining) renderConfig(ctx context.Context, p k3s.Probe) ([]byte, error) {
+func (j *joiner) renderConfig(ctx context.Context, p k3s.Probe) ([]byte, error) {
 	if p.Datastore == homelabv1.Datastore_DATASTORE_SQLITE { // cluster-init would convert the database
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "cannot reinstall k3s: %w", k3s.ErrSQLite)
 	}
@@ -108,14 +108,14 @@ func (j *joining) renderConfig(ctx context.Context, p k3s.Probe) ([]byte, error)
 }
 
 // addOwnSettings adds the settings that the node had before its state was removed.
-func (j *joining) addOwnSettings(ctx context.Context, c *k3s.Config, p k3s.Probe) error {
+func (j *joiner) addOwnSettings(ctx context.Context, c *k3s.Config, p k3s.Probe) error {
 	text, err := readOutput(ctx, j.sh, k3s.ReadIfExistsScript(k3s.ConfigPath), k3s.ConfigPath)
 	if err != nil {
 		return err
 	}
 	c.Own = k3s.OwnSettings(string(text), j.k3s)
 	if wasServer := p.ServerUninstall.Value && !p.AgentUninstall.Value; wasServer {
-		known := k3s.OfRole(j.role, c.Own.Config())
+		known := k3s.SettingsForRole(j.role, c.Own.Config())
 		maps.DeleteFunc(c.Own, func(key string, _ []string) bool { return known[key] == nil })
 	}
 
@@ -132,7 +132,7 @@ func (j *joining) addOwnSettings(ctx context.Context, c *k3s.Config, p k3s.Probe
 }
 
 // findOwnRegistries returns the path of registries.yaml if the node's file stays, although the Spec has a text for it.
-func (j *joining) findOwnRegistries(ctx context.Context) ([]string, error) {
+func (j *joiner) findOwnRegistries(ctx context.Context) ([]string, error) {
 	for _, f := range j.k3s.GetFiles() {
 		if !j.installer.keptInstallation || f.GetPath() != k3s.RegistriesPath || f.GetText() == "" {
 			continue

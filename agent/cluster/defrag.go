@@ -44,7 +44,7 @@ func (s *Steps) defrag(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err != nil {
 		return nil, err
 	}
-	if err := checkRoomForCopy(ctx, sh, before.DbSizeInUse); err != nil {
+	if err := checkSpaceForCopy(ctx, sh, before.DbSizeInUse); err != nil {
 		return nil, err
 	}
 
@@ -79,7 +79,7 @@ func checkCanPauseMember(v *homelabv1.EtcdView, full bool) error {
 	for _, member := range v.GetMembers() {
 		if !member.GetLearner() {
 			voters++
-			if fact.IsYes(k3s.MemberHealth(member)) {
+			if fact.IsYes(k3s.EtcdMemberHealth(member)) {
 				healthy++
 			}
 		}
@@ -107,15 +107,15 @@ func (m *etcdMember) compact(ctx context.Context, e step.Emit) error {
 	})
 }
 
-// checkRoomForCopy returns an error if the guest's disk cannot hold the new database beside the old one.
-func checkRoomForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
+// checkSpaceForCopy returns an error if the guest's disk cannot hold the new database beside the old one.
+func checkSpaceForCopy(ctx context.Context, sh *guest.Shell, bytes int64) error {
 	room, err := k3s.ParseDiskSpace(runCheckScript(ctx, sh, k3s.DiskSpaceScript(""), time.Minute))
 	switch {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	case room.Free < bytes:
 		return errdefs.Errorf(errdefs.ErrRefused, "the new database needs %s, and %s has %s free\n%v",
-			human.Size(bytes), room.At, human.Size(room.Free), remediation.Apply.To("give the guest a larger disk in the Spec, then"))
+			human.Size(bytes), room.MountPoint, human.Size(room.Free), remediation.Apply.To("give the guest a larger disk in the Spec, then"))
 	}
 	return nil
 }
@@ -167,7 +167,7 @@ func (m *etcdMember) fullestMember(ctx context.Context, sh *guest.Shell) (name s
 
 	statuses := m.readMemberStatuses(ctx, list.Members)
 	for _, member := range list.Members {
-		if space := fillQuota(statuses[member.ID].space, p.Config); space != nil && (least == nil || k3s.Fuller(space, least)) {
+		if space := fillQuota(statuses[member.ID].space, p.Config); space != nil && (least == nil || k3s.IsFuller(space, least)) {
 			name = member.Name
 			least = space
 		}

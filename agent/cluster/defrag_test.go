@@ -30,7 +30,7 @@ func TestEtcdMemberKeepsVoteOnlyWithNoSpaceAlarm(t *testing.T) {
 		{[]string{"something else", "memberID:2 alarm:NOSPACE"}, []string{"NOSPACE"}, false},
 	} {
 		s := statusOf(&clientv3.StatusResponse{Errors: c.errors})
-		votes := fact.IsYes(k3s.MemberHealth(&homelabv1.EtcdMember{Healthy: s.healthy}))
+		votes := fact.IsYes(k3s.EtcdMemberHealth(&homelabv1.EtcdMember{Healthy: s.healthy}))
 		if !slices.Equal(s.alarms, c.alarms) {
 			t.Errorf("%q: alarms = %v, want %v", c.errors, s.alarms, c.alarms)
 		}
@@ -56,12 +56,12 @@ func TestOlderEtcdQuotaComesFromConfig(t *testing.T) {
 	}
 }
 
-func TestDefragNeedsRoomAndLeavesCorruptRaised(t *testing.T) {
+func TestDefragNeedsSpaceAndLeavesCorruptRaised(t *testing.T) {
 	ca := etcdtest.NewCA(t)
-	etcd := etcdtest.Server(t, ca)
+	etcd := etcdtest.StartServer(t, ca)
 	s, want, srv := newGuest(t, func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == k3s.EtcdFilesScript {
-			ca.Files(c.Stdout)
+			ca.PrintFiles(c.Stdout)
 			return 0
 		}
 		_, _ = c.Stdout.Write([]byte("@@hl begin room\n/dev/sda1 100 99 1 99% /\n@@hl end room 0\n"))

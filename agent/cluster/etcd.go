@@ -243,11 +243,11 @@ func (m *etcdMember) readMemberStatus(ctx context.Context, member *etcdserverpb.
 		return memberStatus{healthy: fact.No("the etcd member has not started")}
 	}
 
-	limit := peerTimeout
+	timeout := peerTimeout
 	if m.name != "" && member.Name == m.name {
-		limit = etcdTimeout
+		timeout = etcdTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit+m.extraTime)
+	ctx, cancel := context.WithTimeout(ctx, timeout+m.extraTime)
 	defer cancel()
 
 	var last error

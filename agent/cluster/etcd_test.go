@@ -21,12 +21,12 @@ import (
 
 func TestEtcdIsReadAndLearnerRemovedThroughServer(t *testing.T) {
 	p := etcdtest.NewCA(t)
-	etcd := etcdtest.Server(t, p)
+	etcd := etcdtest.StartServer(t, p)
 	s, want, srv := newGuest(t, func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script != k3s.EtcdFilesScript {
 			return 127
 		}
-		p.Files(c.Stdout)
+		p.PrintFiles(c.Stdout)
 		return 0
 	})
 	srv.Lock()

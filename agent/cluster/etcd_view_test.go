@@ -17,7 +17,7 @@ import (
 )
 
 // electingEtcd is an etcd in the middle of an election, which ends after the first status call.
-type electing struct {
+type electingEtcd struct {
 	etcdserverpb.UnimplementedMaintenanceServer
 	etcdserverpb.UnimplementedClusterServer
 	members []*etcdserverpb.Member
@@ -28,14 +28,14 @@ type electing struct {
 	leader uint64
 }
 
-func (e *electing) Status(context.Context, *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+func (e *electingEtcd) Status(context.Context, *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	defer e.once.Do(func() { close(e.asked) })
 	return &etcdserverpb.StatusResponse{Header: &etcdserverpb.ResponseHeader{MemberId: 1}, Leader: e.leader}, nil
 }
 
-func (e *electing) MemberList(ctx context.Context, req *etcdserverpb.MemberListRequest) (*etcdserverpb.MemberListResponse, error) {
+func (e *electingEtcd) MemberList(ctx context.Context, req *etcdserverpb.MemberListRequest) (*etcdserverpb.MemberListResponse, error) {
 	if req.GetLinearizable() {
 		select {
 		case <-e.asked:
@@ -99,7 +99,7 @@ func mustBeHealthy(t *testing.T, newEtcd func(members []*etcdserverpb.Member) fa
 func TestOtherEtcdMemberAtSameAddressDoesNotCount(t *testing.T) {
 	health := healthOf(t, func(members []*etcdserverpb.Member) fakeEtcd {
 		members[0].ID = 2
-		return &electing{asked: make(chan struct{}), members: members, leader: 1}
+		return &electingEtcd{asked: make(chan struct{}), members: members, leader: 1}
 	})
 	if !fact.IsNo(health) {
 		t.Errorf("health = %v, want no", health)
@@ -108,19 +108,19 @@ func TestOtherEtcdMemberAtSameAddressDoesNotCount(t *testing.T) {
 
 func TestEtcdMemberAskedDuringElectionIsHealthy(t *testing.T) {
 	mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
-		return &electing{asked: make(chan struct{}), members: members}
+		return &electingEtcd{asked: make(chan struct{}), members: members}
 	})
 }
 
 // slowEtcd is an etcd whose status call takes longer than delay. A call with a shorter timeout fails at once.
-type slow struct {
-	*electing
-	limit time.Duration
+type slowEtcd struct {
+	*electingEtcd
+	delay time.Duration
 }
 
-func (s slow) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
-	resp, err := s.electing.Status(ctx, req)
-	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= s.limit {
+func (s slowEtcd) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+	resp, err := s.electingEtcd.Status(ctx, req)
+	if deadline, _ := ctx.Deadline(); time.Until(deadline) <= s.delay {
 		return nil, context.DeadlineExceeded
 	}
 	return resp, err
@@ -129,7 +129,7 @@ func (s slow) Status(ctx context.Context, req *etcdserverpb.StatusRequest) (*etc
 func TestViewWaitsForASlowMemberThatTheQuorumNeeds(t *testing.T) {
 	for _, limit := range []time.Duration{peerTimeout, etcdTimeout} {
 		mustBeHealthy(t, func(members []*etcdserverpb.Member) fakeEtcd {
-			return slow{&electing{asked: make(chan struct{}), members: members, leader: 1}, limit}
+			return slowEtcd{&electingEtcd{asked: make(chan struct{}), members: members, leader: 1}, limit}
 		})
 	}
 }

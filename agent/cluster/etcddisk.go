@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	// metricsEvery is the time between two readings of etcd's metrics, which can have megabytes.
-	metricsEvery = 2 * time.Minute
-	// metricsRetry is the time after a failed attempt. A k3s that keeps dying answers only now and then.
-	metricsRetry = 20 * time.Second
-	// mostMetrics limits the bytes of one reading.
-	mostMetrics = 32 << 20
+	// metricsInterval is the time between two readings of etcd's metrics, which can have megabytes.
+	metricsInterval = 2 * time.Minute
+	// metricsRetryInterval is the time after a failed attempt. A k3s that keeps dying answers only now and then.
+	metricsRetryInterval = 20 * time.Second
+	// maxMetricsBytes limits the bytes of one reading.
+	maxMetricsBytes = 32 << 20
 )
 
 // dialer opens a connection from inside a guest.
@@ -29,8 +29,8 @@ type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // etcdDisks holds what is known about the disks of etcd members. The zero value is ready to use.
 type etcdDisks struct {
-	mu sync.Mutex
-	of map[string]etcdDisk // by diskKey
+	mu    sync.Mutex
+	byKey map[string]etcdDisk // by diskKey
 }
 
 type etcdDisk struct {
@@ -54,7 +54,7 @@ func (e *etcdDisks) refresh(ctx context.Context, key string, dial dialer, now ti
 		return
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), metricsRetry)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), metricsRetryInterval)
 		defer cancel()
 		if reading, err := readFsyncs(ctx, dial); err == nil { // otherwise the disk becomes unknown in time
 			e.record(key, reading, now)
@@ -66,28 +66,28 @@ func (e *etcdDisks) refresh(ctx context.Context, key string, dial dialer, now ti
 func (e *etcdDisks) claimReading(key string, now time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	d := e.of[key]
+	d := e.byKey[key]
 	if now.Sub(d.tried).Abs() < d.pause {
 		return false
 	}
-	if e.of == nil {
-		e.of = map[string]etcdDisk{}
+	if e.byKey == nil {
+		e.byKey = map[string]etcdDisk{}
 	}
-	e.of[key] = etcdDisk{d.EtcdDisk, now, metricsRetry}
+	e.byKey[key] = etcdDisk{d.EtcdDisk, now, metricsRetryInterval}
 	return true
 }
 
 func (e *etcdDisks) record(key string, reading k3s.Fsyncs, at time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.of[key] = etcdDisk{e.of[key].With(reading, at), at, metricsEvery}
+	e.byKey[key] = etcdDisk{e.byKey[key].WithReading(reading, at), at, metricsInterval}
 }
 
 // get returns nil if nothing recent is known.
 func (e *etcdDisks) get(key string, now time.Time) *homelabv1.EtcdDisk {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if d := e.of[key]; d.Known(now) {
+	if d := e.byKey[key]; d.Known(now) {
 		return &homelabv1.EtcdDisk{FsyncP99: durationpb.New(d.P99), Slow: d.Slow}
 	}
 	return nil
@@ -106,5 +106,5 @@ func readFsyncs(ctx context.Context, dial dialer) (k3s.Fsyncs, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	return k3s.ParseFsyncs(io.LimitReader(resp.Body, mostMetrics))
+	return k3s.ParseFsyncs(io.LimitReader(resp.Body, maxMetricsBytes))
 }

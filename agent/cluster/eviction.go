@@ -51,7 +51,7 @@ func (ev *eviction) run(ctx context.Context) (staying workload.RemainingPods, wh
 	}
 
 	s := ev.req.GetStep()
-	staying, why, err = ev.evictPods(ctx, ev.PodsAhead, staying)
+	staying, why, err = ev.evictPods(ctx, ev.PodsToEvictFirst, staying)
 	if ev.Outage.GetKeepsContainers() {
 		staying = workload.RemainingPods{} // the restart does not harm them
 	}
@@ -84,10 +84,10 @@ type finding struct {
 func (ev *eviction) pollCluster(ctx context.Context, timeout time.Duration, check func(context.Context, *workload.Cluster) finding) (last finding, err error) {
 	extra := ev.req.GetExtraTime().AsDuration()
 	deadline := workload.NewDeadline(time.Now(), timeout, extra)
-	onlyWaits := sync.OnceFunc(ev.emit.OnlyWaits) // Ctrl-C must end minutes of waiting, and a drain can stop between any two pods
+	onlyWaits := sync.OnceFunc(ev.emit.ReportOnlyWaiting) // Ctrl-C must end minutes of waiting, and a drain can stop between any two pods
 
-	err = ev.emit.Wait(ctx, step.Waiting{
-		Phase: "draining", Limit: timeout + extra + action.Slack,
+	err = ev.emit.Wait(ctx, step.Condition{
+		Phase: "draining", Timeout: timeout + extra + action.TimeoutMargin,
 		Check: func(ctx context.Context) (bool, string, error) {
 			c, err := ev.readCluster(ctx)
 			if err != nil {
@@ -103,14 +103,14 @@ func (ev *eviction) pollCluster(ctx context.Context, timeout time.Duration, chec
 			if last.done {
 				ev.current = c
 			}
-			if last.done || deadline.Left(time.Now()) <= 0 {
+			if last.done || deadline.Remaining(time.Now()) <= 0 {
 				return true, "", err
 			}
 			onlyWaits()
 			return false, last.text, nil
 		},
 		Soon: func() bool { return last.imminent },
-		Overdue: func(text string) error {
+		OnTimeout: func(text string) error {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "kubectl timed out: %s", text)
 		},
 	})
@@ -133,10 +133,10 @@ func (ev *eviction) readCluster(ctx context.Context) (*workload.Cluster, error) 
 // evictPods evicts the pods that pick returns, until only those in skipped are left or the timeout expires. It returns the
 // pods that stay, and why. It returns an error if they are unknown.
 func (ev *eviction) evictPods(
-	ctx context.Context, pick func(*workload.Cluster) workload.RemainingPods, givenUp workload.RemainingPods,
+	ctx context.Context, pick func(*workload.Cluster) workload.RemainingPods, skipped workload.RemainingPods,
 ) (staying workload.RemainingPods, why string, err error) {
 	_, err = ev.pollCluster(ctx, action.DrainTimeout(ev.req), func(ctx context.Context, c *workload.Cluster) finding {
-		ev.First = cmp.Or(ev.First, c)
+		ev.AfterCordon = cmp.Or(ev.AfterCordon, c)
 		paced := ev.paceReplicas(ctx, c) // a PodDisruptionBudget may allow a disruption by now
 		staying = pick(c)
 		why = staying.String()
@@ -152,7 +152,7 @@ func (ev *eviction) evictPods(
 			}
 			why += " (" + evicted.text + ")"
 		}
-		return finding{done: staying.Within(givenUp), underWay: staying.UnderWay, text: staying.String()}
+		return finding{done: staying.IsSubsetOf(skipped), underWay: staying.InProgress, text: staying.String()}
 	})
 	return staying, why + staying.Advice(), cmp.Or(err, ev.checkReplacements())
 }

@@ -20,29 +20,29 @@ import (
 )
 
 // fakeDeployment is a Deployment on the cordoned Node a, beside the Node b.
-type shop struct {
+type fakeDeployment struct {
 	here, there      int           // its replicas on a and on b
 	start, end       time.Duration // how long a pod needs to start and to terminate
 	grace            time.Duration
 	lateStart        time.Duration // of the replicas on b
 	replacementState string        // the state in which a replacement pod stays; empty if it gets Ready
-	returns          bool          // replacement pods tolerate the cordon
-	needs            int           // the pods that its budget needs; 0 for no budget
+	toleratesCordon  bool          // replacement pods tolerate the cordon
+	minAvailable     int           // the pods that its budget needs; 0 for no budget
 	a, b             string        // the states of the Nodes
 	unreachableFor   time.Duration // how long the API does not answer at first
 	webhook          bool          // a webhook denies all evictions
 	surges           bool          // it has a probe and a Service
 	staleTaint       time.Duration // how long b still has the taint of its cordon
 	sliceLag         time.Duration // until the EndpointSlice drops a pod
-	photos           bool          // a pod that cannot move runs beside it
+	hasPinnedPod     bool          // a pod that cannot move runs beside it
 
-	began         time.Time
-	pods          []*replica
-	lowest        int // the lowest number of Ready pods
-	taints        int
-	uncounted     int // the pods that have left the budget since its last status
-	lostRequests  bool
-	photosEvicted time.Time
+	began            time.Time
+	pods             []*replica
+	lowest           int // the lowest number of Ready pods
+	taints           int
+	uncounted        int // the pods that have left the budget since its last status
+	lostRequests     bool
+	pinnedPodEvicted time.Time
 }
 
 type replica struct {
@@ -56,19 +56,21 @@ func (r *replica) serves() bool {
 	return r.state == "" && r.evicted.IsZero() && r.isolated.IsZero() && !time.Now().Before(r.ready)
 }
 
-func (s *shop) add(node, state string, start time.Duration) {
+func (s *fakeDeployment) add(node, state string, start time.Duration) {
 	s.pods = append(s.pods, &replica{name: fmt.Sprint("shop-", len(s.pods)), node: node, state: state, ready: time.Now().Add(start)})
 }
 
-func (s *shop) isGone(r *replica) bool { return !r.evicted.IsZero() && time.Since(r.evicted) >= s.end }
+func (s *fakeDeployment) isGone(r *replica) bool {
+	return !r.evicted.IsZero() && time.Since(r.evicted) >= s.end
+}
 
-func (s *shop) readyCount() int {
+func (s *fakeDeployment) readyCount() int {
 	return len(slices.DeleteFunc(slices.Clone(s.pods), func(r *replica) bool { return !r.serves() }))
 }
 
 var errUnreachable = errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 
-func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload.Cluster, error) {
+func (s *fakeDeployment) read(context.Context, []*homelabv1.Workload, []string) (*workload.Cluster, error) {
 	if time.Since(s.began) < s.unreachableFor {
 		return nil, errUnreachable
 	}
@@ -89,7 +91,7 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 		}
 	}
 
-	if s.photos && s.photosEvicted.IsZero() {
+	if s.hasPinnedPod && s.pinnedPodEvicted.IsZero() {
 		c.Pods = append(c.Pods, wt.Pod("photos-1", "a", "spec: {nodeSelector: {kubernetes.io/hostname: a}}"))
 	}
 	if s.taints > 0 {
@@ -101,20 +103,20 @@ func (s *shop) read(context.Context, []*homelabv1.Workload, []string) (*workload
 	if s.surges {
 		wt.Expose(c, "shop", s.here+s.there)
 	}
-	if s.needs > 0 {
-		c.Budgets = []workload.Budget{wt.Budget("shop", s.needs, s.readyCount()+s.uncounted, s.here+s.there)}
+	if s.minAvailable > 0 {
+		c.Budgets = []workload.Budget{wt.Budget("shop", s.minAvailable, s.readyCount()+s.uncounted, s.here+s.there)}
 	}
 	return c, nil
 }
 
-func (s *shop) change(_ context.Context, changes ...workload.Change) (err error) {
+func (s *fakeDeployment) change(_ context.Context, changes ...workload.Change) (err error) {
 	for _, c := range changes {
 		err = errors.Join(err, s.apply(c))
 	}
 	return err
 }
 
-func (s *shop) apply(c workload.Change) error {
+func (s *fakeDeployment) apply(c workload.Change) error {
 	switch {
 	case time.Since(s.began) < s.unreachableFor:
 		return errUnreachable
@@ -127,7 +129,7 @@ func (s *shop) apply(c workload.Change) error {
 		s.uncounted = 0
 		return nil
 	case c.Name == "home/photos-1":
-		s.photosEvicted = time.Now()
+		s.pinnedPodEvicted = time.Now()
 		return nil
 	}
 
@@ -153,8 +155,8 @@ func (s *shop) apply(c workload.Change) error {
 	return nil
 }
 
-func (s *shop) evict(r *replica) {
-	if kept := s.needs > 0 && r.serves() && s.readyCount() <= s.needs; kept || !r.evicted.IsZero() {
+func (s *fakeDeployment) evict(r *replica) {
+	if kept := s.minAvailable > 0 && r.serves() && s.readyCount() <= s.minAvailable; kept || !r.evicted.IsZero() {
 		return
 	}
 	r.evicted = time.Now()
@@ -167,9 +169,9 @@ func (s *shop) evict(r *replica) {
 	}
 }
 
-func (s *shop) replace() {
+func (s *fakeDeployment) replace() {
 	switch {
-	case s.returns:
+	case s.toleratesCordon:
 		s.add("a", "", s.start)
 	case s.replacementState == wt.Unschedulable:
 		s.add("", s.replacementState, 0)
@@ -179,7 +181,7 @@ func (s *shop) replace() {
 }
 
 // drain drains Node a with the default timeouts, and returns the text of its messages.
-func (s *shop) drain(ctx context.Context, change func(*agentv1.RunRequest)) (said string, err error) {
+func (s *fakeDeployment) drain(ctx context.Context, change func(*agentv1.RunRequest)) (said string, err error) {
 	s.began = time.Now()
 	for range s.here {
 		s.add("a", "", 0)
@@ -222,42 +224,42 @@ func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 	itself := func(req *agentv1.RunRequest) { req.Step.Through = "a" }
 
 	for name, tc := range map[string]struct {
-		shop
+		fakeDeployment
 		request func(*agentv1.RunRequest)
 		takes   time.Duration
 		keeps   int // Ready pods, at least
 		says    string
 		fails   error
 	}{
-		"a replica stays on another Node":         {shop: shop{here: 1, there: 1, start: minute}, keeps: 1},
-		"one replica surges":                      {shop: shop{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 5*s, keeps: 1},
-		"the other Node is only just back":        {shop: shop{here: 1, surges: true, staleTaint: 15 * s}, takes: 20 * s, keeps: 1},
-		"a surge opens a budget":                  {shop: shop{here: 1, surges: true, needs: 1, start: minute}, takes: 65 * s, keeps: 1},
-		"a surge crashes":                         {shop: shop{here: 1, surges: true, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
-		"a surge has no room":                     {shop: shop{here: 1, surges: true, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
-		"a surge without room keeps a budget":     {shop: shop{here: 1, surges: true, needs: 1, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
-		"a webhook denies a surge":                {shop: shop{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "without waiting for replacements"},
-		"two replicas leave one by one":           {shop: shop{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
-		"three replicas keep their majority":      {shop: shop{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
-		"twenty replicas take two rounds":         {shop: shop{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
-		"a successor crashes":                     {shop: shop{here: 2, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
-		"a successor never gets Ready":            {shop: shop{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
-		"a successor has no room":                 {shop: shop{here: 2, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
-		"a Node of the same host is not cordoned": {shop: shop{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "is still schedulable", fails: errdefs.ErrRefused},
-		"no other Node is open":                   {shop: shop{here: 2, b: wt.Cordoned, replacementState: wt.Unschedulable}},
-		"successors tolerate the cordon":          {shop: shop{here: 2, returns: true, start: minute, end: s, grace: 30 * s}},
-		"a budget opens":                          {shop: shop{here: 1, there: 1, needs: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},
-		"a budget could open, and does not":       {shop: shop{here: 1, there: 1, needs: 1, lateStart: time.Hour}, takes: 11 * minute, keeps: 1, says: "Budget home/shop"},
-		"a budget never opens":                    {shop: shop{here: 2, needs: 2}, takes: minute, keeps: 2, says: "prevents the eviction of home/shop-0 and home/shop-1"},
-		"a budget needs the drained Node":         {shop: shop{here: 2, needs: 1, b: wt.Cordoned, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
-		"a pod needs 90 s to end":                 {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
-		"a pod outlasts its grace period":         {shop: shop{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
-		"a dead kubelet ends no pod":              {shop: shop{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
-		"an older controller has no extra time":   {shop: shop{here: 1, end: 90 * s, grace: 2 * minute}, request: olderController, takes: minute, says: "still terminating"},
-		"a webhook denies it":                     {shop: shop{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
-		"the API is silent for 20 s":              {shop: shop{here: 1, unreachableFor: 20 * s}, request: olderController, takes: 20 * s},
-		"the API stays silent":                    {shop: shop{here: 1, unreachableFor: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
-		"the only server awaits the successor":    {shop: shop{here: 1, start: minute}, request: itself, takes: minute},
+		"a replica stays on another Node":         {fakeDeployment: fakeDeployment{here: 1, there: 1, start: minute}, keeps: 1},
+		"one replica surges":                      {fakeDeployment: fakeDeployment{here: 1, surges: true, start: 5 * minute}, takes: 5*minute + 5*s, keeps: 1},
+		"the other Node is only just back":        {fakeDeployment: fakeDeployment{here: 1, surges: true, staleTaint: 15 * s}, takes: 20 * s, keeps: 1},
+		"a surge opens a budget":                  {fakeDeployment: fakeDeployment{here: 1, surges: true, minAvailable: 1, start: minute}, takes: 65 * s, keeps: 1},
+		"a surge crashes":                         {fakeDeployment: fakeDeployment{here: 1, surges: true, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a surge has no room":                     {fakeDeployment: fakeDeployment{here: 1, surges: true, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
+		"a surge without room keeps a budget":     {fakeDeployment: fakeDeployment{here: 1, surges: true, minAvailable: 1, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a webhook denies a surge":                {fakeDeployment: fakeDeployment{here: 1, surges: true, webhook: true}, takes: 3 * minute, keeps: 1, says: "without waiting for replacements"},
+		"two replicas leave one by one":           {fakeDeployment: fakeDeployment{here: 2, start: 5 * minute}, takes: 5 * minute, keeps: 1},
+		"three replicas keep their majority":      {fakeDeployment: fakeDeployment{here: 2, there: 1, start: minute}, takes: minute, keeps: 2},
+		"twenty replicas take two rounds":         {fakeDeployment: fakeDeployment{here: 20, start: minute}, takes: 2 * minute, keeps: 11},
+		"a successor crashes":                     {fakeDeployment: fakeDeployment{here: 2, replacementState: wt.Crashing}, takes: 2 * minute, keeps: 1, says: "CrashLoopBackOff", fails: errdefs.ErrRefused},
+		"a successor never gets Ready":            {fakeDeployment: fakeDeployment{here: 2, start: time.Hour}, takes: 12 * minute, keeps: 1, says: "hlctl resume home/shop", fails: errdefs.ErrRefused},
+		"a successor has no room":                 {fakeDeployment: fakeDeployment{here: 2, replacementState: wt.Unschedulable}, says: "Insufficient memory"},
+		"a Node of the same host is not cordoned": {fakeDeployment: fakeDeployment{here: 1, there: 1}, request: withB, takes: 2 * minute, keeps: 2, says: "is still schedulable", fails: errdefs.ErrRefused},
+		"no other Node is open":                   {fakeDeployment: fakeDeployment{here: 2, b: wt.Cordoned, replacementState: wt.Unschedulable}},
+		"successors tolerate the cordon":          {fakeDeployment: fakeDeployment{here: 2, toleratesCordon: true, start: minute, end: s, grace: 30 * s}},
+		"a budget opens":                          {fakeDeployment: fakeDeployment{here: 1, there: 1, minAvailable: 1, lateStart: 4 * minute}, takes: 4 * minute, keeps: 1},
+		"a budget could open, and does not":       {fakeDeployment: fakeDeployment{here: 1, there: 1, minAvailable: 1, lateStart: time.Hour}, takes: 11 * minute, keeps: 1, says: "Budget home/shop"},
+		"a budget never opens":                    {fakeDeployment: fakeDeployment{here: 2, minAvailable: 2}, takes: minute, keeps: 2, says: "prevents the eviction of home/shop-0 and home/shop-1"},
+		"a budget needs the drained Node":         {fakeDeployment: fakeDeployment{here: 2, minAvailable: 1, b: wt.Cordoned, replacementState: wt.Unschedulable}, takes: minute, keeps: 1, says: "Budget home/shop"},
+		"a pod needs 90 s to end":                 {fakeDeployment: fakeDeployment{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
+		"a pod outlasts its grace period":         {fakeDeployment: fakeDeployment{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
+		"a dead kubelet ends no pod":              {fakeDeployment: fakeDeployment{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
+		"an older controller has no extra time":   {fakeDeployment: fakeDeployment{here: 1, end: 90 * s, grace: 2 * minute}, request: olderController, takes: minute, says: "still terminating"},
+		"a webhook denies it":                     {fakeDeployment: fakeDeployment{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
+		"the API is silent for 20 s":              {fakeDeployment: fakeDeployment{here: 1, unreachableFor: 20 * s}, request: olderController, takes: 20 * s},
+		"the API stays silent":                    {fakeDeployment: fakeDeployment{here: 1, unreachableFor: time.Hour}, request: olderController, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
+		"the only server awaits the successor":    {fakeDeployment: fakeDeployment{here: 1, start: minute}, request: itself, takes: minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -281,14 +283,14 @@ func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 }
 
 func TestDrainLosesNoRequestOfAStatelessApplication(t *testing.T) {
-	for name, s := range map[string]shop{
+	for name, s := range map[string]fakeDeployment{
 		"one replica":                   {here: 1},
 		"two replicas apart":            {here: 1, there: 1},
 		"two replicas together":         {here: 2},
 		"seven replicas":                {here: 7},
-		"a budget that needs them all":  {here: 2, needs: 2},
+		"a budget that needs them all":  {here: 2, minAvailable: 2},
 		"no room for a second replica":  {here: 1, there: 1, replacementState: wt.Unschedulable},
-		"a budget that opens later":     {here: 1, there: 1, needs: 2, lateStart: 20 * time.Second},
+		"a budget that opens later":     {here: 1, there: 1, minAvailable: 2, lateStart: 20 * time.Second},
 		"an EndpointSlice that is late": {here: 1, sliceLag: time.Minute},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -317,14 +319,14 @@ func TestDrainKeepsAPodThatCannotMoveUntilTheEnd(t *testing.T) {
 		"only k3s restarts": {request: func(req *agentv1.RunRequest) { req.Outage.KeepsContainers = true }},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := &shop{here: 1, needs: 1, photos: true}
+			s := &fakeDeployment{here: 1, minAvailable: 1, hasPinnedPod: true}
 			if _, err := s.drain(t.Context(), tc.request); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			if evicted := !s.photosEvicted.IsZero(); evicted != tc.evicted {
+			if evicted := !s.pinnedPodEvicted.IsZero(); evicted != tc.evicted {
 				t.Errorf("%s: evicted = %t, want %t", name, evicted, tc.evicted)
 			}
-			if down := time.Since(s.photosEvicted); tc.evicted && down > time.Second {
+			if down := time.Since(s.pinnedPodEvicted); tc.evicted && down > time.Second {
 				t.Errorf("%s: the drain went on for %v after the eviction, want at most a second", name, down)
 			}
 		})
@@ -333,7 +335,7 @@ func TestDrainKeepsAPodThatCannotMoveUntilTheEnd(t *testing.T) {
 
 func TestAbandonedMoveReturnsThePodToItsServices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shop{here: 1, surges: true, sliceLag: time.Hour}
+		s := &fakeDeployment{here: 1, surges: true, sliceLag: time.Hour}
 		if _, err := s.drain(t.Context(), nil); !errors.Is(err, errdefs.ErrRefused) {
 			t.Fatalf("drain: got %v, want a refusal", err)
 		}
@@ -347,14 +349,14 @@ func TestAbandonedMoveReturnsThePodToItsServices(t *testing.T) {
 
 // failingAfterChange is an API that stops responding after its first change.
 type failingAfterChange struct {
-	*shop
+	*fakeDeployment
 	changed     bool
 	failedReads int
 }
 
 func (api *failingAfterChange) change(ctx context.Context, changes ...workload.Change) error {
 	api.changed = api.changed || len(changes) > 0
-	return api.shop.change(ctx, changes...)
+	return api.fakeDeployment.change(ctx, changes...)
 }
 
 func (api *failingAfterChange) read(ctx context.Context, moved []*homelabv1.Workload, away []string) (*workload.Cluster, error) {
@@ -362,12 +364,12 @@ func (api *failingAfterChange) read(ctx context.Context, moved []*homelabv1.Work
 		api.failedReads++
 		return nil, errUnreachable
 	}
-	return api.shop.read(ctx, moved, away)
+	return api.fakeDeployment.read(ctx, moved, away)
 }
 
 func TestDrainBacksOffWhileTheAPIDoesNotRespond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := &failingAfterChange{shop: &shop{}}
+		api := &failingAfterChange{fakeDeployment: &fakeDeployment{}}
 		api.add("a", "", 0)
 		req := &agentv1.RunRequest{Step: &homelabv1.Step{Guest: "a", Through: "b"}, Member: &homelabv1.MemberRef{Node: "a"}}
 

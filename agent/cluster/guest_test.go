@@ -39,7 +39,7 @@ func newGuest(t *testing.T, run func(sshtest.Command) int) (*Steps, *homelabv1.G
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := sshtest.Start(t, guesttest.Parse(t, key.Private))
+	srv := sshtest.Start(t, guesttest.ParseKey(t, key.Private))
 	srv.Lock()
 	defer srv.Unlock()
 	srv.User, srv.Authorized, srv.Run = "ubuntu", []ssh.PublicKey{keys.Agent().PublicKey()}, run

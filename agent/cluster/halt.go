@@ -26,9 +26,9 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err != nil {
 		return nil, err
 	}
-	member := pods.Of(sh, e, "halting")
+	node := pods.NewNode(sh, e, "halting")
 	if len(running) > 0 {
-		member.NotePriorities(ctx)
+		node.SavePriorities(ctx)
 	}
 	if req.GetStep().GetLeavesFirst() && slices.Contains(running, k3s.Server) {
 		if err := leaveEtcdBeforeStop(ctx, sh, e); err != nil {
@@ -51,7 +51,7 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err := releaseVIP(ctx, sh, e); err != nil {
 		return nil, err
 	}
-	if err := member.EndApplications(ctx); err != nil {
+	if err := node.StopApplications(ctx); err != nil {
 		return nil, err
 	}
 	if len(running) == 0 {
@@ -70,10 +70,10 @@ func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 }
 
 // stopUnit stops and disables the unit of a role.
-func stopUnit(ctx context.Context, sh *guest.Shell, role k3s.Role, e step.Emit) (stopped k3s.Stopped, err error) {
+func stopUnit(ctx context.Context, sh *guest.Shell, role k3s.Role, e step.Emit) (stopped k3s.StopResult, err error) {
 	err = e.Call(step.CallGuest, []string{"stop", role.Unit()}, func() (int, error) {
 		res, err := sh.Run(ctx, k3s.StopScript(role), nil)
-		stopped = k3s.ParseStopped(res.Stdout, false)
+		stopped = k3s.ParseStopResult(res.Stdout, false)
 		return res.Exit, err
 	})
 	return stopped, err
@@ -92,7 +92,7 @@ func rolesNotHalted(ctx context.Context, sh *guest.Shell) ([]k3s.Role, error) {
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 		}
-		if !u.Halted() {
+		if !u.IsStoppedAndDisabled() {
 			out = append(out, role)
 		}
 	}

@@ -17,15 +17,15 @@ import (
 // inspectVMTimeout is the timeout for reading the k3s of one VM, and maxParallelInspections the number of VMs that are read in
 // parallel. Each costs a qm process on the host.
 const (
-	inspectVMTimeout = 30 * time.Second
-	inspectedAtOnce  = 4
+	inspectVMTimeout       = 30 * time.Second
+	maxParallelInspections = 4
 )
 
 // InspectVMs reads the k3s in VMs that need not be guests, through their guest agents. It changes nothing in them.
 func (i *Inspector) InspectVMs(ctx context.Context, vmids []int32) map[int32]*homelabv1.K3SLook {
 	var mu sync.Mutex
 	var all errgroup.Group
-	all.SetLimit(inspectedAtOnce)
+	all.SetLimit(maxParallelInspections)
 
 	found := map[int32]*homelabv1.K3SLook{}
 	for _, vmid := range vmids {
@@ -48,7 +48,7 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 	ctx, cancel := context.WithTimeout(ctx, inspectVMTimeout)
 	defer cancel()
 
-	vm, _, err := i.Guests.At(ctx, vmid)
+	vm, _, err := i.Guests.FindAnyVM(ctx, vmid)
 	switch {
 	case err != nil:
 		return nil, err

@@ -21,10 +21,10 @@ import (
 // installer puts the files of k3s into a guest and runs the install script, for a join or an update.
 type installer struct {
 	*k3sUnit
-	k3s     *homelabv1.K3SWant
-	sources hostSources
-	release *releaseCopier
-	until   time.Time // deadline from the Spec's timeouts.join
+	k3s      *homelabv1.K3SWant
+	sources  hostSources
+	release  *releaseCopier
+	deadline time.Time // deadline from the Spec's timeouts.join
 	// installed is true if the guest has the wanted version already.
 	installed bool
 	// keptInstallation is true if the guest has kept its installation when the cluster's state was removed.
@@ -36,12 +36,14 @@ type installer struct {
 func (s *Steps) newInstaller(u *k3sUnit, req *agentv1.RunRequest) *installer {
 	return &installer{
 		k3sUnit: u, k3s: req.GetK3S(), sources: s.sources(req), release: s.newReleaseCopier(u.session, req),
-		until: time.Now().Add(action.JoinTimeout(u.want)),
+		deadline: time.Now().Add(action.JoinTimeout(u.want)),
 	}
 }
 
 // timeForChecks returns how long a node may take to become healthy after the install script.
-func (i *installer) timeForChecks() time.Duration { return max(time.Until(i.until), i.reservedTime()) }
+func (i *installer) timeForChecks() time.Duration {
+	return max(time.Until(i.deadline), i.reservedTime())
+}
 
 // reservedTime returns the part of the join timeout that is set aside for diagnosing a failure and for
 // the checks after the install script.
@@ -104,9 +106,9 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 	if err != nil {
 		return k3s.Failure{}, errdefs.Errorf(errdefs.ErrInvalid, "%w", err)
 	}
-	limit := time.Until(i.until) - i.reservedTime()
-	if limit < time.Second {
-		return k3s.Failure{}, step.OverdueError("timed out (timeouts.join)")
+	timeout := time.Until(i.deadline) - i.reservedTime()
+	if timeout < time.Second {
+		return k3s.Failure{}, step.TimeoutError("timed out (timeouts.join)")
 	}
 
 	skip := i.release.downloadsToSkip()
@@ -117,13 +119,13 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 		start = k3s.StartBySystemctl
 	}
 	script := k3s.InstallScript(k3s.Install{
-		Role: i.role, Version: version, Timeout: limit, Skip: skip,
+		Role: i.role, Version: version, Timeout: timeout, Skip: skip,
 		Releases: i.k3s.GetReleases(), Start: start, Proxy: i.want.GetProxy(), KeepsUnit: i.keptInstallation,
 	})
 
-	var in k3s.Installed
+	var in k3s.InstallResult
 	err = i.e.Call(step.CallGuest, []string{"install", string(i.role), version.String()}, func() (int, error) {
-		res, err := i.runWithProgress(ctx, limit, script)
+		res, err := i.runWithProgress(ctx, timeout, script)
 		in = k3s.ParseInstall(res.Stdout)
 		return max(in.Exit, 0), err
 	})
@@ -134,10 +136,10 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 		return k3s.Failure{}, nil
 	}
 
-	why := k3s.Classify(in.Output+"\n"+in.Journal, i.failureContext())
+	why := k3s.ClassifyFailure(in.Output+"\n"+in.Journal, i.failureContext())
 	switch {
 	case in.TimedOut:
-		return why, step.Overduef("k3s was not ready within %s: %s", limit.Round(time.Second), why)
+		return why, step.Timeoutf("k3s was not ready within %s: %s", timeout.Round(time.Second), why)
 	case in.Exit < 0:
 		return why, errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", in.Reason, why)
 	}
@@ -150,7 +152,7 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 
 // runWithProgress runs the install script. Meanwhile it reports the stages of the join, and promotes
 // the learner.
-func (i *installer) runWithProgress(ctx context.Context, limit time.Duration, script string) (guest.Result, error) {
+func (i *installer) runWithProgress(ctx context.Context, timeout time.Duration, script string) (guest.Result, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var res guest.Result
@@ -168,8 +170,8 @@ func (i *installer) runWithProgress(ctx context.Context, limit time.Duration, sc
 			m.close()
 		}
 	}()
-	err := i.e.Wait(ctx, step.Waiting{
-		Phase: i.phase, Limit: limit + i.reservedTime()/2, Wake: ended, Pause: step.ShortPoll,
+	err := i.e.Wait(ctx, step.Condition{
+		Phase: i.phase, Timeout: timeout + i.reservedTime()/2, Wake: ended, Pause: step.ShortPoll,
 		Soon: func() bool { return m != nil && stage == stageStarting && i.newNode },
 		Check: func(ctx context.Context) (bool, string, error) {
 			select {
@@ -180,7 +182,7 @@ func (i *installer) runWithProgress(ctx context.Context, limit time.Duration, sc
 				return false, stage, nil
 			}
 		},
-		Overdue: func(text string) error {
+		OnTimeout: func(text string) error {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "the install script timed out: %s", text)
 		},
 	})

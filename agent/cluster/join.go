@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// joining makes one guest a node: it finds out what the guest has of k3s, and then installs, repairs or only waits.
-type joining struct {
+// joiner makes one guest a node: it finds out what the guest has of k3s, and then installs, repairs or only waits.
+type joiner struct {
 	*k3sUnit
 	installer *installer
 	health    *nodeCheck
@@ -46,23 +46,23 @@ type joining struct {
 // that it does not continue unnoticed. A healthy server then removes the learner (see
 // RemoveLearner).
 func (s *Steps) join(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	j, err := s.newJoining(req, e, false)
+	j, err := s.newJoiner(req, e, false)
 	if err != nil {
 		return nil, err
 	}
-	return j.enter(ctx)
+	return j.enterCluster(ctx)
 }
 
-// start creates a new cluster on its first server. Otherwise it works like join.
-func (s *Steps) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	j, err := s.newJoining(req, e, true)
+// initCluster creates a new cluster on its first server. Otherwise it works like join.
+func (s *Steps) initCluster(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	j, err := s.newJoiner(req, e, true)
 	if err != nil {
 		return nil, err
 	}
-	return j.enter(ctx)
+	return j.enterCluster(ctx)
 }
 
-func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
+func (j *joiner) enterCluster(ctx context.Context) (*agentv1.StepResult, error) {
 	if err := j.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -107,7 +107,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		}
 	}
 	if j.from != nil && !j.from.keepsPasswords {
-		if err := j.run(ctx, "forget", k3s.ForgetPasswordsScript(j.want.GetNodeName())); err != nil {
+		if err := j.run(ctx, "forget", k3s.DeleteNodePasswordsScript(j.want.GetNodeName())); err != nil {
 			return nil, err
 		}
 	}
@@ -115,7 +115,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 		if _, err := runChecked(ctx, j.sh, "finish the join", k3s.MarkRejoinedScript, nil); err != nil {
 			return nil, err
 		}
-		if err := j.marker.write(ctx, asMember); err != nil {
+		if err := j.marker.write(ctx, asNode); err != nil {
 			return nil, err
 		}
 	}
@@ -140,7 +140,7 @@ func (j *joining) enter(ctx context.Context) (*agentv1.StepResult, error) {
 }
 
 // becomeNode removes an older k3s, installs the wanted one, and waits until the guest is a healthy node.
-func (j *joining) becomeNode(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) becomeNode(ctx context.Context, p k3s.Probe) error {
 	if j.cannotReachEtcd() && errdefs.IsUnknown(j.sh.SSHError()) {
 		return fmt.Errorf("a server cannot join without SSH: %w", j.sh.SSHError())
 	}
@@ -171,12 +171,12 @@ func (j *joining) becomeNode(ctx context.Context, p k3s.Probe) error {
 	return nil
 }
 
-func (s *Steps) newJoining(req *agentv1.RunRequest, e step.Emit, init bool) (*joining, error) {
+func (s *Steps) newJoiner(req *agentv1.RunRequest, e step.Emit, init bool) (*joiner, error) {
 	if err := checkK3sRequest(req, init); err != nil {
 		return nil, err
 	}
 	u := s.newUnit(req, e, "joining")
-	return &joining{
+	return &joiner{
 		k3sUnit: u, installer: s.newInstaller(u, req), health: &nodeCheck{k3sUnit: u, k3s: req.GetK3S()}, marker: joinMarker{unit: u},
 		hostReady: s.checkHostReady, k3s: req.GetK3S(), token: tokenOf(req), init: init, returning: !init && namesNoCluster(req),
 		returningTaints: req.GetReturningTaints(),
@@ -232,7 +232,7 @@ func checkK3sRequest(req *agentv1.RunRequest, init bool) error {
 
 // isNode reports whether the guest is already a node. It refuses a guest with a k3s
 // installation that is not ours.
-func (j *joining) isNode(ctx context.Context, p k3s.Probe) (in bool, err error) {
+func (j *joiner) isNode(ctx context.Context, p k3s.Probe) (in bool, err error) {
 	for _, r := range []struct {
 		known  bool
 		reason string
@@ -278,7 +278,7 @@ func (j *joining) isNode(ctx context.Context, p k3s.Probe) (in bool, err error) 
 			return false, err
 		}
 		j.marker.began = err == nil && got == j.k3s.GetCaHash()
-		was = j.marker.began && (word == "" || p.Installation.Foreign()) // the guest joined before we adopted it
+		was = j.marker.began && (word == "" || p.Installation.IsForeign()) // the guest joined before we adopted it
 	}
 
 	if was && !j.init {
@@ -330,7 +330,7 @@ func (j *joining) isNode(ctx context.Context, p k3s.Probe) (in bool, err error) 
 // requires an uninstall script, no server data, no running or starting unit and no pod volumes. The
 // installation must also not come from this guest's own join. Anything else may be the only copy of
 // a cluster, or somebody's work.
-func (j *joining) findOlderK3s(ctx context.Context, p k3s.Probe, word string) error {
+func (j *joiner) findOlderK3s(ctx context.Context, p k3s.Probe, word string) error {
 	runs := isUnitActive(p, k3s.Server) || isUnitActive(p, k3s.Agent)
 	fromOwnJoin := strings.HasPrefix(word, j.want.GetIdentity().GetMark())
 	if p.ServerData.Value || runs || fromOwnJoin {
@@ -359,15 +359,15 @@ func (j *joining) findOlderK3s(ctx context.Context, p k3s.Probe, word string) er
 
 // awaitHealthyNode waits until the guest is a healthy node. A former node's k3s may keep crashing meanwhile, because it
 // may only be missing the other servers.
-func (j *joining) awaitHealthyNode(ctx context.Context, limit time.Duration) error {
-	return j.health.awaitHealthy(ctx, limit, j.marker.joined || j.returning)
+func (j *joiner) awaitHealthyNode(ctx context.Context, timeout time.Duration) error {
+	return j.health.awaitHealthy(ctx, timeout, j.marker.joined || j.returning)
 }
 
 // awaitStartingNode waits for a node whose k3s is starting with its existing data. A server may need a
 // quorum, and so wait for other servers to start.
-func (j *joining) awaitStartingNode(ctx context.Context) error {
-	j.e.OnlyWaits()
-	err := j.awaitHealthyNode(ctx, time.Until(j.installer.until))
+func (j *joiner) awaitStartingNode(ctx context.Context) error {
+	j.e.ReportOnlyWaiting()
+	err := j.awaitHealthyNode(ctx, time.Until(j.installer.deadline))
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -380,7 +380,7 @@ func (j *joining) awaitStartingNode(ctx context.Context) error {
 
 // awaitForeignK3s waits for a node whose k3s another tool has installed, and starts that k3s if needed. An installation
 // would lose the settings that the Spec lacks, also after a takeover.
-func (j *joining) awaitForeignK3s(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) awaitForeignK3s(ctx context.Context, p k3s.Probe) error {
 	j.health.keepsVersion = true
 	why, _ := j.readLoggedFailure(ctx)
 	stopped := !isUnitActive(p, j.role) && !isStarting(p, j.role)
@@ -396,7 +396,7 @@ func (j *joining) awaitForeignK3s(ctx context.Context, p k3s.Probe) error {
 // awaitRecovery gives a running node time to become healthy, for example after a boot, before k3s
 // is reinstalled and restarted. It does not restart an etcd voter unless k3s keeps crashing,
 // because the cluster would lose that vote for a while.
-func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
+func (j *joiner) awaitRecovery(ctx context.Context) (in bool, err error) {
 	voter, _ := j.isVoter(ctx)
 	if !voter {
 		if j.awaitHealthyNode(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
@@ -407,7 +407,7 @@ func (j *joining) awaitRecovery(ctx context.Context) (in bool, err error) {
 	if !voter {
 		return false, ctx.Err()
 	}
-	if err := j.awaitHealthyNode(ctx, time.Until(j.installer.until)); !errors.Is(err, errKeepsEnding) {
+	if err := j.awaitHealthyNode(ctx, time.Until(j.installer.deadline)); !errors.Is(err, errCrashLoop) {
 		return true, err
 	}
 	return false, nil // the join never finished, and the Spec may have been corrected since

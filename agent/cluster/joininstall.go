@@ -18,15 +18,15 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// worthTrying is the minimum time that must remain to start a second attempt.
-const worthTrying = 30 * time.Second
+// minRetryTime is the minimum time that must remain to start a second attempt.
+const minRetryTime = 30 * time.Second
 
 // install writes k3s's files and runs the install script. It first retries with the data that an
 // earlier attempt left. If that fails, and the guest was a learner (since removed from etcd) or
 // logs that the cluster removed it, install cleans the guest and joins once
 // more. It never cleans a guest that has finished a join or that starts the cluster, because its data
 // may be the cluster's only copy.
-func (j *joining) install(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) install(ctx context.Context, p k3s.Probe) error {
 	j.installer.newNode = !j.marker.joined
 	for attempt := 1; ; attempt++ {
 		if err := j.writeFiles(ctx, p); err != nil {
@@ -50,7 +50,7 @@ func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 		if cerr := j.removeLeftovers(ctx, j.role); cerr != nil {
 			return errors.Join(err, cerr)
 		}
-		if attempt > 1 || time.Until(j.installer.until) < worthTrying {
+		if attempt > 1 || time.Until(j.installer.deadline) < minRetryTime {
 			return err
 		}
 	}
@@ -58,7 +58,7 @@ func (j *joining) install(ctx context.Context, p k3s.Probe) error {
 
 // writeFiles writes all files before the install script runs, so that the script's command line
 // needs only the role.
-func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) writeFiles(ctx context.Context, p k3s.Probe) error {
 	config, err := j.renderConfig(ctx, p)
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (j *joining) writeFiles(ctx context.Context, p k3s.Probe) error {
 
 // tokenText returns the content for the token file; an empty value leaves the file unchanged. The
 // first server gets a random password only once, because k3s encrypts its bootstrap data with it.
-func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
+func (j *joiner) tokenText(ctx context.Context) (k3s.Secret, error) {
 	if !j.init || j.from != nil {
 		return j.token, nil
 	}
@@ -141,7 +141,7 @@ func (j *joining) tokenText(ctx context.Context) (k3s.Secret, error) {
 
 // abortJoin stops the k3s unit after a failed join, and returns the failure. It leaves an etcd voter
 // running, because the cluster would lose that vote.
-func (j *joining) abortJoin(ctx context.Context, cause error) error {
+func (j *joiner) abortJoin(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
@@ -156,7 +156,7 @@ func (j *joining) abortJoin(ctx context.Context, cause error) error {
 		return fmt.Errorf("%w; k3s is left running, because this server counts towards the etcd quorum", cause)
 	}
 
-	var stopped k3s.Stopped
+	var stopped k3s.StopResult
 	err := j.retryWhileUnknown(ctx, func(ctx context.Context) (err error) {
 		stopped, err = stopUnit(ctx, j.sh, j.role, j.e)
 		return err
@@ -179,12 +179,12 @@ func (j *joining) abortJoin(ctx context.Context, cause error) error {
 
 // removeLeftovers removes the remains of a node that the cluster has removed, or of an older k3s without
 // valuable data.
-func (j *joining) removeLeftovers(ctx context.Context, role k3s.Role) error {
+func (j *joiner) removeLeftovers(ctx context.Context, role k3s.Role) error {
 	j.progress("cleaning up after an earlier attempt")
 	if _, err := j.sh.Run(ctx, k3s.StopUnitsScript, nil); err != nil {
 		return err
 	}
-	if err := pods.Of(j.sh, j.e, "joining").EndAll(ctx); err != nil {
+	if err := pods.NewNode(j.sh, j.e, "joining").StopAll(ctx); err != nil {
 		return err
 	}
 

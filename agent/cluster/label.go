@@ -19,18 +19,18 @@ func (s *Steps) label(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 
 	node := req.GetMember().GetNode()
 	if req.GetOthersCordon() {
-		if err := runOnNode(ctx, sh, e, "cordon", node, k3s.OthersCordonScript(node)); err != nil {
+		if err := runOnNode(ctx, sh, e, "cordon", node, k3s.ManualCordonScript(node)); err != nil {
 			return nil, err
 		}
 	}
 
-	changes := map[setting.Key][]k3s.Setting{}
+	changes := map[setting.Key][]k3s.SettingChange{}
 	for _, annotation := range req.GetNodeAnnotations() {
-		changes["annotations"] = append(changes["annotations"], k3s.Setting{To: annotation})
+		changes["annotations"] = append(changes["annotations"], k3s.SettingChange{To: annotation})
 	}
 	for _, c := range req.GetStep().GetChanges() {
 		key := setting.Parse(c).Key
-		changes[key] = append(changes[key], k3s.Setting{From: c.GetFrom(), To: c.GetTo()})
+		changes[key] = append(changes[key], k3s.SettingChange{From: c.GetFrom(), To: c.GetTo()})
 	}
 
 	// Taints come last, because their change may let pods onto the Node.

@@ -81,7 +81,7 @@ func findMembership(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) (b membersh
 	}
 
 	for _, m := range v.GetMembers() {
-		name := k3s.EtcdMemberOf(m.GetName(), ref.GetNode())
+		name := k3s.IsEtcdMemberOf(m.GetName(), ref.GetNode())
 		at := hasPeerAddress(m.GetPeerUrls(), ref.GetAddresses()...)
 		switch {
 		case ref.GetEtcdId() != "" && m.GetId() == strings.ToLower(ref.GetEtcdId()):
@@ -123,9 +123,9 @@ func checkStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact 
 	b, err := findMembership(v, ref)
 	switch {
 	case errors.Is(err, errdefs.ErrUnavailable):
-		return fact.Unknown(remediation.TextOf(err).Fact())
+		return fact.Unknown(remediation.TextOf(err).WithoutFixes())
 	case err != nil:
-		return fact.No(remediation.TextOf(err).Fact())
+		return fact.No(remediation.TextOf(err).WithoutFixes())
 	case b.leaving == nil || b.leaving.GetLearner():
 		return fact.Yes("the node does not count towards the etcd quorum")
 	}
@@ -135,7 +135,7 @@ func checkStop(v *homelabv1.EtcdView, ref *homelabv1.MemberRef) *homelabv1.Fact 
 		return fact.Yes(why)
 	}
 	if doubt := unknownIfUnreachable(v, b.leaving, nil); doubt != nil {
-		return fact.Unknown(remediation.TextOf(doubt).Fact())
+		return fact.Unknown(remediation.TextOf(doubt).WithoutFixes())
 	}
 	return fact.No(why)
 }
@@ -243,10 +243,10 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		e.Progress("leaving", "deleting Node object "+node.Name)
 		// If the server held the lease kube-system/k3s, its Node is deleted only after another server takes the lease. That was
 		// seen to take up to 46 s. The finalizer may finish after kubectl's timeout, so check the Node instead of the exit code.
-		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, wait.Patience))
-		if now, lookErr := readK3sNode(ctx, sh, ref); lookErr != nil || now != nil {
+		err := runOnNode(ctx, sh, e, "delete", node.Name, k3s.DeleteNodeScript(node.Name, wait.UnreachableTimeout))
+		if now, readErr := readK3sNode(ctx, sh, ref); readErr != nil || now != nil {
 			return nil, errdefs.Unknownf("cannot confirm that Node object %s was deleted (%v); %v",
-				node.Name, cmp.Or(err, lookErr, errStillThere), remediation.K3sStatus.See())
+				node.Name, cmp.Or(err, readErr, errStillExists), remediation.K3sStatus.See())
 		}
 		removed = append(removed, "Node object "+node.Name)
 		// Deleting the Node usually deletes its password too.
@@ -272,7 +272,7 @@ func (s *Steps) leave(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	return step.Done(true, "removed %s", strings.Join(removed, ", ")), nil
 }
 
-var errStillThere = errors.New("it still exists")
+var errStillExists = errors.New("it still exists")
 
 // removeMember checks the quorum once more and removes the guest's etcd member. what describes the
 // removed member, or is "" if there was none. m is nil on SQLite.
@@ -303,15 +303,15 @@ func (m *etcdMember) removeMember(ctx context.Context, ref *homelabv1.MemberRef,
 // although all servers answer.
 func retryWhileUnhealthy(ctx context.Context, e step.Emit, remove func() error) error {
 	var err error
-	return e.Wait(ctx, step.Waiting{
-		Phase: "leaving", Limit: wait.Patience,
+	return e.Wait(ctx, step.Condition{
+		Phase: "leaving", Timeout: wait.UnreachableTimeout,
 		Check: func(context.Context) (bool, string, error) {
 			if err = remove(); errors.Is(err, rpctypes.ErrUnhealthy) {
 				return false, "waiting for etcd to allow the removal (a server may have just started)", nil
 			}
 			return true, "", err
 		},
-		Overdue: func(string) error { return err },
+		OnTimeout: func(string) error { return err },
 	})
 }
 
@@ -416,7 +416,7 @@ func (m *etcdMember) checkRemoved(ctx context.Context, sh *guest.Shell, req *age
 			return err
 		}
 		for _, one := range list.Members {
-			if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.EtcdMemberOf(one.Name, ref.GetNode()) {
+			if fmt.Sprintf("%x", one.ID) == strings.ToLower(ref.GetEtcdId()) || k3s.IsEtcdMemberOf(one.Name, ref.GetNode()) {
 				return errdefs.Errorf(errdefs.ErrUnavailable, "etcd member %s still exists; %v", one.Name, remediation.K3sMembers.See())
 			}
 		}

@@ -219,7 +219,7 @@ func TestRemovalWaitsUntilEtcdHasSettled(t *testing.T) {
 		want         string
 	}{
 		"settles":       {refusal: unhealthy, lasts: 5 * time.Second, waits: 5 * time.Second, want: ""},
-		"never settles": {refusal: unhealthy, lasts: time.Hour, waits: wait.Patience, want: unhealthy.Error()},
+		"never settles": {refusal: unhealthy, lasts: time.Hour, waits: wait.UnreachableTimeout, want: unhealthy.Error()},
 		"another error": {refusal: other, lasts: 5 * time.Second, waits: 0, want: other.Error()},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -11,35 +11,35 @@ import (
 )
 
 const (
-	// loginAge is how long observations reuse one SSH connection. A login takes seconds on a slow
+	// maxLoginAge is how long observations reuse one SSH connection. A login takes seconds on a slow
 	// guest, and writes to its journal. The price is that a guest that stops accepting new logins
 	// is noticed up to this much later.
-	loginAge = 10 * time.Minute
+	maxLoginAge = 10 * time.Minute
 	// loginGrace is how long a replaced connection stays open for the observations that still use
 	// it.
 	loginGrace = 2 * slowCheckTimeout
 )
 
-// logins caches the SSH connections for observations. The zero value is ready to use.
-type logins struct {
-	mu sync.Mutex
-	of map[string]*login // by the VM's uuid
+// loginCache caches the SSH connections for observations. The zero value is ready to use.
+type loginCache struct {
+	mu     sync.Mutex
+	byUUID map[string]*login // by the VM's uuid
 }
 
 type login struct {
-	sh     *guest.Shell
-	target string
-	at     time.Time
-	closes *time.Timer
+	sh         *guest.Shell
+	target     string
+	at         time.Time
+	closeTimer *time.Timer
 }
 
 // open returns a cached or new connection to a guest. The connection closes itself when it expires.
-func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Target) (*guest.Shell, error) {
+func (l *loginCache) open(ctx context.Context, id *homelabv1.Identity, t guest.Target) (*guest.Shell, error) {
 	target := fmt.Sprint(t.User, t.Addresses, t.HostKeys)
 	l.mu.Lock()
-	last := l.of[id.GetUuid()]
+	last := l.byUUID[id.GetUuid()]
 	l.mu.Unlock()
-	if last != nil && last.target == target && time.Since(last.at) < loginAge && last.sh.Conn().Alive() {
+	if last != nil && last.target == target && time.Since(last.at) < maxLoginAge && last.sh.Conn().IsAlive() {
 		return last.sh, nil
 	}
 
@@ -49,21 +49,21 @@ func (l *logins) open(ctx context.Context, id *homelabv1.Identity, t guest.Targe
 		return nil, err
 	}
 
-	sh.Keep()
-	closes := time.AfterFunc(loginAge+loginGrace, func() { _ = sh.Close() })
-	l.replace(id, &login{sh: sh, target: target, at: time.Now(), closes: closes})
+	sh.EnableReuse()
+	closes := time.AfterFunc(maxLoginAge+loginGrace, func() { _ = sh.Close() })
+	l.replace(id, &login{sh: sh, target: target, at: time.Now(), closeTimer: closes})
 	return sh, nil
 }
 
 // replace sets the guest's cached connection to next, which may be nil.
-func (l *logins) replace(id *homelabv1.Identity, next *login) {
+func (l *loginCache) replace(id *homelabv1.Identity, next *login) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if last := l.of[id.GetUuid()]; last != nil {
-		last.closes.Reset(loginGrace)
+	if last := l.byUUID[id.GetUuid()]; last != nil {
+		last.closeTimer.Reset(loginGrace)
 	}
-	if l.of == nil {
-		l.of = map[string]*login{}
+	if l.byUUID == nil {
+		l.byUUID = map[string]*login{}
 	}
-	l.of[id.GetUuid()] = next
+	l.byUUID[id.GetUuid()] = next
 }

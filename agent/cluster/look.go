@@ -32,8 +32,8 @@ type Inspector struct {
 	Packages func(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages
 	Now      func() time.Time
 
-	memory    guestCache
-	logins    logins
+	cache     guestCache
+	logins    loginCache
 	etcdDisks etcdDisks
 }
 
@@ -41,7 +41,7 @@ type Inspector struct {
 // waits that long. The controller gets the value too, so that it does not reset a guest that may
 // still be booting.
 func (i *Inspector) ExtraBootTime(want *homelabv1.GuestWant, cpu float64) time.Duration {
-	return extraBootTime(want, cpu, i.memory.get(want.GetIdentity()).boot)
+	return extraBootTime(want, cpu, i.cache.get(want.GetIdentity()).boot)
 }
 
 // probeMargin is how long before the caller's deadline an inspection ends, so that one unresponsive
@@ -50,15 +50,15 @@ const probeMargin = 500 * time.Millisecond
 
 // probeTimeout returns the timeout for inspecting a guest, given the timeout of one check.
 func probeTimeout(ctx context.Context, check time.Duration) time.Duration {
-	limit := 2 * check // one to connect, one for the checks
+	timeout := 2 * check // one to connect, one for the checks
 	if end, ok := ctx.Deadline(); ok {
-		limit = min(limit, max(time.Until(end)-probeMargin, time.Second))
+		timeout = min(timeout, max(time.Until(end)-probeMargin, time.Second))
 	}
-	return limit
+	return timeout
 }
 
 // UnknownProbe returns a probe result in which everything is unknown, for the given reason.
-func (i *Inspector) Unseen(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
+func (i *Inspector) UnknownProbe(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
 	look := i.newGuestProbe(req, vm)
 	look.Ssh = fact.Unknown(reason)
 	return markFactsUnknown(look, req, reason)
@@ -87,11 +87,11 @@ func markFactsUnknown(l *homelabv1.GuestLook, req *agentv1.LookRequest, reason s
 // agent starts a process on the host, so Inspect asks it only to distinguish an outdated record from another machine.
 func (i *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
 	want := req.GetWant()
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout(ctx, i.memory.get(want.GetIdentity()).checkTimeout()))
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout(ctx, i.cache.get(want.GetIdentity()).checkTimeout()))
 	defer cancel()
 	t, err := i.Guests.Target(want, vm)
 	if err != nil {
-		return i.Unseen(req, vm, err.Error())
+		return i.UnknownProbe(req, vm, err.Error())
 	}
 
 	seen := i.probeOverSSH(ctx, req, vm, t)
@@ -111,7 +111,7 @@ func (i *Inspector) Inspect(ctx context.Context, req *agentv1.LookRequest, vm *h
 func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, t guest.Target) *homelabv1.GuestLook {
 	want := req.GetWant()
 	seen := i.newGuestProbe(req, vm)
-	known := i.memory.get(want.GetIdentity())
+	known := i.cache.get(want.GetIdentity())
 
 	t.HandshakeTimeout = known.checkTimeout()
 	connect, connected := context.WithTimeout(ctx, known.checkTimeout())
@@ -149,31 +149,31 @@ func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, 
 	}
 
 	began := time.Now()
-	limit := known.checkTimeout()
+	timeout := known.checkTimeout()
 	asked.Go(func() {
 		script := probeScriptFor(want, k3s.WithVolumeFolders(ofK3s, req.GetVolumeFolders()))
-		inK3s = runCheckScript(ctx, sh, script, limit)
+		inK3s = runCheckScript(ctx, sh, script, timeout)
 		k3sTook = time.Since(began)
 	})
 	if req.GetCluster() {
-		asked.Go(func() { nodes = runCheckScript(ctx, sh, k3s.NodesCheckScript, limit) })
+		asked.Go(func() { nodes = runCheckScript(ctx, sh, k3s.NodesCheckScript, timeout) })
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, limit)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			etcd = readEtcdView(ctx, sh)
 		})
 		asked.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, limit)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			manifests, placed = readManifestsView(ctx, sh, placed)
 		})
 		asked.Go(func() { names = readAPICertificateNames(ctx, sh) })
-		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.need) })
+		asked.Go(func() { atVIP = vipFact(ctx, sh, req, known.slowestCheck) })
 	}
 	if req.GetFindKubeVips() {
-		asked.Go(func() { daemonSets, _ = listDaemonSets(ctx, sh, limit) }) // after an error, the planner judges by atVIP
+		asked.Go(func() { daemonSets, _ = listDaemonSets(ctx, sh, timeout) }) // after an error, the planner judges by atVIP
 	}
-	outside = runCheckScript(ctx, sh, probeScriptFor(want, system), limit)
+	outside = runCheckScript(ctx, sh, probeScriptFor(want, system), timeout)
 	systemTook = time.Since(began)
 	asked.Wait()
 
@@ -196,7 +196,7 @@ func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, 
 	if known.cloudInit != nil {
 		p.CloudInit = k3s.Reading[k3s.CloudInit]{Known: true, Value: *known.cloudInit}
 	}
-	i.memory.change(want.GetIdentity(), func(m *cachedGuest) {
+	i.cache.update(want.GetIdentity(), func(m *cachedGuest) {
 		m.recordDuration(max(k3sTook, systemTook)) // excludes the Node check: a hung API is not a slow guest
 		m.manifests = placed
 		if p.CloudInit.Known && p.CloudInit.Value.Done() {
@@ -217,12 +217,12 @@ func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, 
 	for _, m := range p.Mounts.Value {
 		seen.Mounts = append(seen.Mounts, &homelabv1.Mount{Slot: m.Slot, Path: m.Path, Mounted: m.Mounted})
 	}
-	probeFolders(ctx, sh, req, seen, limit)
+	probeFolders(ctx, sh, req, seen, timeout)
 	if f := p.VolumeFolders; f != nil {
 		seen.VolumeFolders = foldersMessage(f)
 	}
 	if p.CloudInit.Value.Failed() && fact.IsNo(seen.GetCloudInit()) {
-		if res, err := sh.Run(ctx, guest.CloudInitLog, nil); err == nil {
+		if res, err := sh.Run(ctx, guest.CloudInitLogScript, nil); err == nil {
 			seen.CloudInit.Reason += "\n" + strings.TrimSpace(string(res.Stdout))
 		}
 	}
@@ -245,14 +245,14 @@ func (i *Inspector) probeOverSSH(ctx context.Context, req *agentv1.LookRequest, 
 
 // probeFolders adds which of the folders that get a disk have files, and which moves of files are unfinished. If that
 // fails, the step that mounts refuses such a folder.
-func probeFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, seen *homelabv1.GuestLook, limit time.Duration) {
+func probeFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest, seen *homelabv1.GuestLook, timeout time.Duration) {
 	if len(req.GetFolders())+len(req.GetWant().GetHardware().GetDataDisks()) == 0 || !seen.GetMountsKnown() {
 		return
 	}
 	folders := slices.DeleteFunc(slices.Clone(req.GetFolders()), func(folder string) bool {
 		return slices.ContainsFunc(seen.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetMounted() && diskslot.Overlap(m.GetPath(), folder) })
 	})
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if found, err := mount.Inspect(ctx, sh, folders); err == nil {
 		seen.FoldersWithFiles = found.WithFiles
@@ -261,8 +261,8 @@ func probeFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest
 }
 
 // runCheckScript runs one script and returns its output, with the reason added for each missing section.
-func runCheckScript(ctx context.Context, sh *guest.Shell, script string, limit time.Duration) []byte {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func runCheckScript(ctx context.Context, sh *guest.Shell, script string, timeout time.Duration) []byte {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
 	res, err := sh.Run(ctx, script, nil)
@@ -333,7 +333,7 @@ func fillGuestFacts(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Pro
 		l.Addresses = append(l.Addresses, a.Prefix.String())
 	}
 
-	finished := guest.Finished(want, p)
+	finished := guest.IsCloudInitDone(want, p)
 	l.CloudInit = fact.Unknown(p.CloudInit.Reason)
 	if p.CloudInit.Known {
 		c := p.CloudInit.Value
@@ -416,7 +416,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 	for _, n := range r.Value {
 		ready := truthFact(n.Ready, n.ReadyReason)
 		switch {
-		case n.Silent:
+		case n.Unreachable:
 			ready.Cause = homelabv1.Cause_CAUSE_KUBELET_SILENT
 		case n.LacksCNI:
 			ready.Cause = homelabv1.Cause_CAUSE_NO_CNI
@@ -426,7 +426,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
 			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
-			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.LabelsByHand, Annotations: n.Annotations, SettingsYaml: n.Settings,
+			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.ManualLabels, Annotations: n.Annotations, SettingsYaml: n.Settings,
 		})
 	}
 	return v

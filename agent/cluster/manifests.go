@@ -17,39 +17,39 @@ import (
 )
 
 // readPlacedManifests reads the manifests that we placed on a server.
-func readPlacedManifests(ctx context.Context, sh *guest.Shell) (k3s.Placed, error) {
-	res, err := sh.RunLong(ctx, k3s.ManifestsScript, 2*k3s.MaxManifests)
+func readPlacedManifests(ctx context.Context, sh *guest.Shell) (k3s.DeployedManifests, error) {
+	res, err := sh.RunLong(ctx, k3s.ManifestsScript, 2*k3s.MaxManifestBytes)
 	if err != nil {
 		return nil, err
 	}
 	if err := res.Check("read the manifests"); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%w", err)
 	}
-	placed, err := k3s.ParsePlaced(res.Stdout)
+	placed, err := k3s.ParseDeployedManifests(res.Stdout)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "cannot determine which objects k3s has deployed, because somebody changed %w; correct or remove that file in the guest", err)
 	}
 	return placed, nil
 }
 
-// seenManifests caches a server's manifests with their checksums.
-type seenManifests struct {
+// cachedManifests caches a server's manifests with their checksums.
+type cachedManifests struct {
 	sums  string
 	files k3s.Manifests
 }
 
 // readManifestsView returns a server's manifests and the updated cache. Manifests can be megabytes in
 // size, so it reads them only when their checksums have changed.
-func readManifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests) (*homelabv1.ManifestsView, seenManifests) {
+func readManifestsView(ctx context.Context, sh *guest.Shell, seen cachedManifests) (*homelabv1.ManifestsView, cachedManifests) {
 	res, err := sh.Run(ctx, k3s.ManifestSumsScript, nil)
 	if err == nil {
 		err = res.Check("read the manifests")
 	}
 	sums := string(res.Stdout)
 	if err == nil && sums != seen.sums {
-		var placed k3s.Placed
+		var placed k3s.DeployedManifests
 		if placed, err = readPlacedManifests(ctx, sh); err == nil {
-			seen = seenManifests{sums, placed.Manifests()}
+			seen = cachedManifests{sums, placed.Manifests()}
 		}
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func readManifestsView(ctx context.Context, sh *guest.Shell, seen seenManifests)
 }
 
 // manifestLosses compares the guest's current manifests with the wanted manifests.
-func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k3s.Placed, k3s.Losses, error) {
+func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k3s.DeployedManifests, k3s.Losses, error) {
 	if u.role != k3s.Server {
 		return nil, k3s.Losses{}, nil
 	}
@@ -80,7 +80,7 @@ func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k
 	for _, f := range want.GetFiles() {
 		files = append(files, k3s.File{Path: f.GetPath(), Text: f.GetText()})
 	}
-	return placed, placed.Manifests().Against(k3s.ManifestsOf(files)), err
+	return placed, placed.Manifests().Diff(k3s.ManifestsOf(files)), err
 }
 
 // prepareManifests ensures that an update's new manifests delete exactly the objects that the plan
@@ -130,7 +130,7 @@ func filesToWrite(want *homelabv1.K3SWant, stay []string) (files []*homelabv1.K3
 		switch {
 		case slices.Contains(stay, f.GetPath()):
 		case k3s.IsManifest(f.GetPath()):
-			files = append(files, &homelabv1.K3SFile{Path: f.GetPath(), Text: k3s.Guarded(f.GetText())})
+			files = append(files, &homelabv1.K3SFile{Path: f.GetPath(), Text: k3s.GuardDataObjects(f.GetText())})
 		default:
 			files = append(files, f)
 		}

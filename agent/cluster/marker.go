@@ -14,7 +14,7 @@ const markerPath = "/var/lib/hl/joined-as"
 // Suffixes in the marker file: the join was stopped as a learner, or it succeeded.
 const (
 	asLearner = " learner"
-	asMember  = " member"
+	asNode    = " member"
 )
 
 // joinMarker is the file at markerPath, and what it says about earlier joins of the guest.
@@ -35,7 +35,7 @@ func (m *joinMarker) read(ctx context.Context) (string, error) {
 	}
 	content := m.withCurrentName(strings.TrimSpace(string(res.Stdout)))
 	m.learner = content == m.text()+asLearner
-	m.joined = content == m.text()+asMember
+	m.joined = content == m.text()+asNode
 	m.began = m.learner || m.joined || content == m.text()
 	return content, nil
 }

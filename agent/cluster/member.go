@@ -114,7 +114,7 @@ func (c *nodeCheck) whyNodeNotReady(ctx context.Context, wait bool) (missing str
 	c.version = nodes[i].Version
 	switch n := nodes[i]; {
 	case !n.Works(c.mayLackCNI()):
-		c.unreachable = n.Silent
+		c.unreachable = n.Unreachable
 		return "the node is not Ready: " + n.ReadyReason, nil
 	case unknown != nil:
 		c.unreachable = true
@@ -194,15 +194,15 @@ func (c *nodeCheck) whyAPIUnreachable(ctx context.Context, said string) string {
 	return human.Join(": ", "the k3s API does not respond yet", said)
 }
 
-var errKeepsEnding = errors.New("k3s keeps crashing")
+var errCrashLoop = errors.New("k3s keeps crashing")
 
 // awaitHealthy waits until the guest is a healthy node. Unless it is patient, it fails early if k3s keeps crashing.
-func (c *nodeCheck) awaitHealthy(ctx context.Context, limit time.Duration, patient bool) error {
+func (c *nodeCheck) awaitHealthy(ctx context.Context, timeout time.Duration, patient bool) error {
 	again := false
 	c.started = time.Time{}
 	c.starts = 0
-	return c.e.Wait(ctx, step.Waiting{
-		Phase: c.phase, Limit: limit,
+	return c.e.Wait(ctx, step.Condition{
+		Phase: c.phase, Timeout: timeout,
 		Check: func(ctx context.Context) (bool, string, error) {
 			missing, err := c.whyNotReady(ctx, again)
 			again = true
@@ -212,13 +212,13 @@ func (c *nodeCheck) awaitHealthy(ctx context.Context, limit time.Duration, patie
 					return false, missing, nil
 				}
 			}
-			if missing != "" && c.starts > crashes && !patient {
-				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errKeepsEnding, c.exitError(ctx))
+			if missing != "" && c.starts > crashLoopRestarts && !patient {
+				err = errdefs.Errorf(errdefs.ErrRefused, "%w: %w", errCrashLoop, c.exitError(ctx))
 			}
 			return err == nil && missing == "", missing, err
 		},
-		Overdue: func(text string) error {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "the node did not join within %s: %s", limit.Round(time.Second), text)
+		OnTimeout: func(text string) error {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "the node did not join within %s: %s", timeout.Round(time.Second), text)
 		},
 	})
 }

@@ -37,7 +37,7 @@ func TestCheckTimeoutAdaptsToGuest(t *testing.T) {
 }
 
 func TestBusyOrSlowGuestGetsExtraBootTime(t *testing.T) {
-	usual := &homelabv1.GuestWant{BootTimeout: durationpb.New(action.DefaultBoot)}
+	usual := &homelabv1.GuestWant{BootTimeout: durationpb.New(action.DefaultBootTimeout)}
 	own := &homelabv1.GuestWant{BootTimeout: durationpb.New(30 * time.Second)}
 	for _, tc := range []struct {
 		name   string
@@ -56,7 +56,7 @@ func TestBusyOrSlowGuestGetsExtraBootTime(t *testing.T) {
 			t.Errorf("%s: extra time = %v, want some: %v", tc.name, got, tc.longer)
 		}
 		// Otherwise the step's deadline would cancel the wait without an explanation.
-		if most := action.Deadline(&agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_BOOT}, Want: tc.want}); action.BootTimeout(tc.want)+got >= most {
+		if most := action.StepTimeout(&agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_BOOT}, Want: tc.want}); action.BootTimeout(tc.want)+got >= most {
 			t.Errorf("%s: %s, and the step may take %s", tc.name, got, most)
 		}
 	}
@@ -68,8 +68,8 @@ func TestSlowEarlierBootExtendsBootTimeout(t *testing.T) {
 	if got := l.ExtraBootTime(want, 0); got != 0 {
 		t.Errorf("ExtraBootTime = %v, want 0", got)
 	}
-	l.memory.change(want.GetIdentity(), func(r *cachedGuest) { r.boot = 8 * time.Minute })
-	if got := l.ExtraBootTime(want, 0); action.DefaultBoot+got < 8*time.Minute {
-		t.Errorf("after a boot of 8 minutes %s more than %s", got, action.DefaultBoot)
+	l.cache.update(want.GetIdentity(), func(r *cachedGuest) { r.boot = 8 * time.Minute })
+	if got := l.ExtraBootTime(want, 0); action.DefaultBootTimeout+got < 8*time.Minute {
+		t.Errorf("after a boot of 8 minutes %s more than %s", got, action.DefaultBootTimeout)
 	}
 }

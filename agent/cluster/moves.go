@@ -21,13 +21,13 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 	}
 
 	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
-		if ev.First == nil && len(c.Evictable(ev.Outage.GetNodes())) > 0 {
+		if ev.AfterCordon == nil && len(c.Evictable(ev.Outage.GetNodes())) > 0 {
 			if c.HasStaleTaints() && time.Since(ev.began) < workload.LongWait {
 				return finding{underWay: true, text: "waiting for the previous node to become schedulable"}
 			}
 			ev.steerPods(ctx, c)
 		}
-		ev.First = cmp.Or(ev.First, c)
+		ev.AfterCordon = cmp.Or(ev.AfterCordon, c)
 		return ev.paceReplicas(ctx, c)
 	})
 	if err := cmp.Or(err, ev.checkReplacements()); err != nil || last.done {
@@ -42,12 +42,12 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 // paceReplicas does what is due for the workloads whose pods must not stop together.
 func (ev *eviction) paceReplicas(ctx context.Context, c *workload.Cluster) finding {
 	ev.paced = slices.DeleteFunc(ev.paced, func(w *homelabv1.Workload) bool {
-		return slices.Contains(ev.NoRoom, workload.IDOf(w)) || c.Returned(w, ev.Outage.GetNodes(), ev.First)
+		return slices.Contains(ev.Unschedulable, workload.IDOf(w)) || c.HasNewPodDespiteCordon(w, ev.Outage.GetNodes(), ev.AfterCordon)
 	})
 	ev.plan = c.PlanEvictions(ev.paced, ev.Outage)
-	for _, s := range ev.plan.NoRoom {
+	for _, s := range ev.plan.Unschedulable {
 		ev.emit.Warn("no replacement pod can start on another node for " + workload.Describe(s))
-		ev.NoRoom = append(ev.NoRoom, workload.IDOf(s.GetWorkload()))
+		ev.Unschedulable = append(ev.Unschedulable, workload.IDOf(s.GetWorkload()))
 	}
 
 	found := ev.followPlan(ctx, c)
@@ -62,7 +62,7 @@ func (ev *eviction) checkReplacements() error {
 	if len(ev.plan.Await) == 0 {
 		return nil
 	}
-	return errdefs.Errorf(errdefs.ErrRefused, "the remaining pods were not evicted, because %s", workload.NotBack(ev.plan.Await, time.Since(ev.began)))
+	return errdefs.Errorf(errdefs.ErrRefused, "the remaining pods were not evicted, because %s", workload.DescribeNotRecovered(ev.plan.Await, time.Since(ev.began)))
 }
 
 // steerPods makes evicted pods prefer the Nodes that are done. A drain works without that.
@@ -144,7 +144,7 @@ func (ev *eviction) finishMoves(ctx context.Context) error {
 	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
 		ev.plan = c.PlanMoves()
 		found := ev.followPlan(ctx, c)
-		found.done = !ev.plan.Acts() && !found.underWay
+		found.done = !ev.plan.ChangesPods() && !found.underWay
 		if len(ev.plan.Changes) > 0 && found.underWay {
 			ev.emit.Inform("Finishing an earlier drain: " + ev.plan.Changes[0].String())
 		}

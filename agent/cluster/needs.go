@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// fullDisk is the usage in percent at which a guest's disk counts as full. The kubelet starts
+	// fullDiskPercent is the usage in percent at which a guest's disk counts as full. The kubelet starts
 	// to evict pods at 90.
-	fullDisk = 95
-	// wrongClock is the offset beyond which a clock counts as wrong. Clocks synchronised over the
+	fullDiskPercent = 95
+	// maxClockOffset is the offset beyond which a clock counts as wrong. Clocks synchronised over the
 	// network differ by less.
-	wrongClock = time.Minute
+	maxClockOffset = time.Minute
 	// renewBefore is how long before expiry the certificates are reported. k3s renews them at any
 	// start within their last 90 days.
 	renewBefore = 30 * 24 * time.Hour
-	// crashes is the number of restarts by systemd after which k3s counts as dead.
-	crashes = 3
+	// crashLoopRestarts is the number of restarts by systemd after which k3s counts as dead.
+	crashLoopRestarts = 3
 	// logLines is the number of log lines in a report.
 	logLines = 5
 )
@@ -42,13 +42,13 @@ func needsFact(n k3s.Needs, now time.Time) *homelabv1.Fact {
 	}
 
 	switch {
-	case n.DiskPercent >= fullDisk:
+	case n.DiskPercent >= fullDiskPercent:
 		return no(homelabv1.Cause_CAUSE_DISK_FULL, "the disk is full: %d %% of %s is used", n.DiskPercent, n.Disk)
 	case n.Time.IsZero():
 		return fact.Unknown("the guest's clock could not be read")
-	case off > wrongClock:
+	case off > maxClockOffset:
 		return no(homelabv1.Cause_CAUSE_CLOCK_WRONG, "the guest's clock is %s ahead of the host's", human.Span(off))
-	case off < -wrongClock:
+	case off < -maxClockOffset:
 		return no(homelabv1.Cause_CAUSE_CLOCK_WRONG, "the guest's clock is %s behind the host's", human.Span(-off))
 	case n.ValidUntil.IsZero():
 	case !n.ValidUntil.After(now):
@@ -73,7 +73,7 @@ func unitFact(r k3s.Reading[string], n k3s.Needs, want *homelabv1.GuestWant) *ho
 	if !n.Stopped {
 		return f // there is no such unit
 	}
-	ends := n.Restarts >= crashes
+	ends := n.Restarts >= crashLoopRestarts
 	if r.Value == "failed" || r.Value == "inactive" || ends {
 		f.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
@@ -111,7 +111,7 @@ func (s *Steps) restart(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 		done += ", and the guest's clock was corrected"
 	}
 
-	if k3s.Classify(p.Needs.Log, k3s.FailureContext{}).Kind == k3s.FailurePasswords {
+	if k3s.ClassifyFailure(p.Needs.Log, k3s.FailureContext{}).Kind == k3s.FailurePasswords {
 		if err := runChangeScript(ctx, sh, e, k3s.DropPasswordsScript, "move cred/passwd away", "token"); err != nil {
 			return nil, err
 		}

@@ -66,23 +66,23 @@ func readPasswordSecret(ctx context.Context, shell *guest.Shell, node string) ([
 func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunRequest, e step.Emit) error {
 	node := req.GetMember().GetNode()
 	webhook := ""
-	return e.Wait(ctx, step.Waiting{
-		Phase: action.Of(req.GetStep().GetAction()).Phase,
-		Limit: min(action.WebhookLimit, action.JoinTimeout(req.GetWant())),
-		Pause: 10 * time.Second,
+	return e.Wait(ctx, step.Condition{
+		Phase:   action.Of(req.GetStep().GetAction()).Phase,
+		Timeout: min(action.WebhookTimeout, action.JoinTimeout(req.GetWant())),
+		Pause:   10 * time.Second,
 		Check: func(context.Context) (bool, string, error) {
 			err := runOnNode(ctx, shell, e, "delete-password", node, k3s.DeleteSecretScript(node))
 			if err == nil {
 				return true, "", nil
 			}
-			webhook = k3s.SilentWebhook(err.Error())
+			webhook = k3s.UnreachableWebhook(err.Error())
 			if webhook == "" {
 				return true, "", err
 			}
 			return false, "the old node password cannot be deleted while the admission webhook " + webhook + " is down", nil
 		},
-		Overdue: func(string) error {
-			pass := remediation.Exec.To("to admit requests while the webhook is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.Typed(bypassWebhookCommand(ctx, shell, webhook)))
+		OnTimeout: func(string) error {
+			pass := remediation.Exec.To("to admit requests while the webhook is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.ReadableLine(bypassWebhookCommand(ctx, shell, webhook)))
 			return errdefs.Errorf(errdefs.ErrRefused, "the old password of node %s cannot be deleted, because the admission webhook %s does not respond\n"+
 				"%v\nwhen the webhook is running again, set its failurePolicy back to Fail in the same way",
 				node, webhook, pass.Then(remediation.Apply))

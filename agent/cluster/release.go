@@ -50,10 +50,10 @@ func (r *releaseCopier) imagesFile() releaseFile {
 	return releaseFile{"images", r.k3s.GetRelease().GetImagesSha256(), path.Join(k3s.ImagesDir, r.arch.Images()), 0o644}
 }
 
-// Stage copies the host's release into a guest that has booted, while the guest waits for its turn to join. The join
+// StageRelease copies the host's release into a guest that has booted, while the guest waits for its turn to join. The join
 // repeats what fails here, and reports it.
-func (s *Steps) Stage(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	e.OnlyWaits()
+func (s *Steps) StageRelease(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	e.ReportOnlyWaiting()
 	ctx, cancel := context.WithTimeout(ctx, action.JoinTimeout(req.GetWant()))
 	defer cancel()
 	r := s.newReleaseCopier(s.newSession(req, e, "joining"), req)

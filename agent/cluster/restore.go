@@ -28,7 +28,7 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	if req.GetRestoration() == "" || req.GetSnapshot().GetSha256() == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s names no snapshot", req.GetStep().GetId())
 	}
-	j, err := s.newJoining(req, e, true)
+	j, err := s.newJoiner(req, e, true)
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 		// A reset without this token, as by an earlier release, leaves a k3s that does not start. It must be repeated.
 		j.from.id += k3s.TokenID(forAgents.Password)
 	}
-	return j.enter(ctx)
+	return j.enterCluster(ctx)
 }
 
 // getForRestore returns this host's copy of the snapshot to restore, and its tokens.
@@ -61,14 +61,14 @@ func (k *Snapshots) getForRestore(ctx context.Context, req *agentv1.RunRequest) 
 }
 
 // isRestored reports whether k3s has completed the reset of this restore.
-func (j *joining) isRestored(ctx context.Context) (bool, error) {
+func (j *joiner) isRestored(ctx context.Context) (bool, error) {
 	res, err := j.sh.Run(ctx, k3s.RestoreCheckScript(j.from.id), nil)
 	return err == nil && res.Exit == 0, err
 }
 
 // restoreData loads the snapshot into k3s before its first start. It does nothing if this restore
 // is already done.
-func (j *joining) restoreData(ctx context.Context) error {
+func (j *joiner) restoreData(ctx context.Context) error {
 	if done, err := j.isRestored(ctx); done || err != nil {
 		return err
 	}

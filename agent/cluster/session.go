@@ -44,8 +44,8 @@ func (s *session) connect(ctx context.Context) error {
 // retryWhileUnknown connects and calls do, and repeats both while the result is unknown. It is for a rollback, which the controller does
 // not repeat.
 func (s *session) retryWhileUnknown(ctx context.Context, do func(context.Context) error) error {
-	return s.e.Wait(ctx, step.Waiting{
-		Phase: s.phase, Limit: wait.Patience, Overdue: errors.New,
+	return s.e.Wait(ctx, step.Condition{
+		Phase: s.phase, Timeout: wait.UnreachableTimeout, OnTimeout: errors.New,
 		Check: func(context.Context) (bool, string, error) { // the timeout must not interrupt a rollback
 			err := s.connect(ctx)
 			if err == nil {
@@ -78,7 +78,7 @@ func (s *session) progress(text string) { s.e.Progress(s.phase, text) }
 // probeScriptFor adapts a script that checks k3s to a guest.
 func probeScriptFor(want *homelabv1.GuestWant, script string) string {
 	if guest.IsAdopted(want.GetIdentity()) {
-		return k3s.InAdopted + script
+		return k3s.AdoptedPrologue + script
 	}
 	return script
 }
@@ -89,7 +89,7 @@ func (s *session) probe(ctx context.Context) (k3s.Probe, error) {
 
 // readInstallation reads the unit and the settings of k3s, whoever has installed it. It returns nil if k3s has no unit.
 func (s *session) readInstallation(ctx context.Context) (*k3s.Installation, error) {
-	p, err := runProbe(ctx, s.sh, k3s.InAdopted+k3s.K3sScript)
+	p, err := runProbe(ctx, s.sh, k3s.AdoptedPrologue+k3s.K3sScript)
 	if err == nil && p.Installation == nil && !p.Version.Known {
 		err = errdefs.Unknownf("k3s cannot be checked: %s", p.Version.Reason)
 	}
@@ -170,12 +170,12 @@ func runChecked(ctx context.Context, sh *guest.Shell, what, script string, stdin
 	return 0, nil
 }
 
-// agentPiece is the size of one chunk sent through the guest agent, in bytes.
-const agentPiece = 768 << 10
+// guestAgentChunkBytes is the size of one chunk sent through the guest agent, in bytes.
+const guestAgentChunkBytes = 768 << 10
 
 // writeInChunks writes a file in chunks, because the guest agent accepts only a megabyte per call.
 func (s *session) writeInChunks(ctx context.Context, file string, mode uint32, content io.Reader) (exit int, err error) {
-	piece := make([]byte, agentPiece)
+	piece := make([]byte, guestAgentChunkBytes)
 	for first := true; ; first = false {
 		n, err := io.ReadFull(content, piece)
 		last := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)

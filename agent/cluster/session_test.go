@@ -26,7 +26,7 @@ func TestFileOfAnySizeGoesThroughGuestAgent(t *testing.T) {
 	s := &session{sh: sh, e: func(*homelabv1.Event) {}}
 	file := filepath.Join(t.TempDir(), "it's", "binary")
 
-	for _, size := range []int{0, 10, agentPiece, agentPiece + 1, 2 * agentPiece, 3*agentPiece - 7} {
+	for _, size := range []int{0, 10, guestAgentChunkBytes, guestAgentChunkBytes + 1, 2 * guestAgentChunkBytes, 3*guestAgentChunkBytes - 7} {
 		want := bytes.Repeat([]byte("0123456\x00"), size/8+1)[:size]
 		if err := s.writeFile(t.Context(), "binary", file, 0o755, bytes.NewReader(want)); err != nil {
 			t.Fatalf("write %v bytes: %v", size, err)
@@ -47,7 +47,7 @@ func TestFileOfAnySizeGoesThroughGuestAgent(t *testing.T) {
 		}
 	}
 
-	if most > agentPiece {
+	if most > guestAgentChunkBytes {
 		t.Errorf("%d bytes at once", most)
 	}
 }

@@ -24,7 +24,7 @@ import (
 func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	through := req.GetThrough()
 	name := req.GetSnapshot().GetName()
-	if err := s.CheckRoom(); err != nil {
+	if err := s.CheckFreeSpace(); err != nil {
 		return nil, err
 	}
 	if len(req.GetImagePeers()) > 0 {
@@ -107,10 +107,10 @@ func (m *etcdMember) volumeNames(ctx context.Context) (names []string, known boo
 	return names, true
 }
 
-// CheckRoom returns ErrRefused if the root file system is too full for a snapshot or a backup.
-func (s *Steps) CheckRoom() error {
-	if o := s.Host.Observe(s.Now()); o.GetRootUsedPercent() > host.FullRoot {
-		return errdefs.Errorf(errdefs.ErrRefused, "the host's root file system is %.0f %% full (the limit is %d %%)", o.GetRootUsedPercent(), host.FullRoot)
+// CheckFreeSpace returns ErrRefused if the root file system is too full for a snapshot or a backup.
+func (s *Steps) CheckFreeSpace() error {
+	if o := s.Host.Observe(s.Now()); o.GetRootUsedPercent() > host.FullRootPercent {
+		return errdefs.Errorf(errdefs.ErrRefused, "the host's root file system is %.0f %% full (the limit is %d %%)", o.GetRootUsedPercent(), host.FullRootPercent)
 	}
 	return nil
 }

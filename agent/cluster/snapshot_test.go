@@ -24,7 +24,7 @@ import (
 
 // validSnapshot returns a snapshot with the given content, followed by its checksum.
 func validSnapshot(content string) string {
-	return withChecksum(content + strings.Repeat("x", page-len(content)))
+	return withChecksum(content + strings.Repeat("x", etcdPageBytes-len(content)))
 }
 
 func withChecksum(body string) string {
@@ -41,7 +41,7 @@ func TestSnapshotsKeepOnlyCompleteAndNewest(t *testing.T) {
 	}
 
 	for name, content := range map[string]string{
-		"empty": "", "only a sum": validSnapshot("a")[page:], "cut off": validSnapshot("a")[:page], "cut off later": validSnapshot("a")[:page+31], "too long": validSnapshot("a") + "y",
+		"empty": "", "only a sum": validSnapshot("a")[etcdPageBytes:], "cut off": validSnapshot("a")[:etcdPageBytes], "cut off later": validSnapshot("a")[:etcdPageBytes+31], "too long": validSnapshot("a") + "y",
 		"another": "b" + validSnapshot("a")[1:],
 	} {
 		if err := keep("a", content); !errors.Is(err, errdefs.ErrUnavailable) {
@@ -117,7 +117,7 @@ func TestSnapshotIsCopiedCompletelyWithToken(t *testing.T) {
 		f, token, err := from.Open(req.GetSha256())
 		pulls++
 		if pulls == 1 { // truncated, without an error
-			err = os.Truncate(snap.GetPath(), page)
+			err = os.Truncate(snap.GetPath(), etcdPageBytes)
 		}
 		return f, token, err
 	}
@@ -180,7 +180,7 @@ func TestNamedSnapshotsAndTheLastGoodOneStay(t *testing.T) {
 		t.Error("the newest snapshot is gone, want it kept")
 	}
 
-	if err := os.WriteFile(k.find("b").GetPath(), make([]byte, page+sha256.Size), 0o600); err != nil {
+	if err := os.WriteFile(k.find("b").GetPath(), make([]byte, etcdPageBytes+sha256.Size), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	keep("c", true)

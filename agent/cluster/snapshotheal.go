@@ -17,7 +17,7 @@ import (
 
 // RepairDescriptions rewrites damaged descriptions from the data of their snapshots. It logs each snapshot that has a damaged
 // file, and deletes nothing.
-func (k *Snapshots) Heal(log *slog.Logger) error {
+func (k *Snapshots) RepairDescriptions(log *slog.Logger) error {
 	useless := "this copy cannot be restored, but another host may have one; " + remediation.Snapshot.To("to take a new one").String()
 	files, _ := fs.Glob(os.DirFS(k.Dir), "*.json") // the pattern is valid
 	for _, file := range files {

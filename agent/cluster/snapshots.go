@@ -352,11 +352,11 @@ func (t *trailerHasher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// page is the unit in which etcd's database grows. The checksum follows a whole number of pages.
-const page = 512
+// etcdPageBytes is the unit in which etcd's database grows. The checksum follows a whole number of pages.
+const etcdPageBytes = 512
 
 func (t *trailerHasher) check() error {
-	if len(t.end) != sha256.Size || (t.n-sha256.Size)%page != 0 || t.n == sha256.Size {
+	if len(t.end) != sha256.Size || (t.n-sha256.Size)%etcdPageBytes != 0 || t.n == sha256.Size {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the snapshot is incomplete: %d bytes", t.n)
 	}
 	if !slices.Equal(t.body.Sum(nil), t.end) {

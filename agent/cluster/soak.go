@@ -38,7 +38,7 @@ func (c *nodeCheck) soak(ctx context.Context, need, grace time.Duration) error {
 	var healthySince, unhealthySince, checked time.Time
 	c.started = time.Time{}
 	c.starts = 0
-	return c.e.Wait(ctx, step.Waiting{Phase: "soaking", Limit: need + wait.Patience, Check: func(ctx context.Context) (bool, string, error) {
+	return c.e.Wait(ctx, step.Condition{Phase: "soaking", Timeout: need + wait.UnreachableTimeout, Check: func(ctx context.Context) (bool, string, error) {
 		why, err := c.whyUnhealthy(ctx)
 		if errors.Is(err, errdefs.ErrUnavailable) {
 			c.unreachable = errdefs.IsUnknown(err)
@@ -75,7 +75,7 @@ func (c *nodeCheck) soak(ctx context.Context, need, grace time.Duration) error {
 		return false, why, nil
 	}, Soon: func() bool {
 		return !c.unreachable && !healthySince.IsZero() && time.Since(healthySince) > need-step.LastPoll
-	}, Overdue: func(text string) error {
+	}, OnTimeout: func(text string) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the guest was not continuously healthy for %s: %s", need, text)
 	}})
 }

@@ -71,7 +71,7 @@ func (h hostSources) find(ctx context.Context, src source, host string) (size in
 	case err != nil && local:
 		return 0, fmt.Sprintf("host %s: %v (%s)\nto copy the file to the host: scp %s root@%[1]s:%[4]s", host, err, src.key, path)
 	case err != nil:
-		return 0, fmt.Sprintf("host %s cannot fetch %s (%s): %v\ncheck the URL and the host's network, or use a local file that all hosts have", host, image.Masked(src.from), src.key, err)
+		return 0, fmt.Sprintf("host %s cannot fetch %s (%s): %v\ncheck the URL and the host's network, or use a local file that all hosts have", host, image.MaskURL(src.from), src.key, err)
 	}
 	defer f.Close()
 
@@ -121,7 +121,7 @@ func (h hostSources) fetchInstallScript(ctx context.Context) ([]byte, error) {
 	case len(text) > maxScript:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "k3s install script: it is larger than %d bytes", maxScript)
 	case !bytes.HasPrefix(text, []byte("#!")):
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "k3s install script: the file from %s is not a script", image.Masked(from))
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "k3s install script: the file from %s is not a script", image.MaskURL(from))
 	}
 	return text, nil
 }

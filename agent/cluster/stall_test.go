@@ -85,7 +85,7 @@ func TestCommandOfAStepWaitsForAStalledGuest(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				network := &pipes{t: t, server: server}
 				s.Guests.Interceptor = network
-				ctx := noEvents.Begin(t.Context(), "testing")
+				ctx := noEvents.NewContext(t.Context(), "testing")
 				sh, err := s.Guests.Open(ctx, want)
 				if err != nil {
 					t.Fatal(err)
@@ -117,7 +117,7 @@ func TestSoakOutlastsAStalledGuest(t *testing.T) {
 		time.AfterFunc(10*time.Second, func() { network.stall(30 * time.Second) })
 
 		req := &agentv1.RunRequest{Want: want, Soak: durationpb.New(time.Minute)}
-		if _, err := s.soak(noEvents.Begin(t.Context(), "soaking"), req, noEvents); err != nil {
+		if _, err := s.soak(noEvents.NewContext(t.Context(), "soaking"), req, noEvents); err != nil {
 			t.Errorf("got %v, want success", err)
 		}
 	})

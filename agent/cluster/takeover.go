@@ -45,7 +45,7 @@ func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if err := unit.checkTakeover(ctx, p, req.GetK3S().GetCaHash()); err != nil {
 		return nil, err
 	}
-	if !p.Installation.Foreign() {
+	if !p.Installation.IsForeign() {
 		return step.Done(false, "homelab manages the k3s installation"), nil
 	}
 
@@ -60,7 +60,7 @@ func (s *Steps) takeOver(ctx context.Context, req *agentv1.RunRequest, e step.Em
 
 	// Without the marker, a k3s that is still starting after a reboot would count as a failed join, and be installed again.
 	marker := joinMarker{unit: unit}
-	if err := marker.write(ctx, asMember); err != nil {
+	if err := marker.write(ctx, asNode); err != nil {
 		return nil, err
 	}
 	if err := t.runStage(ctx, k3s.FinishTakeover); err != nil {
@@ -164,10 +164,10 @@ func (t *takeover) rollBack(ctx context.Context, cause error) error {
 	defer cancel()
 
 	t.progress("rolling back to the old unit")
-	if err := t.runWithRetry(ctx, "revert", k3s.UndoTakeover.Script(t.role)); err != nil {
+	if err := t.runWithRetry(ctx, "revert", k3s.RollBackTakeover.Script(t.role)); err != nil {
 		return fmt.Errorf("%w\nthe rollback failed too, and the old files are in %s: %w", cause, k3s.OriginalDir, err)
 	}
-	if err := t.health.awaitHealthy(ctx, wait.Patience, false); err != nil {
+	if err := t.health.awaitHealthy(ctx, wait.UnreachableTimeout, false); err != nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, but the node is not healthy with its old unit either: %w", cause, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\nthe takeover was rolled back, and the node is healthy with its old unit", cause)

@@ -97,7 +97,7 @@ func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 
 // acceptAgentToken gives a server the agent token of its cluster, if there is one. Otherwise the server would reject the
 // workers, and fail at its second start.
-func (j *joining) acceptAgentToken(ctx context.Context) error {
+func (j *joiner) acceptAgentToken(ctx context.Context) error {
 	forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken)
 	if !separate || j.role != k3s.Server {
 		return nil
@@ -107,7 +107,7 @@ func (j *joining) acceptAgentToken(ctx context.Context) error {
 
 // startWithToken updates the token and restarts k3s on a node that cannot start with the token
 // from before a rotation.
-func (j *joining) startWithToken(ctx context.Context, p k3s.Probe) error {
+func (j *joiner) startWithToken(ctx context.Context, p k3s.Probe) error {
 	if isUnitActive(p, j.role) {
 		return nil // the next apply restarts the nodes one at a time
 	}

@@ -71,7 +71,7 @@ func (u *k3sUnit) exitError(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the k3s log cannot be read: %w", err)
 	}
-	return k3s.Classify(string(res.Stdout), u.failureContext())
+	return k3s.ClassifyFailure(string(res.Stdout), u.failureContext())
 }
 
 func (u *k3sUnit) failureContext() k3s.FailureContext {

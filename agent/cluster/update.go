@@ -50,7 +50,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if !p.ServerData.Value && !p.AgentData.Value {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "k3s is not installed, so it cannot be updated; %v", remediation.Join.To("to join the guest to the cluster", u.guestName()))
 	}
-	if p.Installation.Foreign() {
+	if p.Installation.IsForeign() {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "another tool has installed k3s in this guest, so homelab does not change it; %v", remediation.Plan.See())
 	}
 	if err := u.checkCluster(ctx, u.k3s.GetCaHash()); err != nil {
@@ -70,7 +70,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return step.Done(true, "updated the k3s files"), nil
 	}
 
-	u.has = p.Version.Value
+	u.installedVersion = p.Version.Value
 	if err := u.prepare(ctx, req); err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (u *k3sUpdate) runsOwnCNI(ctx context.Context) (bool, error) {
 
 	var missing string
 	var err error
-	wait.Until(ctx, time.Second, wait.Patience, func() bool {
+	wait.Until(ctx, time.Second, wait.UnreachableTimeout, func() bool {
 		u.health.unreachable = false
 		missing, err = u.health.whyNodeNotReady(ctx, false)
 		return err != nil || !u.health.unreachable || u.hasExited(ctx)
@@ -180,10 +180,10 @@ type k3sUpdate struct {
 	k3s       *homelabv1.K3SWant
 	soakGrace time.Duration
 
-	has     string // version of the installed binary
-	config  []byte // the new config.yaml
-	differs bool
-	begun   bool // an interrupted attempt has already begun the update
+	installedVersion string // version of the installed binary
+	config           []byte // the new config.yaml
+	differs          bool
+	begun            bool // an interrupted attempt has already begun the update
 }
 
 // prepare computes the new config.yaml, and whether anything must change.
@@ -224,7 +224,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 		return setting.Parse(c).IsK3sFile() || setting.Parse(c).Is(setting.K3sToken)
 	})
 	u.config = config
-	u.differs = files || u.has != u.k3s.GetVersion() || !bytes.Equal(same, config)
+	u.differs = files || u.installedVersion != u.k3s.GetVersion() || !bytes.Equal(same, config)
 	res, err := u.sh.Run(ctx, k3s.HasRollbackScript, nil)
 	u.begun = res.Exit == 0
 	return err
@@ -234,7 +234,7 @@ func (u *k3sUpdate) prepare(ctx context.Context, req *agentv1.RunRequest) error 
 // the part of k3s that wrote them may be gone afterwards.
 func startModeAfter(changes []*homelabv1.Change) k3s.Start {
 	for _, c := range changes {
-		if change := setting.Parse(c); change.Is(setting.K3sConfig) && k3s.LeavesRules(change.Option) {
+		if change := setting.Parse(c); change.Is(setting.K3sConfig) && k3s.LeavesIptablesRules(change.Option) {
 			return k3s.StartByScript
 		}
 	}
@@ -243,7 +243,7 @@ func startModeAfter(changes []*homelabv1.Change) k3s.Start {
 
 // install puts the new files in place, and restarts k3s.
 func (u *k3sUpdate) install(ctx context.Context, script []byte, start k3s.Start) error {
-	u.installer.installed = u.has == u.k3s.GetVersion()
+	u.installer.installed = u.installedVersion == u.k3s.GetVersion()
 	if !u.installer.installed {
 		if err := u.installer.copyFiles(ctx); err != nil {
 			return err
@@ -284,7 +284,7 @@ func (u *k3sUpdate) restartWithFullEtcd(ctx context.Context) error {
 }
 
 // rollbackTimeout is the timeout for rolling back a step: to connect, to run the script, and for the node to recover.
-const rollbackTimeout = 3 * wait.Patience
+const rollbackTimeout = 3 * wait.UnreachableTimeout
 
 // rollBack rolls k3s back after a failed update, and returns the failure. It keeps the new binary if
 // that release has a different data format, because it may already have converted the data.
@@ -299,7 +299,7 @@ func (u *k3sUpdate) rollBack(ctx context.Context, cause error) error {
 	err := u.retryWhileUnknown(ctx, u.chooseRollbackVersion)
 	release := u.k3s.GetVersion() != ""
 	if err == nil {
-		err = u.runWithRetry(ctx, "revert", k3s.RevertScript(u.role, release))
+		err = u.runWithRetry(ctx, "revert", k3s.RollBackScript(u.role, release))
 	}
 	if err != nil {
 		return fmt.Errorf("%w\nthe rollback of k3s failed too: %w", cause, err)
@@ -309,7 +309,7 @@ func (u *k3sUpdate) rollBack(ctx context.Context, cause error) error {
 	if !release {
 		back = "the settings were rolled back (not the version, because the new k3s may have converted its data)"
 	}
-	if err := u.health.awaitHealthy(ctx, wait.Patience, false); err != nil {
+	if err := u.health.awaitHealthy(ctx, wait.UnreachableTimeout, false); err != nil {
 		return fmt.Errorf("%w\n%s, but the node is still unhealthy: %w", cause, back, err)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%w\n%s, and the node is healthy", cause, back)
@@ -317,14 +317,14 @@ func (u *k3sUpdate) rollBack(ctx context.Context, cause error) error {
 
 // chooseRollbackVersion sets the wanted version to the previous one, or to "" if the binary must stay.
 func (u *k3sUpdate) chooseRollbackVersion(ctx context.Context) error {
-	had, hadErr := readVersion(ctx, u.sh, k3s.KeptVersionScript)
+	had, hadErr := readVersion(ctx, u.sh, k3s.SavedVersionScript)
 	has, hasErr := readVersion(ctx, u.sh, k3s.VersionScript)
 	if err := errors.Join(hadErr, hasErr); errdefs.IsUnknown(err) {
 		return err
 	}
 
 	u.k3s.Version = ""
-	sameData := hasErr == nil && had.SameData(has)
+	sameData := hasErr == nil && had.SameDataFormat(has)
 	neverRan := errors.Is(hasErr, errNoVersion) // a binary that cannot print its version has not touched the data
 	if hadErr == nil && (sameData || neverRan) {
 		u.k3s.Version = had.String()

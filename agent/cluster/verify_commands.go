@@ -33,31 +33,31 @@ func (s *Steps) verifyCluster(ctx context.Context, req *agentv1.RunRequest, e st
 
 // awaitCommands runs a guest's verify commands until all succeed in one attempt. No attempt begins after its verify timeout.
 func (s *Steps) awaitCommands(ctx context.Context, req *agentv1.RunRequest, in *homelabv1.GuestWant, e step.Emit) (*agentv1.StepResult, error) {
-	limit := in.GetVerifyTimeout().AsDuration()
+	timeout := in.GetVerifyTimeout().AsDuration()
 	began := time.Now()
 	waits := false
-	err := e.Wait(ctx, step.Waiting{
-		Phase: "verifying", Limit: action.Deadline(req), Pause: min(verifyPause, limit/4),
+	err := e.Wait(ctx, step.Condition{
+		Phase: "verifying", Timeout: action.StepTimeout(req), Pause: min(verifyPause, timeout/4),
 		Check: func(ctx context.Context) (bool, string, error) {
 			err := s.runCommands(ctx, verifytext.Key(req.GetStep()), in, e)
 			mayPass := errors.Is(err, errdefs.ErrRefused) || errors.Is(err, errdefs.ErrUnavailable)
-			if !mayPass || limit == 0 {
+			if !mayPass || timeout == 0 {
 				return err == nil, "", err
 			}
 
 			first, output, _ := strings.Cut(err.Error(), "\n")
-			if time.Since(began) >= limit {
-				text := fmt.Sprintf("%s, still after %s (timeouts.verify)\n%s", first, human.Span(limit), output)
+			if time.Since(began) >= timeout {
+				text := fmt.Sprintf("%s, still after %s (timeouts.verify)\n%s", first, human.Span(timeout), output)
 				return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", strings.TrimSpace(text))
 			}
 
 			if !waits {
 				waits = true
-				e.OnlyWaits()
+				e.ReportOnlyWaiting()
 			}
 			return false, first + "; it is tried again", nil
 		},
-		Overdue: func(string) error { return errors.New("a verify command timed out") },
+		OnTimeout: func(string) error { return errors.New("a verify command timed out") },
 	})
 	if err != nil {
 		return nil, err

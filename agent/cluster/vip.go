@@ -32,17 +32,17 @@ const vipTimeout = 2 * time.Second
 const vipConnectTimeout = 500 * time.Millisecond
 
 // checkAPIReachable returns an error unless the guest reaches its cluster's API at vip. It identifies the cluster by its CA.
-func checkAPIReachable(ctx context.Context, sh *guest.Shell, vip netip.Addr, caHash string, connectLimit time.Duration) error {
+func checkAPIReachable(ctx context.Context, sh *guest.Shell, vip netip.Addr, caHash string, connectTimeout time.Duration) error {
 	conn := sh.Conn()
 	if conn == nil {
 		return fmt.Errorf("the virtual IP can only be checked over SSH: %w", sh.SSHError())
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, max(vipTimeout, connectLimit))
+	ctx, cancel := context.WithTimeout(ctx, max(vipTimeout, connectTimeout))
 	defer cancel()
 	transport := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, connectLimit)
+			ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 			defer cancel()
 			return conn.DialContext(ctx, network, address)
 		},
@@ -132,7 +132,7 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 	if err != nil || len(vips) == 0 {
 		return err
 	}
-	if err := runChangeScript(ctx, sh, e, k3s.EndVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
+	if err := runChangeScript(ctx, sh, e, k3s.KillKubeVIPScript, "stop kube-vip", "stop", "kube-vip"); err != nil {
 		return err
 	}
 
@@ -149,20 +149,20 @@ func releaseVIP(ctx context.Context, sh *guest.Shell, e step.Emit) error {
 }
 
 // findKubeVIPs asks a server for the user's own kube-vips.
-func findKubeVIPs(ctx context.Context, sh *guest.Shell, limit time.Duration) (map[string]string, error) {
-	sets, err := listDaemonSets(ctx, sh, limit)
+func findKubeVIPs(ctx context.Context, sh *guest.Shell, timeout time.Duration) (map[string]string, error) {
+	sets, err := listDaemonSets(ctx, sh, timeout)
 	return k3s.ForeignKubeVIPs(sets), err
 }
 
-func listDaemonSets(ctx context.Context, sh *guest.Shell, limit time.Duration) ([]k3s.DaemonSet, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func listDaemonSets(ctx context.Context, sh *guest.Shell, timeout time.Duration) ([]k3s.DaemonSet, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return list[k3s.DaemonSet](ctx, &apiReader{sh: sh}, k3s.AllDaemonSets)
 }
 
 // keepSharedVIPObjects counts the RBAC objects of an earlier release's kube-vip as moved, and not as gone, if the
 // user's own kube-vip may need them.
-func keepSharedVIPObjects(ctx context.Context, u *k3sUnit, placed k3s.Placed, l k3s.Losses) (k3s.Losses, error) {
+func keepSharedVIPObjects(ctx context.Context, u *k3sUnit, placed k3s.DeployedManifests, l k3s.Losses) (k3s.Losses, error) {
 	ours := placed.Manifests()[k3s.VIPPath]
 	var shared, gone []k3s.ObjectID
 	for _, id := range l.Gone {

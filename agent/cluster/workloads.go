@@ -116,7 +116,7 @@ func readOwner(ctx context.Context, sh *guest.Shell, id workload.ID) (owner work
 	switch {
 	case err != nil:
 		return owner, err
-	case res.Exit != 0 && !k3s.UnknownKind(res.Stderr):
+	case res.Exit != 0 && !k3s.IsUnknownKind(res.Stderr):
 		return workload.Owner{Unreadable: res.Check("kubectl get").Error()}, nil
 	case len(bytes.TrimSpace(res.Stdout)) == 0:
 		return owner, nil

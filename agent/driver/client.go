@@ -114,14 +114,14 @@ func (c *client) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 }
 
 // streamMessage is one message in the response to a mutating call: an event, or finally the VM.
-type part[M any] interface {
+type streamMessage[M any] interface {
 	*M
 	GetEvent() *homelabv1.Event
 	GetVm() *homelabv1.VirtualMachine
 }
 
 // followCall begins a mutating call and reports its events until the VM comes.
-func followCall[Req, M any, P part[M]](
+func followCall[Req, M any, P streamMessage[M]](
 	ctx context.Context, req *Req,
 	begin func(context.Context, *Req, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error),
 	report Report,

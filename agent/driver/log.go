@@ -36,7 +36,7 @@ var levels = map[hclog.Level]slog.Level{
 }
 
 // harmlessMessages are go-plugin's messages that only look like errors: an orderly exit, and events that Process logs itself.
-var quiet = map[string]bool{
+var harmlessMessages = map[string]bool{
 	"plugin failed to exit gracefully": true,
 	"plugin process exited":            true,
 	"stdio EOF, exiting copy loop":     true,
@@ -47,7 +47,7 @@ func (s sink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	if !known {
 		return
 	}
-	if quiet[msg] {
+	if harmlessMessages[msg] {
 		l = slog.LevelDebug
 	}
 	s.log.Log(context.Background(), l, msg, sortLogPairs(args)...)

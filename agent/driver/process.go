@@ -23,8 +23,8 @@ import (
 
 // The backoff between restarts. It doubles up to its limit, and is reset after a stable run.
 const (
-	firstPause = 100 * time.Millisecond
-	lastPause  = 5 * time.Second
+	minBackoff = 100 * time.Millisecond
+	maxBackoff = 5 * time.Second
 	// stableRun is how long a driver must have run to be launched again at once.
 	stableRun = 10 * time.Second
 	// launchTimeout limits the time until the plugin reports its address.
@@ -54,8 +54,8 @@ type Process struct {
 	changed chan struct{} // closed and replaced at every change of current
 	pid     int           // of the driver that runs; 0 while it is down
 
-	ending chan struct{} // closed by End
-	end    sync.Once
+	shuttingDown chan struct{} // closed by End
+	shutdownOnce sync.Once
 }
 
 var _ Full = (*Process)(nil)
@@ -65,7 +65,7 @@ func New(c Config) *Process {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
-	p := &Process{config: c, down: "not started yet", changed: make(chan struct{}), ending: make(chan struct{})}
+	p := &Process{config: c, down: "not started yet", changed: make(chan struct{}), shuttingDown: make(chan struct{})}
 	p.service = driverv1.NewDriverServiceClient(p)
 	return p
 }
@@ -73,8 +73,8 @@ func New(c Config) *Process {
 // Run launches the driver and relaunches it whenever it exits. When ctx ends, Run stops the driver and returns nil. Programs
 // that the driver started keep running.
 func (p *Process) Run(ctx context.Context) error {
-	wait := firstPause
-	for ctx.Err() == nil && !p.isEnding() {
+	wait := minBackoff
+	for ctx.Err() == nil && !p.isShuttingDown() {
 		wait = p.runAndBackOff(ctx, wait)
 	}
 	p.setState(nil, 0, "the host agent is shutting down")
@@ -84,11 +84,11 @@ func (p *Process) Run(ctx context.Context) error {
 // End begins the shutdown. It sends the driver SIGTERM, so that it starts no more programs and waits only for running ones.
 // The driver stays up until the context of Run ends, so open calls can return their results. If it dies before that, it is not
 // restarted.
-func (p *Process) End() { p.end.Do(func() { close(p.ending) }) }
+func (p *Process) End() { p.shutdownOnce.Do(func() { close(p.shuttingDown) }) }
 
-func (p *Process) isEnding() bool {
+func (p *Process) isShuttingDown() bool {
 	select {
-	case <-p.ending:
+	case <-p.shuttingDown:
 		return true
 	default:
 		return false
@@ -104,16 +104,16 @@ func (p *Process) runAndBackOff(ctx context.Context, wait time.Duration) (next t
 	}
 
 	if time.Since(began) >= stableRun {
-		wait = firstPause
+		wait = minBackoff
 	}
 	p.setState(nil, 0, err.Error())
-	if p.isEnding() {
+	if p.isShuttingDown() {
 		return wait
 	}
 
 	p.config.Log.Error("driver is down", "error", err, "relaunch_in", wait)
 	sleep.For(ctx, wait)
-	return min(2*wait, lastPause)
+	return min(2*wait, maxBackoff)
 }
 
 // runOnce starts the driver and waits until it exits. It always returns an error.
@@ -168,7 +168,7 @@ func (p *Process) runOnce(ctx context.Context) error {
 	c := raw.(*connection)
 	p.setState(c, cmd.Process.Pid, "")
 	p.config.Log.Info("driver is up", "pid", cmd.Process.Pid)
-	for ending := p.ending; ; {
+	for ending := p.shuttingDown; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -249,19 +249,19 @@ func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 }
 
 // maxSocketDirLength keeps a socket's path below the limit of 107 characters. go-plugin adds about 20.
-const longestFolder = 70
+const maxSocketDirLength = 70
 
 // makeSocketDir creates the folder for the plugin's socket. It empties the agent's folder, which may hold the socket
 // of a dead plugin.
 func (p *Process) makeSocketDir() (string, error) {
-	if dir := p.config.Sockets; dir != "" && len(dir) <= longestFolder {
+	if dir := p.config.Sockets; dir != "" && len(dir) <= maxSocketDirLength {
 		if err := os.RemoveAll(dir); err != nil {
 			return "", err
 		}
 		return dir, os.MkdirAll(dir, 0o700)
 	}
 	temp := os.TempDir()
-	if len(temp) > longestFolder-len("/hl-driver0123456789") {
+	if len(temp) > maxSocketDirLength-len("/hl-driver0123456789") {
 		temp = "/tmp"
 	}
 	return os.MkdirTemp(temp, "hl-driver")

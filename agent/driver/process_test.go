@@ -25,7 +25,7 @@ import (
 // TestMain makes this binary a plugin, or an agent that supervises one, or the tests.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "plugin" {
-		s := &scripted{dir: os.Args[2], log: driver.PluginLog(), ending: make(chan os.Signal, 1)}
+		s := &scriptedDriver{dir: os.Args[2], log: driver.PluginLog(), ending: make(chan os.Signal, 1)}
 		signal.Notify(s.ending, syscall.SIGTERM)
 		driver.Serve(s)
 		return
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 }
 
 // scriptedDriver is a driver whose calls have a fixed behaviour.
-type scripted struct {
+type scriptedDriver struct {
 	driver.Driver
 	dir    string
 	log    *slog.Logger
@@ -46,7 +46,7 @@ type scripted struct {
 }
 
 // Stop blocks until the process gets the shutdown signal. With force, the process then dies.
-func (s *scripted) Stop(_ context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
+func (s *scriptedDriver) Stop(_ context.Context, req *driverv1.StopRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	report(&homelabv1.Event{Text: "at work"})
 	<-s.ending
 	if req.GetForce() {
@@ -55,19 +55,19 @@ func (s *scripted) Stop(_ context.Context, req *driverv1.StopRequest, report dri
 	return &homelabv1.VirtualMachine{Vmid: 201}, nil
 }
 
-func (s *scripted) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
+func (s *scriptedDriver) Observe(context.Context, bool) (*driverv1.ObserveResponse, error) {
 	_ = os.WriteFile(filepath.Join(s.dir, "pid"), []byte(strconv.Itoa(os.Getpid())), 0o644)
 	s.log.Warn("observed", "vms", 3)
 	return &driverv1.ObserveResponse{LeftoverVmids: []int32{int32(os.Getpid())}}, nil
 }
 
-func (s *scripted) Inspect(_ context.Context, vmid int32) (*driverv1.InspectResponse, error) {
+func (s *scriptedDriver) Inspect(_ context.Context, vmid int32) (*driverv1.InspectResponse, error) {
 	return nil, fmt.Errorf("look at VM %d: %w", vmid, errdefs.Errorf(errdefs.Kind(kinds[vmid]), "this is why"))
 }
 
 var kinds = map[int32]string{1: "invalid", 2: "not found", 3: "exists", 4: "busy", 5: "unavailable", 6: "refused", 7: "denied", 8: "unsupported"}
 
-func (s *scripted) Create(_ context.Context, _ *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
+func (s *scriptedDriver) Create(_ context.Context, _ *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	for i := range 100 {
 		report(&homelabv1.Event{Text: strconv.Itoa(i)})
 	}
@@ -75,7 +75,7 @@ func (s *scripted) Create(_ context.Context, _ *driverv1.CreateRequest, report d
 }
 
 // Start blocks until it is cancelled.
-func (s *scripted) Start(ctx context.Context, _ *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
+func (s *scriptedDriver) Start(ctx context.Context, _ *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	report(&homelabv1.Event{Text: "at work"})
 	<-ctx.Done()
 	_ = os.WriteFile(filepath.Join(s.dir, "cancelled"), nil, 0o644)
@@ -271,26 +271,26 @@ func childOf(pid int) int {
 	return 0
 }
 
-// kept is a log that can be read while it is written.
-type kept struct {
+// logBuffer is a log that can be read while it is written.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (k *kept) Write(p []byte) (int, error) {
+func (k *logBuffer) Write(p []byte) (int, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.b.Write(p)
 }
 
-func (k *kept) String() string {
+func (k *logBuffer) String() string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.b.String()
 }
 
 func TestDriverLogKeepsLevelAndPairs(t *testing.T) {
-	var log kept
+	var log logBuffer
 	p, _ := startSupervised(t, slog.New(slog.NewTextHandler(&log, nil)))
 	if _, err := p.Observe(t.Context(), false); err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func (s *server) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 
 // streamCall runs a mutating call, and sends its events and then the VM. Each response of such a call has the fields event and vm.
 func streamCall[Req, M any, P interface {
-	part[M]
+	streamMessage[M]
 	proto.Message
 }](req *Req, stream grpc.ServerStreamingServer[M], call func(context.Context, *Req, Report) (*homelabv1.VirtualMachine, error)) error {
 	send := func(field protoreflect.Name, value proto.Message) error {

@@ -43,7 +43,7 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	if len(s.HostKeys) == 0 {
 		return "", remediation.Errorf("the guest has no SSH host keys, so it cannot be checked; install and start an SSH server in the guest; %v", again)
 	}
-	if f.checkLogin(ctx, vm, Corrected(want, l)) == nil {
+	if f.checkLogin(ctx, vm, WithLearned(want, l)) == nil {
 		return "the host agent can log in over SSH", nil
 	}
 
@@ -60,14 +60,14 @@ func (f *Finder) GainAccess(ctx context.Context, vm *homelabv1.VirtualMachine, w
 		return res.Exit, err
 	})
 
-	if err := f.awaitLogin(ctx, vm, Corrected(want, l), e); err != nil {
+	if err := f.awaitLogin(ctx, vm, WithLearned(want, l), e); err != nil {
 		return "", fmt.Errorf("the host agent cannot log in over SSH (%w); add this line to ~%s/.ssh/authorized_keys in the guest: %s", err, user, f.Keys.AgentLine())
 	}
 	return "the host agent's key was added to ~" + user + "/.ssh/authorized_keys in the guest", nil
 }
 
-// Corrected returns a copy of want with what GainAccess has found out.
-func Corrected(want *homelabv1.GuestWant, l *agentv1.Learned) *homelabv1.GuestWant {
+// WithLearned returns a copy of want with what GainAccess has found out.
+func WithLearned(want *homelabv1.GuestWant, l *agentv1.Learned) *homelabv1.GuestWant {
 	c := proto.CloneOf(want)
 	c.User = cmp.Or(l.GetUser(), c.GetUser())
 	c.MachineId = cmp.Or(l.GetMachineId(), c.GetMachineId())
@@ -88,8 +88,8 @@ const penaltyTimeout = time.Minute
 
 // awaitLogin is checkLogin, but waits while the guest drops the connection.
 func (f *Finder) awaitLogin(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
-	return e.Wait(ctx, step.Waiting{
-		Phase: "adopting", Limit: penaltyTimeout, Overdue: errors.New,
+	return e.Wait(ctx, step.Condition{
+		Phase: "adopting", Timeout: penaltyTimeout, OnTimeout: errors.New,
 		Check: func(ctx context.Context) (bool, string, error) {
 			err := f.checkLogin(ctx, vm, want)
 			if failure, ok := errors.AsType[*SSHError](err); ok && failure.Why == Broken {
@@ -121,16 +121,16 @@ func (f *Finder) checkLogin(ctx context.Context, vm *homelabv1.VirtualMachine, w
 	return res.Check("become root")
 }
 
-// authorizeOne adds the key $1 to the calling user's authorized_keys, and keeps the existing keys.
+// authorizeKeyScript adds the key $1 to the calling user's authorized_keys, and keeps the existing keys.
 // It runs as that user so that the user owns the files. sshd ignores a file that others can write.
 //
 //go:embed scripts/authorize.sh
-var authorizeOne string
+var authorizeKeyScript string
 
 // AuthorizeScript returns a script that authorizes the agent's key in a guest, and prints the
 // chosen user. It picks the first of users who exists and has passwordless sudo, otherwise root.
 func (k *Keys) AuthorizeScript(users ...string) string {
-	add := "sh -c " + sh.Quote(authorizeOne) + " sh " + sh.Quote(authorizedKeyLine(k.agent.PublicKey()))
+	add := "sh -c " + sh.Quote(authorizeKeyScript) + " sh " + sh.Quote(authorizedKeyLine(k.agent.PublicKey()))
 	var b strings.Builder
 	for _, user := range users {
 		if user == "" || user == "root" {

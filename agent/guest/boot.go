@@ -22,11 +22,11 @@ type BootStatus struct {
 	Cause homelabv1.Cause
 }
 
-// Finished reports whether cloud-init has succeeded in this guest, in this boot or an earlier one.
+// IsCloudInitDone reports whether cloud-init has succeeded in this guest, in this boot or an earlier one.
 // An earlier boot must be enough: cloud-init's last stage waits for all services, and k3s waits for
 // other servers, which may be waiting for this guest. A matching machine-id also counts, because it
 // is recorded only for guests that have booted once or were adopted.
-func Finished(want *homelabv1.GuestWant, p k3s.Probe) bool {
+func IsCloudInitDone(want *homelabv1.GuestWant, p k3s.Probe) bool {
 	ci := p.CloudInit
 	succeeded := ci.Known && (ci.Value.Done() || ci.Value.DoneInEarlierBoot)
 	bootedBefore := want.GetMachineId() != "" && p.MachineID.Known && p.MachineID.Value == want.GetMachineId()
@@ -51,7 +51,7 @@ func Hostname(want *homelabv1.GuestWant) string {
 // they count only after it has finished.
 func CheckBoot(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	switch {
-	case Finished(want, p):
+	case IsCloudInitDone(want, p):
 	case !p.CloudInit.Known:
 		return BootStatus{Waiting: "the state of cloud-init is unknown: " + p.CloudInit.Reason}
 	case p.CloudInit.Value.Failed():
@@ -250,5 +250,5 @@ func CandidateAddresses(want *homelabv1.GuestWant, told []string) []string {
 	return out
 }
 
-// CloudInitLog is a script that prints at most the last 4 kB of cloud-init's log.
-const CloudInitLog = "tail -n 15 /var/log/cloud-init-output.log | tail -c 4096\n"
+// CloudInitLogScript is a script that prints at most the last 4 kB of cloud-init's log.
+const CloudInitLogScript = "tail -n 15 /var/log/cloud-init-output.log | tail -c 4096\n"

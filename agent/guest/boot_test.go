@@ -28,7 +28,7 @@ func wantWithNIC(n *homelabv1.Nic) *homelabv1.GuestWant {
 	return &homelabv1.GuestWant{NodeName: "k3s-1", Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{n}}}
 }
 
-func TestJudge(t *testing.T) {
+func TestCheckBoot(t *testing.T) {
 	static := func() *homelabv1.Nic {
 		return &homelabv1.Nic{Address: "192.168.4.212/24", Subnet: "192.168.4.0/24"}
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// agentDeadline is the timeout of a guest agent command whose context has no deadline.
-const agentDeadline = time.Minute
+// agentTimeout is the timeout of a guest agent command whose context has no deadline.
+const agentTimeout = time.Minute
 
 // maxAgentInput is the maximum input through the guest agent, in bytes. It is the limit of qm guest
 // exec --pass-stdin.
@@ -30,8 +30,8 @@ const maxAgentInput = 1 << 20
 const ExecBlocked = "the QEMU guest agent cannot run commands (guest-exec is blocked); allow guest-exec and guest-exec-status " +
 	"in /etc/sysconfig/qemu-ga in the guest, then run there: systemctl restart qemu-guest-agent"
 
-// blocked matches that refusal from old and new guest agents.
-var blocked = regexp.MustCompile(`ommand guest-exec(-status)? has (been disabled|not been found)`)
+// execBlockedPattern matches that refusal from old and new guest agents.
+var execBlockedPattern = regexp.MustCompile(`ommand guest-exec(-status)? has (been disabled|not been found)`)
 
 // runByAgent runs argv through the guest agent. The guest agent limits the output, so use it only
 // for scripts that print little.
@@ -47,13 +47,13 @@ func (s *Shell) runByAgent(ctx context.Context, argv []string, stdin io.Reader) 
 		}
 	}
 
-	limit := agentDeadline
+	timeout := agentTimeout
 	if end, ok := ctx.Deadline(); ok {
-		limit = time.Until(end)
+		timeout = time.Until(end)
 	}
-	res, err := s.agent.Exec(ctx, &driverv1.ExecRequest{Identity: s.id, Unmarked: s.id.GetMark() == "", Argv: argv, Stdin: input, Deadline: durationpb.New(limit)})
+	res, err := s.agent.Exec(ctx, &driverv1.ExecRequest{Identity: s.id, Unmarked: s.id.GetMark() == "", Argv: argv, Stdin: input, Deadline: durationpb.New(timeout)})
 	if err != nil {
-		if blocked.MatchString(err.Error()) {
+		if execBlockedPattern.MatchString(err.Error()) {
 			return Result{}, errdefs.Errorf(errdefs.ErrUnsupported, "%s", ExecBlocked)
 		}
 		if errors.Is(err, errdefs.ErrUnavailable) {
@@ -73,8 +73,8 @@ const agentChunk = 512 << 10
 
 // Timeouts of a command through the guest agent.
 const (
-	// longCommand applies if the context has no deadline.
-	longCommand = time.Hour
+	// longCommandTimeout applies if the context has no deadline.
+	longCommandTimeout = time.Hour
 	// cleanupTimeout is the timeout for removing the output files in the guest.
 	cleanupTimeout = 15 * time.Second
 )
@@ -104,7 +104,7 @@ func (s *Shell) commandByAgent(ctx context.Context, argv []string, stdin io.Read
 	long := ctx
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		long, cancel = context.WithTimeout(ctx, longCommand)
+		long, cancel = context.WithTimeout(ctx, longCommandTimeout)
 		defer cancel()
 	}
 	// $0 is the folder, so that argv stays as it is.

@@ -51,7 +51,7 @@ func TestLongOutputIsFetchedThroughTheGuestAgent(t *testing.T) {
 	}
 
 	var out, errs bytes.Buffer
-	exit, err := sh.Command(t.Context(), []string{"sh", "-c", `cat "$1"; cat >&2; exit 7`, "x", file}, strings.NewReader("to stderr"), &out, &errs)
+	exit, err := sh.RunCommand(t.Context(), []string{"sh", "-c", `cat "$1"; cat >&2; exit 7`, "x", file}, strings.NewReader("to stderr"), &out, &errs)
 	if err != nil {
 		t.Fatalf("Command: %v", err)
 	}
@@ -83,7 +83,7 @@ func TestArgumentsAndExitCodesGoThroughTheGuestAgentAsTheyAre(t *testing.T) {
 	a, _ := newLocalAgent(t)
 	sh := guest.OpenAgent(a, nil)
 	var out, errs bytes.Buffer
-	exit, err := sh.Command(t.Context(), []string{"printf", "%s|", "two words", "it's", "$HOME;rm *", ""}, nil, &out, &errs)
+	exit, err := sh.RunCommand(t.Context(), []string{"printf", "%s|", "two words", "it's", "$HOME;rm *", ""}, nil, &out, &errs)
 	if err != nil {
 		t.Fatalf("Command: %v", err)
 	}
@@ -95,7 +95,7 @@ func TestArgumentsAndExitCodesGoThroughTheGuestAgentAsTheyAre(t *testing.T) {
 	}
 
 	out.Reset()
-	exit, err = sh.Command(t.Context(), []string{"/no/such/program"}, nil, &out, &errs)
+	exit, err = sh.RunCommand(t.Context(), []string{"/no/such/program"}, nil, &out, &errs)
 	if err != nil {
 		t.Fatalf("Command: %v", err)
 	}

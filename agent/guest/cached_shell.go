@@ -51,10 +51,10 @@ type cachedShell struct {
 	err    error
 }
 
-// Keep makes Run reuse shells that stay open until Close. It applies to scripts without stdin,
+// EnableReuse makes Run reuse shells that stay open until Close. It applies to scripts without stdin,
 // which must be read-only; their stderr is merged into Stdout. Call it before the first Run. It has
 // no effect on a shell through the guest agent.
-func (s *Shell) Keep() {
+func (s *Shell) EnableReuse() {
 	if s.conn != nil && s.cached == nil {
 		s.cached = &cachedShells{conn: s.conn, idle: make(chan *cachedShell, maxIdleShells)}
 	}
@@ -62,7 +62,7 @@ func (s *Shell) Keep() {
 
 func (k *cachedShells) run(ctx context.Context, script string) (Result, error) {
 	for {
-		shell, fresh := k.take(ctx)
+		shell, fresh := k.acquire(ctx)
 		stop := context.AfterFunc(ctx, shell.close)
 		res, ended := shell.run(script)
 		k.release(shell, stop() && ended)
@@ -80,8 +80,8 @@ func (k *cachedShells) run(ctx context.Context, script string) (Result, error) {
 	}
 }
 
-// take returns an idle shell, or opens a new one.
-func (k *cachedShells) take(ctx context.Context) (shell *cachedShell, fresh bool) {
+// acquire returns an idle shell, or opens a new one.
+func (k *cachedShells) acquire(ctx context.Context) (shell *cachedShell, fresh bool) {
 	if !k.open.CompareAndSwap(0, 1) {
 		select {
 		case shell := <-k.idle:

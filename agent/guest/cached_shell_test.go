@@ -25,12 +25,12 @@ func newCachedShell(t *testing.T, run func(sshtest.Command) int) *Shell {
 	srv.Authorized = []ssh.PublicKey{key.PublicKey()}
 	srv.Run = run
 	srv.Unlock()
-	conn, err := dialOne(t.Context(), Target{User: "root", Key: key}, []ssh.PublicKey{srv.HostKey()}, srv.At())
+	conn, err := dialOne(t.Context(), Target{User: "root", Key: key}, []ssh.PublicKey{srv.HostKey()}, srv.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &Shell{conn: conn}
-	s.Keep()
+	s.EnableReuse()
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }
@@ -92,7 +92,7 @@ func TestCachedShellReportsSudoRefusal(t *testing.T) {
 func TestLateOutputDoesNotReachNextScript(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	late := make(chan struct{})
-	s := newCachedShell(t, guesttest.Keeping(func(c sshtest.Command) int {
+	s := newCachedShell(t, guesttest.WithCachedShells(func(c sshtest.Command) int {
 		script, _ := guesttest.Script(c)
 		if script == "slow" {
 			cancel()
@@ -117,7 +117,7 @@ func TestLateOutputDoesNotReachNextScript(t *testing.T) {
 
 // sudo writes its arguments into the guest's journal.
 func TestScriptsAreNeverSudoArguments(t *testing.T) {
-	answer := guesttest.Keeping(func(sshtest.Command) int { return 0 })
+	answer := guesttest.WithCachedShells(func(sshtest.Command) int { return 0 })
 	s := newCachedShell(t, func(c sshtest.Command) int {
 		_, args, sudo := strings.Cut(c.Line, "sudo -n ")
 		if !sudo {

@@ -13,12 +13,12 @@ import (
 
 // Waiting times after which a missing answer suggests a problem.
 const (
-	leaseAfter  = 15 * time.Second // DHCP answers within seconds
-	silentAfter = time.Minute      // most guests answer by then
+	leaseAfter       = 15 * time.Second // DHCP answers within seconds
+	unreachableAfter = time.Minute      // most guests answer by then
 )
 
-// BusyHost is the fraction of a host's CPU in use at which its guests become slow.
-const BusyHost = 0.9
+// BusyHostCPU is the fraction of a host's CPU in use at which its guests become slow.
+const BusyHostCPU = 0.9
 
 // Diagnose describes what a running but unreachable guest is waiting for, and the likely fault once
 // that can be known. vm is the host's view of the guest, and ssh is the SSH error. waited is the
@@ -48,17 +48,17 @@ func Diagnose(want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, ssh error
 	switch {
 	case why == WrongHostKey:
 		return "waiting for the expected SSH host key: cloud-init has not installed it yet, or another machine has the guest's address"
-	case why == Auth && waited > silentAfter:
+	case why == Auth && waited > unreachableAfter:
 		return "SSH at " + at[0] + " rejects the host agent's key: cloud-init has not run, or is missing from the image" + console
 	case why == Auth:
 		return "waiting for cloud-init to set up SSH access"
-	case len(at) == 0 && waited > silentAfter:
+	case len(at) == 0 && waited > unreachableAfter:
 		return "the guest's address is unknown, because it uses DHCP and the QEMU guest agent does not respond" + console
 	case len(at) == 0:
 		return "waiting for an address from the guest agent"
-	case waited > silentAfter && !agent && cpu >= BusyHost:
+	case waited > unreachableAfter && !agent && cpu >= BusyHostCPU:
 		return "neither SSH at " + at[0] + " nor the guest agent responds yet, and the host's CPU is fully loaded" + console
-	case waited > silentAfter && !agent:
+	case waited > unreachableAfter && !agent:
 		return "neither SSH at " + at[0] + " nor the guest agent responds (likely causes: wrong bridge or VLAN, no cloud-init in the image, or a failed boot)" + console
 	}
 	return "waiting for SSH at " + at[0]

@@ -78,9 +78,9 @@ func (f *Finder) findOwnVM(ctx context.Context, id *homelabv1.Identity, fresh bo
 	return vm, CheckIdentity(vm, id)
 }
 
-// At returns the VM with that VMID on this host, whether it is ours or not, or nil. It queries QEMU
+// FindAnyVM returns the VM with that VMID on this host, whether it is ours or not, or nil. It queries QEMU
 // afresh.
-func (f *Finder) At(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, *driverv1.ObserveResponse, error) {
+func (f *Finder) FindAnyVM(ctx context.Context, vmid int32) (*homelabv1.VirtualMachine, *driverv1.ObserveResponse, error) {
 	return f.find(ctx, vmid, true)
 }
 
@@ -115,9 +115,11 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 	if err != nil {
 		return nil, err
 	}
-	if step.IsIn(ctx) {
+	if step.IsStepContext(ctx) {
 		t.HandshakeTimeout = SlowHandshakeTimeout
-		t.OnSilence = func(silence time.Duration) error { return f.checkStillReachable(ctx, want.GetIdentity(), silence) }
+		t.OnUnreachable = func(unreachableFor time.Duration) error {
+			return f.checkStillReachable(ctx, want.GetIdentity(), unreachableFor)
+		}
 	}
 
 	sh, err := Open(ctx, t, f.Agent(vm), want.GetIdentity(), Identity{Hostname: Hostname(want), MachineID: want.GetMachineId()})
@@ -129,15 +131,15 @@ func (f *Finder) Open(ctx context.Context, want *homelabv1.GuestWant) (*Shell, e
 
 // checkStillReachable returns an error if a step must stop waiting for its command in a guest. An abandoned command may keep
 // running in the guest, beside the next attempt.
-func (f *Finder) checkStillReachable(ctx context.Context, id *homelabv1.Identity, silence time.Duration) error {
+func (f *Finder) checkStillReachable(ctx context.Context, id *homelabv1.Identity, unreachableFor time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), askTimeout) // a shell outlasts the context of Open
 	defer cancel()
 
 	if vm, err := f.VM(ctx, id); err == nil && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
 		return notRunningError(id, vm)
 	}
-	if silence >= wait.Patience {
-		return step.Overduef("guest %s has not responded for %s", id.GetGuest(), human.Span(wait.Patience))
+	if unreachableFor >= wait.UnreachableTimeout {
+		return step.Timeoutf("guest %s has not responded for %s", id.GetGuest(), human.Span(wait.UnreachableTimeout))
 	}
 	step.ReportWait(ctx, "waiting for "+id.GetGuest()+" to respond")
 	return nil
@@ -156,9 +158,9 @@ func (f *Finder) Agent(vm *homelabv1.VirtualMachine) Execer {
 	return nil
 }
 
-// CheckFree returns an error if any VM or container in the PVE cluster uses the VMID. Call it when
+// CheckVMIDFree returns an error if any VM or container in the PVE cluster uses the VMID. Call it when
 // this host has no such VM.
-func CheckFree(seen *driverv1.ObserveResponse, vmid int32) error {
+func CheckVMIDFree(seen *driverv1.ObserveResponse, vmid int32) error {
 	if !fact.IsYes(seen.GetClusterVmidsKnown()) {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the VMIDs of the PVE cluster cannot be listed: %s", seen.GetClusterVmidsKnown().GetReason())
 	}

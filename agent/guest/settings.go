@@ -43,18 +43,18 @@ func (k *Keys) Authorize(ctx context.Context, s *Shell, user string, keys, remov
 	if err != nil || text == string(old.Stdout) {
 		return err
 	}
-	res, err := s.Run(ctx, as(sh.WithArgs(writeKeys, strconv.Itoa(len(text)))), strings.NewReader(text))
+	res, err := s.Run(ctx, as(sh.WithArgs(writeKeysScript, strconv.Itoa(len(text)))), strings.NewReader(text))
 	if err != nil {
 		return err
 	}
 	return res.Check("write authorized_keys of " + user)
 }
 
-// writeKeys replaces authorized_keys with its input only if the input is complete, so that a lost
+// writeKeysScript replaces authorized_keys with its input only if the input is complete, so that a lost
 // connection cannot lock anybody out.
 //
 //go:embed scripts/write-keys.sh
-var writeKeys string
+var writeKeysScript string
 
 // renderAuthorizedKeys returns the new content of authorized_keys, with keys in a managed block. It moves
 // wanted keys that cloud-init wrote into that block. A wanted key on a line with options stays
@@ -137,9 +137,9 @@ func SetResolvers(ctx context.Context, s *Shell, servers, domains []string) erro
 //go:embed scripts/resolvers.sh
 var resolversScript string
 
-// TakeAddresses configures the guest's cloud-init to apply Proxmox's network settings at every
+// ApplyNetworkAtEveryBoot configures the guest's cloud-init to apply Proxmox's network settings at every
 // boot. By default it does so only at the first boot.
-func TakeAddresses(ctx context.Context, s *Shell) error {
+func ApplyNetworkAtEveryBoot(ctx context.Context, s *Shell) error {
 	res, err := s.Run(ctx, addressesScript, nil)
 	if err != nil {
 		return err

@@ -178,9 +178,9 @@ func withoutSudo(argv []string) []string {
 	return argv[1:]
 }
 
-// Command runs argv as root, and streams its output. Through the guest agent, the output
+// RunCommand runs argv as root, and streams its output. Through the guest agent, the output
 // arrives in full after the command has exited.
-func (s *Shell) Command(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
+func (s *Shell) RunCommand(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error) {
 	if len(argv) == 0 || argv[0] == "" {
 		return 0, errdefs.Errorf(errdefs.ErrInvalid, "no command")
 	}
@@ -213,8 +213,8 @@ func (r Result) Check(what string) error {
 // timeoutExit is the exit code of the program timeout.
 const timeoutExit = 124
 
-// longLine is the maximum length of one line in an error, in bytes.
-const longLine = 1000
+// maxErrorLineBytes is the maximum length of one line in an error, in bytes.
+const maxErrorLineBytes = 1000
 
 // Tail returns the last n non-empty lines of text, joined into one line.
 func Tail(text []byte, n int) string {
@@ -222,7 +222,7 @@ func Tail(text []byte, n int) string {
 	for l := range strings.Lines(string(text)) {
 		l = strings.TrimSpace(l)
 		if l != "" {
-			lines = append(lines, l[:min(len(l), longLine)])
+			lines = append(lines, l[:min(len(l), maxErrorLineBytes)])
 		}
 	}
 	return strings.Join(lines[max(0, len(lines)-n):], " | ")

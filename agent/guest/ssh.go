@@ -98,7 +98,7 @@ type Target struct {
 	// HandshakeTimeout is the handshake timeout. The default is 5 s, which a loaded guest may exceed.
 	HandshakeTimeout time.Duration
 	// OnUnreachable is passed to sshexec.Command for each command on the connection. It is called while the guest does not answer.
-	OnSilence func(time.Duration) error
+	OnUnreachable func(time.Duration) error
 	// Dial opens the TCP connection. If it is nil, a net.Dialer is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -115,11 +115,11 @@ const (
 
 // Conn is an SSH connection to a guest whose host key was verified. It is safe for concurrent use.
 type Conn struct {
-	interceptor Interceptor
-	client      *ssh.Client
-	address     string
-	user        string
-	onSilence   func(time.Duration) error
+	interceptor   Interceptor
+	client        *ssh.Client
+	address       string
+	user          string
+	onUnreachable func(time.Duration) error
 }
 
 // Dial tries the addresses in order, and returns the first successful login. If all fail, it
@@ -142,15 +142,15 @@ func Dial(ctx context.Context, t Target) (*Conn, error) {
 		if serr == nil {
 			return c, nil
 		}
-		if worst == nil || rank[serr.Why] > rank[worst.Why] {
+		if worst == nil || failureRank[serr.Why] > failureRank[worst.Why] {
 			worst = serr
 		}
 	}
 	return nil, worst
 }
 
-// rank orders failures by how informative they are.
-var rank = map[FailureKind]int{Unreachable: 0, Filtered: 1, Refused: 2, Broken: 3, Timeout: 4, WrongHostKey: 5, Auth: 6}
+// failureRank orders failures by how informative they are.
+var failureRank = map[FailureKind]int{Unreachable: 0, Filtered: 1, Refused: 2, Broken: 3, Timeout: 4, WrongHostKey: 5, Auth: 6}
 
 func parseKeys(lines []string) ([]ssh.PublicKey, error) {
 	keys := make([]ssh.PublicKey, 0, len(lines))
@@ -198,8 +198,8 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 		},
 	}
 
-	patience := cmp.Or(t.HandshakeTimeout, handshakeTimeout)
-	shake, cancel := context.WithTimeout(ctx, patience)
+	timeout := cmp.Or(t.HandshakeTimeout, handshakeTimeout)
+	shake, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stop := context.AfterFunc(shake, func() { _ = raw.Close() })
 	conn, chans, reqs, err := ssh.NewClientConn(raw, address, cfg)
@@ -209,9 +209,9 @@ func dialOne(ctx context.Context, t Target, keys []ssh.PublicKey, address string
 	}
 	if err != nil {
 		_ = raw.Close()
-		return nil, &SSHError{Why: handshakeFailureKind(shake, err), Address: address, Err: trimHandshakeError(err, patience)}
+		return nil, &SSHError{Why: handshakeFailureKind(shake, err), Address: address, Err: trimHandshakeError(err, timeout)}
 	}
-	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, interceptor: t.interceptor, onSilence: t.OnSilence}, nil
+	return &Conn{client: ssh.NewClient(conn, chans, reqs), address: address, user: t.User, interceptor: t.interceptor, onUnreachable: t.OnUnreachable}, nil
 }
 
 // keyAlgorithms returns the signature algorithms for a key type.
@@ -264,9 +264,9 @@ func trimDialError(err error) error {
 }
 
 // trimHandshakeError strips the prefixes that x/crypto/ssh adds to a handshake error.
-func trimHandshakeError(err error, patience time.Duration) error {
+func trimHandshakeError(err error, timeout time.Duration) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, net.ErrClosed) {
-		return fmt.Errorf("no response within %s", patience)
+		return fmt.Errorf("no response within %s", timeout)
 	}
 	text := strings.TrimPrefix(err.Error(), "ssh: ")
 	return errors.New(strings.TrimPrefix(text, "handshake failed: "))
@@ -287,8 +287,8 @@ func (c *Conn) Close() error { return c.client.Close() }
 // aliveTimeout is the timeout of IsAlive. A slower guest gets a new connection.
 const aliveTimeout = 500 * time.Millisecond
 
-// Alive reports whether sshd still answers on this connection.
-func (c *Conn) Alive() bool {
+// IsAlive reports whether sshd still answers on this connection.
+func (c *Conn) IsAlive() bool {
 	answered := make(chan error, 1)
 	go func() {
 		_, _, err := c.client.SendRequest("keepalive@openssh.com", true, nil)
@@ -320,7 +320,7 @@ func (c *Conn) Exec(ctx context.Context, command string, stdin io.Reader, stdout
 	}
 
 	at := "ssh at " + c.address
-	return run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr, OnSilence: c.onSilence}, sshexec.ErrorTexts{
+	return run(ctx, c.client, sshexec.Command{Line: command, Stdin: stdin, Stdout: stdout, Stderr: stderr, OnUnreachable: c.onUnreachable}, sshexec.ErrorTexts{
 		StartTimeout: at + ": timed out starting the command", StartFailed: at,
 		Timeout: at + ": the command timed out", Disconnected: at + ": the connection was lost before the command ended",
 	})

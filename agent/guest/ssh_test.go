@@ -31,7 +31,7 @@ func newTestServer(t *testing.T) (*sshtest.Server, guest.Target) {
 		_, _ = io.WriteString(c.Stdout, c.Line)
 		return 0
 	}
-	return s, guest.Target{User: "ubuntu", Addresses: []string{"127.0.0.1"}, Port: s.Port(), HostKeys: []string{sshtest.Line(s.HostKey())}, Key: key}
+	return s, guest.Target{User: "ubuntu", Addresses: []string{"127.0.0.1"}, Port: s.Port(), HostKeys: []string{sshtest.AuthorizedKeyLine(s.HostKey())}, Key: key}
 }
 
 func TestDialClassifiesFailures(t *testing.T) {
@@ -48,7 +48,7 @@ func TestDialClassifiesFailures(t *testing.T) {
 		{
 			name: "another machine", want: guest.WrongHostKey, kind: errdefs.ErrDenied,
 			turn: func(_ *sshtest.Server, g *guest.Target) {
-				g.HostKeys = []string{sshtest.Line(sshtest.NewKey(t).PublicKey())}
+				g.HostKeys = []string{sshtest.AuthorizedKeyLine(sshtest.NewKey(t).PublicKey())}
 			},
 		},
 		{
@@ -190,7 +190,7 @@ func TestArgumentsReachACommandAsTheyAre(t *testing.T) {
 
 	var out bytes.Buffer
 	argv := []string{"A=b", "-x", "two words", "it's", "$HOME;rm *", ""}
-	exit, err := sh.Command(t.Context(), argv, nil, &out, io.Discard)
+	exit, err := sh.RunCommand(t.Context(), argv, nil, &out, io.Discard)
 	if err != nil {
 		t.Fatalf("Command: %v", err)
 	}
@@ -302,7 +302,7 @@ func TestWrongMachineRunsNothing(t *testing.T) {
 	t.Run("host key", func(t *testing.T) {
 		s, target := newTestServer(t)
 		s.Run = func(c sshtest.Command) int { t.Errorf("ran %s", c.Line); return 0 }
-		target.HostKeys = []string{sshtest.Line(sshtest.NewKey(t).PublicKey())}
+		target.HostKeys = []string{sshtest.AuthorizedKeyLine(sshtest.NewKey(t).PublicKey())}
 		if _, err := guest.Open(t.Context(), target, nil, nil, guest.Identity{}); !errors.Is(err, errdefs.ErrDenied) {
 			t.Errorf("Open: got %v, want ErrDenied", err)
 		}

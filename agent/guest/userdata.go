@@ -145,12 +145,12 @@ func encode(config *yaml.Node) ([]byte, error) {
 // k3sDisabledFile is the file in a guest that records the id of the last DisableK3sAtBoot that took effect.
 const k3sDisabledFile = "/var/lib/hl/k3s-held"
 
-// HoldK3s adds a bootcmd to userData that stops and disables the k3s server at the next boot, once
+// DisableK3sAtBoot adds a bootcmd to userData that stops and disables the k3s server at the next boot, once
 // for each id. Otherwise k3s would start with the stale etcd data on a restored disk. cloud-init
 // runs bootcmd at every boot, before network-online.target and so before k3s.
 //
 // It edits the YAML tree, because decoded values would lose what no and 0644 mean to cloud-init.
-func HoldK3s(userData []byte, id string) ([]byte, error) {
+func DisableK3sAtBoot(userData []byte, id string) ([]byte, error) {
 	config, _, err := yamlsyntax.Document(bytes.TrimPrefix(userData, []byte(header)))
 	if err != nil {
 		return nil, fmt.Errorf("user-data: %w", err)

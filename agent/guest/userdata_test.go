@@ -77,7 +77,7 @@ func TestUserDataDisablesK3sOnceForEachUndo(t *testing.T) {
 	text = append(text, "bootcmd: [modprobe kvm]\n"...)
 	before, _ := read(text)
 	for _, id := range []string{"first", "second"} {
-		if text, err = guest.HoldK3s(text, id); err != nil {
+		if text, err = guest.DisableK3sAtBoot(text, id); err != nil {
 			t.Fatal(err)
 		}
 		after, bootcmd := read(text)

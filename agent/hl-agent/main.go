@@ -45,7 +45,7 @@ func driverCommand() *cobra.Command {
 			cfg.Log = driver.PluginLog()
 			d := proxmox.New(cfg)
 			// The context ends when the agent sends SIGTERM.
-			context.AfterFunc(cmd.Context(), d.End)
+			context.AfterFunc(cmd.Context(), d.BeginShutdown)
 			driver.Serve(d)
 		},
 	}
@@ -62,7 +62,7 @@ func portsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ports", Short: "Print the rules to add if Proxmox's firewall blocks the agent or controller", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			why := agent.PortsClosed(file, address)
+			why := agent.WhyPortsClosed(file, address)
 			if why == "" {
 				return nil
 			}

@@ -78,8 +78,8 @@ func (h *Host) runningContainers(guests []parse.ClusterGuest) (all []*homelabv1.
 	return all
 }
 
-// BacksUp reports whether a vzdump task runs. A shutdown would abort it.
-func (h *Host) BacksUp() bool {
+// IsBackupRunning reports whether a vzdump task runs. A shutdown would abort it.
+func (h *Host) IsBackupRunning() bool {
 	tasks, _ := os.ReadFile(h.Path("var/log/pve/tasks/active")) // a new host has none
 	return slices.ContainsFunc(parse.ActiveTasks(tasks), func(u parse.UPID) bool {
 		stat, _ := h.readText("proc", strconv.FormatInt(u.PID, 10), "stat") // a killed worker stays listed

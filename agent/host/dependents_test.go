@@ -51,14 +51,14 @@ func TestDependentsOfAHostAreListed(t *testing.T) {
 		t.Errorf("result (-want +got):\n%s", diff)
 	}
 
-	if !h.BacksUp() {
+	if !h.IsBackupRunning() {
 		t.Error("the backup is not seen")
 	}
 	err = os.RemoveAll(h.Path("proc/7"))
 	if err != nil {
 		t.Fatalf("after the backup was killed: %v", err)
 	}
-	if h.BacksUp() {
+	if h.IsBackupRunning() {
 		t.Error("after the backup was killed: backs up = true, want false")
 	}
 }

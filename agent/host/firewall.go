@@ -17,8 +17,8 @@ import (
 
 // The firewall files of the datacenter and of this host. The host's rules are evaluated first.
 const (
-	allRules = "/etc/pve/firewall/cluster.fw"
-	ownRules = "/etc/pve/local/host.fw"
+	datacenterRulesFile = "/etc/pve/firewall/cluster.fw"
+	hostRulesFile       = "/etc/pve/local/host.fw"
 )
 
 // Port is a port on which other machines must reach this host.
@@ -35,7 +35,7 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 		return fact.Unknownf("/etc/pve is not mounted")
 	}
 
-	cluster, err := h.readFirewall(allRules)
+	cluster, err := h.readFirewall(datacenterRulesFile)
 	if err != nil {
 		return fact.Unknownf("%s", h.errorText(err))
 	}
@@ -44,7 +44,7 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 		return fact.Yes("Proxmox's firewall is off")
 	}
 
-	own, err := h.readFirewall(ownRules)
+	own, err := h.readFirewall(hostRulesFile)
 	if err != nil {
 		return fact.Unknownf("%s", h.errorText(err))
 	}
@@ -87,10 +87,10 @@ func judgePorts(f firewall, ports []Port) *homelabv1.Fact {
 
 	// One datacenter rule covers all hosts.
 	page := "Datacenter > Firewall"
-	file := allRules
+	file := datacenterRulesFile
 	if byHost {
 		page = "the host > Firewall"
-		file = ownRules
+		file = hostRulesFile
 	}
 
 	var what, rules []string
@@ -117,7 +117,7 @@ func (f firewall) isOpen(p Port) (open homelabv1.Truth, byHost bool) {
 	closed := homelabv1.Truth_TRUTH_NO
 	own := len(f.expandGroups(f.own.Rules))
 	for i, r := range f.expandGroups(slices.Concat(f.own.Rules, f.cluster.Rules)) {
-		if r.Type != "in" || !r.HitsPort(p.Proto, p.Number) {
+		if r.Type != "in" || !r.MatchesPort(p.Proto, p.Number) {
 			continue
 		}
 		if r.Target != "" && !f.coversHost(r.Target) {

@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// NamedBy returns the VMs, such as "VM 310", whose configuration mentions the base name of file,
+// VMsReferencing returns the VMs, such as "VM 310", whose configuration mentions the base name of file,
 // including in pending changes and snapshots. It searches one node, or the whole PVE cluster if
 // node is empty. An unreadable configuration is an error, because it might mention the file.
-func (h *Host) NamedBy(file, node string) ([]string, error) {
+func (h *Host) VMsReferencing(file, node string) ([]string, error) {
 	nodes := []string{node}
 	if node == "" {
 		entries, err := os.ReadDir(h.Path("etc/pve/nodes"))

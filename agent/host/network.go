@@ -87,7 +87,7 @@ func (h *Host) networks(routes []route, configured []byte) map[string][]*homelab
 	for _, a := range slices.DeleteFunc(addresses, netip.Addr.IsLinkLocalUnicast) {
 		var subnet netip.Prefix
 		for _, r := range routes {
-			if r.isOnLink() && r.to.Contains(a) && r.to.Bits() > subnet.Bits() && bridge.TakesGuests(r.to) {
+			if r.isOnLink() && r.to.Contains(a) && r.to.Bits() > subnet.Bits() && bridge.IsGuestSubnet(r.to) {
 				subnet = r.to
 			}
 		}

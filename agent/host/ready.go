@@ -9,13 +9,13 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-// FullRoot is the usage of the root file system, in percent, above which no change starts on a
+// FullRootPercent is the usage of the root file system, in percent, above which no change starts on a
 // host. Proxmox itself fails in odd ways at that level.
-const FullRoot = 95
+const FullRootPercent = 95
 
-// Ready returns an error if the host must not be changed now: pve-cluster is down or has no quorum,
+// CheckReady returns an error if the host must not be changed now: pve-cluster is down or has no quorum,
 // the host is shutting down, or its root file system is full.
-func Ready(o *homelabv1.Observation) error {
+func CheckReady(o *homelabv1.Observation) error {
 	switch {
 	case !fact.IsYes(o.GetPveCluster()):
 		return errdefs.Errorf(errdefs.ErrRefused, "pve-cluster: %s", o.GetPveCluster().GetReason())
@@ -23,8 +23,8 @@ func Ready(o *homelabv1.Observation) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "no quorum: %s", o.GetQuorate().GetReason())
 	case fact.IsYes(o.GetShuttingDown()):
 		return errdefs.Errorf(errdefs.ErrRefused, "the host is shutting down: %s", o.GetShuttingDown().GetReason())
-	case o.GetRootUsedPercent() > FullRoot:
-		return errdefs.Errorf(errdefs.ErrRefused, "the host's root file system is %.0f %% full (the limit is %d %%)", o.GetRootUsedPercent(), FullRoot)
+	case o.GetRootUsedPercent() > FullRootPercent:
+		return errdefs.Errorf(errdefs.ErrRefused, "the host's root file system is %.0f %% full (the limit is %d %%)", o.GetRootUsedPercent(), FullRootPercent)
 	}
 	return nil
 }

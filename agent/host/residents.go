@@ -66,7 +66,7 @@ func (h *Host) residents(arp map[string]string) (all []*homelabv1.Resident, err 
 		}
 
 		c := parse.VM(text)
-		if c.Template() {
+		if c.IsTemplate() {
 			continue
 		}
 		all = append(all, &homelabv1.Resident{

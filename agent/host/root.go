@@ -19,9 +19,9 @@ func (h *Host) RootSpace() (used, all int64, ok bool) {
 	return u, u + int64(st.Bavail)*st.Bsize, true
 }
 
-// OnRoot reports whether a folder is on the host's root file system. It returns true if it cannot
+// IsOnRoot reports whether a folder is on the host's root file system. It returns true if it cannot
 // tell.
-func (h *Host) OnRoot(path string) bool {
+func (h *Host) IsOnRoot(path string) bool {
 	var root, at unix.Stat_t
 	err := stall.Do(h.Path(path), stall.ShortTimeout, func() error { return unix.Stat(h.Path(path), &at) })
 	if errors.Is(err, stall.ErrHangs) {

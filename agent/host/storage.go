@@ -27,7 +27,7 @@ func isEnabledOnNode(s parse.StorageConfig, node string) (bool, string) {
 	switch {
 	case s.Disabled:
 		return false, "disabled in storage.cfg"
-	case !s.For(node):
+	case !s.IsEnabledOn(node):
 		return false, "storage.cfg restricts it to " + strings.Join(s.Nodes, ", ")
 	}
 	return true, ""

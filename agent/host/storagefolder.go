@@ -29,7 +29,7 @@ func (h *Host) readFolders(storages []parse.StorageConfig, node string) []storag
 	folders := make([]storageFolder, len(storages))
 	var all sync.WaitGroup
 	for i, s := range storages {
-		if s.Path == "" || !s.For(node) {
+		if s.Path == "" || !s.IsEnabledOn(node) {
 			continue
 		}
 		all.Go(func() {
@@ -44,7 +44,7 @@ func (h *Host) readFolders(storages []parse.StorageConfig, node string) []storag
 
 // readFolder only reaches a network storage, and reads more of any other.
 func (h *Host) readFolder(s parse.StorageConfig) storageFolder {
-	err := stall.Reach(h.Path(s.Path))
+	err := stall.ProbeFolder(h.Path(s.Path))
 	folder := storageFolder{missing: err != nil && !os.IsPermission(err)} // a share may hide its listing from root
 	if s.Type != "dir" && s.Type != "btrfs" {
 		return folder

@@ -86,9 +86,9 @@ func TestListsOfChecksums(t *testing.T) {
 		{name: "nothing", list: "", file: "/noble.img", want: image.Digests{}, err: "contains no checksum"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			got, err := image.FromList(strings.NewReader(tc.list), tc.file)
+			got, err := image.DigestsFromList(strings.NewReader(tc.list), tc.file)
 			if tc.err == "" {
-				expect.NoError(t, "FromList", err)
+				expect.NoError(t, "DigestsFromList", err)
 			} else {
 				expect.Error(t, err, errdefs.ErrRefused, tc.err)
 			}

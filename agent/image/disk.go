@@ -19,13 +19,13 @@ type Disk struct {
 	Copy func(ctx context.Context, path string, maxBytes int64) error
 }
 
-// IsOfTemplate reports whether an image is the copy of a template's disk.
-func IsOfTemplate(src *homelabv1.ImageSource) bool {
+// IsTemplateCopy reports whether an image is the copy of a template's disk.
+func IsTemplateCopy(src *homelabv1.ImageSource) bool {
 	return strings.HasPrefix(src.GetUrl(), "template:")
 }
 
 // fetchFromDisk copies the disk into the part, and verifies the copy like a download.
-func (f *fetch) fromDisk(ctx context.Context) (Image, error) {
+func (f *fetch) fetchFromDisk(ctx context.Context) (Image, error) {
 	room, err := f.maxSize(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
 	if err != nil {
 		return Image{}, err

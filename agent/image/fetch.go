@@ -48,9 +48,9 @@ type Job struct {
 	Check func(FileInfo) (allowed int64, err error)
 	// Progress receives frequent progress updates. It may be nil.
 	Progress func(Progress)
-	// Wrong is called with the reason when a peer has sent wrong data, so that the peer is not
+	// OnBadPeer is called with the reason when a peer has sent wrong data, so that the peer is not
 	// asked again in this run. It may be nil.
-	Wrong func(peer, text string)
+	OnBadPeer func(peer, text string)
 }
 
 // readsSource reports whether the file must be downloaded even if a local copy exists.
@@ -166,21 +166,21 @@ func (s *Store) expectedDigests(ctx context.Context, job Job) (Digests, homelabv
 	if src.GetChecksumsUrl() == "" {
 		return want, homelabv1.Verification_VERIFICATION_NO, nil
 	}
-	want, err = s.Resolve(ctx, src)
+	want, err = s.ResolveDigests(ctx, src)
 	return want, homelabv1.Verification_VERIFICATION_LIST, err
 }
 
 func (f *fetch) run(ctx context.Context) (Image, error) {
 	if f.p.want.Known() && len(f.Peers) > 0 {
-		if img, ok, err := f.fromPeers(ctx); ok || err != nil {
+		if img, ok, err := f.fetchFromPeers(ctx); ok || err != nil {
 			return img, err
 		}
 	}
 	if f.Disk != nil {
-		return f.fromDisk(ctx)
+		return f.fetchFromDisk(ctx)
 	}
 	if f.WAN {
-		return f.fromSources(ctx)
+		return f.fetchFromSources(ctx)
 	}
 
 	done, total := f.p.size()
@@ -252,20 +252,20 @@ func (r reasons) kind() errdefs.Kind {
 	return errdefs.ErrUnavailable
 }
 
-// errChecked wraps an error from Job.Check. It ends the fetch, because every sender has the same
+// checkError wraps an error from Job.Check. It ends the fetch, because every sender has the same
 // file.
-type errChecked struct{ error }
+type checkError struct{ error }
 
-func (e errChecked) Unwrap() error { return e.error }
+func (e checkError) Unwrap() error { return e.error }
 
-// SourceFault reports whether a fetch failed because of the data from its sources, so that another
+// IsSourceFault reports whether a fetch failed because of the data from its sources, so that another
 // host would fail too. It is false for file: sources, which differ from host to host. For a file of
 // k3s only a wrong checksum counts, because a guest may get what a proxy denies its host.
-func SourceFault(src *homelabv1.ImageSource, err error) bool {
+func IsSourceFault(src *homelabv1.ImageSource, err error) bool {
 	if IsK3s(src) {
-		return errors.As(err, new(*wrongDigest))
+		return errors.As(err, new(*digestError))
 	}
-	if errors.As(err, new(errChecked)) {
+	if errors.As(err, new(checkError)) {
 		return false
 	}
 	for _, address := range append([]string{src.GetUrl()}, src.GetMirrors()...) {
@@ -283,12 +283,12 @@ func (f *fetch) maxSize(seen FileInfo) (int64, error) {
 		if err != nil || seen.Bytes-seen.Done <= free {
 			return free + seen.Done, err
 		}
-		return 0, errChecked{errdefs.Errorf(errdefs.ErrRefused, "the file needs %s, but storage %s has %s free", human.Size(seen.Bytes), f.To.Storage, human.Size(free))}
+		return 0, checkError{errdefs.Errorf(errdefs.ErrRefused, "the file needs %s, but storage %s has %s free", human.Size(seen.Bytes), f.To.Storage, human.Size(free))}
 	}
 
 	n, err := f.Check(seen)
 	if err != nil {
-		return 0, errChecked{err}
+		return 0, checkError{err}
 	}
 	if n < 0 {
 		n, err = freeBytesIn(f.To)
@@ -333,7 +333,7 @@ func (f *fetch) store(got Digests, head Head, size int64) (Image, error) {
 	f.p.waitForSidecar()
 	file := fmt.Sprintf("%s-%s.%s", f.p.name, got.SHA256[:12], head.Format)
 	rec := Record{
-		Name: f.p.name, URL: Masked(f.url), Query: queryHash(f.url), SHA256: got.SHA256, SHA512: got.SHA512,
+		Name: f.p.name, URL: MaskURL(f.url), Query: queryHash(f.url), SHA256: got.SHA256, SHA512: got.SHA512,
 		Verified: f.proof != homelabv1.Verification_VERIFICATION_NO, Verification: verificationText(f.proof),
 		Format: head.Format, Compression: head.Compression, Bytes: size, Virtual: head.VirtualBytes, Unpacked: head.UnpackedBytes, File: file,
 	}
@@ -367,7 +367,7 @@ func (f *fetch) store(got Digests, head Head, size int64) (Image, error) {
 	if err := os.Rename(f.p.path, img.local); err != nil {
 		return Image{}, err
 	}
-	_ = os.Remove(f.p.side) // a sidecar without its part is ignored
+	_ = os.Remove(f.p.sidecarPath) // a sidecar without its part is ignored
 	img.Record = rec
 	return img, errors.Join(durable.Sync(filepath.Dir(img.local)), durable.Sync(f.To.Local))
 }

@@ -175,7 +175,7 @@ func TestCompressedImageIsStoredAsIsAndUnpackedDuringUse(t *testing.T) {
 		"xz": func(t *testing.T) []byte { return compressWith(t, "xz", content) }, "bz2": func(t *testing.T) []byte { return compressWith(t, "bzip2", content) },
 	} {
 		t.Run(kind, func(t *testing.T) {
-			g := newGround(t)
+			g := newFixture(t)
 			packed := pack(t)
 			src := sourceFrom(serve(t, wan.New(packed)))
 			img, err := g.fetch(src)
@@ -194,11 +194,11 @@ func TestCompressedImageIsStoredAsIsAndUnpackedDuringUse(t *testing.T) {
 			if err := os.WriteFile(stale, nil, 0o644); err != nil {
 				t.Fatal(err)
 			}
-			path, release, err := g.s.Importable(t.Context(), img, -1)
+			path, release, err := g.s.PrepareImport(t.Context(), img, -1)
 			if err != nil {
 				t.Fatal(err)
 			}
-			again, releaseAgain, err := g.s.Importable(t.Context(), img, -1)
+			again, releaseAgain, err := g.s.PrepareImport(t.Context(), img, -1)
 			expect.NoError(t, "the second Importable", err)
 			expect.Equal(t, "the second path", again, path)
 			expect.Equal(t, "extension", filepath.Ext(path), ".raw")
@@ -217,7 +217,7 @@ func TestCompressedImageIsStoredAsIsAndUnpackedDuringUse(t *testing.T) {
 			expect.Equal(t, "unpacked bytes", listed.GetUnpackedBytes(), 2<<20)
 			expect.Equal(t, "virtual bytes", listed.GetVirtualBytes(), 2<<20)
 
-			_, _, err = g.s.Importable(t.Context(), img, 1<<20)
+			_, _, err = g.s.PrepareImport(t.Context(), img, 1<<20)
 			expect.Error(t, err, errdefs.ErrRefused, "1048576 bytes are available")
 			if _, err := os.Stat(local); !os.IsNotExist(err) {
 				t.Errorf("%s is left: %v", local, err)
@@ -237,7 +237,7 @@ func TestFetchChecksTheContentOfACompressedFile(t *testing.T) {
 		"nothing":         {compressGzip(nil), "empty"},
 		"a large window":  {zstdWithWindow(128 << 20), "window larger than the limit of 64 MiB"},
 	} {
-		g := newGround(t)
+		g := newFixture(t)
 		_, err := g.fetch(sourceFrom(serve(t, wan.New(tc.content))))
 		if !errors.Is(err, errdefs.ErrRefused) || !strings.Contains(err.Error(), tc.why) {
 			t.Errorf("%s: error = %v, want a refusal with %q", name, err, tc.why)
@@ -248,7 +248,7 @@ func TestFetchChecksTheContentOfACompressedFile(t *testing.T) {
 
 func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 	content := append(randomImage(1<<20, 1), make([]byte, 1<<20)...)
-	g := newGround(t)
+	g := newFixture(t)
 	img, err := g.fetch(sourceFrom(serve(t, wan.New(compressWith(t, "xz", content)))))
 	if err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 	}
 
 	packed := compressWith(t, "xz", content)
-	cut, err := newGround(t).fetch(sourceFrom(serve(t, wan.New(packed[:len(packed)/2]))))
+	cut, err := newFixture(t).fetch(sourceFrom(serve(t, wan.New(packed[:len(packed)/2]))))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,9 +278,9 @@ func TestVerifyUnpackRecordsTheSizeAndLeavesNoCopy(t *testing.T) {
 }
 
 func TestISOIsStoredWhereProxmoxExpectsIt(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	copy(content[32769:], "CD001")
-	g := newGround(t)
+	g := newFixture(t)
 	src := sourceFrom(serve(t, wan.New(content)))
 	src.Type = homelabv1.ImageType_IMAGE_TYPE_ISO
 	img, err := g.fetch(src)
@@ -313,7 +313,7 @@ func TestISOIsStoredWhereProxmoxExpectsIt(t *testing.T) {
 
 func TestRecordOfOlderAgentIsRead(t *testing.T) {
 	content := raw(4096)
-	g := newGround(t)
+	g := newFixture(t)
 	if err := os.MkdirAll(g.to.Local, 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -20,9 +20,9 @@ func FuzzChecksumList(f *testing.F) {
 	f.Add([]byte(") = \n ( ) = "))
 
 	f.Fuzz(func(t *testing.T, list []byte) {
-		d, err := image.FromList(bytes.NewReader(list), "noble.img")
+		d, err := image.DigestsFromList(bytes.NewReader(list), "noble.img")
 		if err == nil && !d.Known() {
-			t.Error("FromList returned nothing, want a digest or an error")
+			t.Error("DigestsFromList returned nothing, want a digest or an error")
 		}
 		if d.SHA256 != "" {
 			expect.Equal(t, "length of the SHA-256", len(d.SHA256), 64)
@@ -61,7 +61,7 @@ func FuzzUnpack(f *testing.F) {
 	f.Add("bz2", []byte("BZh9\x17rE8P\x90\x00\x00\x00\x00"))
 	f.Add("xz", []byte("\xfd7zXZ\x00\x00\x04\xe6\xd6\xb4F\x00\x00\x00\x00\x1c\xdfD!\x1f\xb6\xf3}\x01\x00\x00\x00\x00\x04YZ"))
 	f.Fuzz(func(_ *testing.T, kind string, packed []byte) {
-		z, err := image.Unpacker(kind, bytes.NewReader(packed))
+		z, err := image.NewDecompressor(kind, bytes.NewReader(packed))
 		if err != nil {
 			return
 		}

@@ -94,25 +94,25 @@ type incoming struct {
 	total int64
 	// etag is the strong ETag, or empty.
 	etag string
-	// goesOn reports whether the server sent more than it announced. Call it after body has ended.
-	goesOn func() bool
+	// sentExtraData reports whether the server sent more than it announced. Call it after body has ended.
+	sentExtraData func() bool
 }
 
 // get requests a file from offset on. The response may still start at 0, if the server does not
 // support ranges or the file no longer has the ETag. An empty etag accepts any version of the file.
 func (s *Store) get(ctx context.Context, address string, offset int64, etag string) (*incoming, error) {
 	if !strings.HasPrefix(address, "http://") && !strings.HasPrefix(address, "https://") {
-		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "URL %s: only file:, http: and https: are supported", Masked(address))
+		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "URL %s: only file:, http: and https: are supported", MaskURL(address))
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: s.stall}
+	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: s.stallTimeout}
 	var conn *countingConn
 	trace := &httptrace.ClientTrace{GotConn: func(i httptrace.GotConnInfo) { conn, _ = i.Conn.(*countingConn) }}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodGet, address, nil)
 	if err != nil {
 		cancel(nil)
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "address %s: %w", Masked(address), withoutURL(err))
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "address %s: %w", MaskURL(address), withoutURL(err))
 	}
 	if offset > 0 {
 		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
@@ -133,17 +133,17 @@ func (s *Store) get(ctx context.Context, address string, offset int64, etag stri
 		if errors.Is(err, errdefs.ErrRefused) {
 			kind = errdefs.ErrRefused
 		}
-		return nil, errdefs.Errorf(kind, "get %s: %w", Masked(address), withoutURL(err))
+		return nil, errdefs.Errorf(kind, "get %s: %w", MaskURL(address), withoutURL(err))
 	}
 
 	w.body = resp.Body
 	in, err := parseResponse(resp, offset)
 	if err != nil {
 		_ = w.Close()
-		return nil, fmt.Errorf("get %s: %w", Masked(address), err)
+		return nil, fmt.Errorf("get %s: %w", MaskURL(address), err)
 	}
 	in.body = w
-	in.goesOn = func() bool { return conn != nil && resp.ContentLength > 0 && conn.sentMoreThan(resp.ContentLength) }
+	in.sentExtraData = func() bool { return conn != nil && resp.ContentLength > 0 && conn.sentMoreThan(resp.ContentLength) }
 	return in, nil
 }
 
@@ -320,15 +320,15 @@ func (l *countingConn) count(p []byte) {
 	}
 }
 
-// lastLook is how long Close waits for data past the announced length. A correct server has closed
+// extraDataTimeout is how long Close waits for data past the announced length. A correct server has closed
 // the connection by then.
-const lastLook = 200 * time.Millisecond
+const extraDataTimeout = 200 * time.Millisecond
 
 // Close checks for extra data, and then closes the connection.
 func (l *countingConn) Close() error {
 	l.once.Do(func() {
 		defer close(l.closed)
-		if l.Conn.SetReadDeadline(time.Now().Add(lastLook)) == nil {
+		if l.Conn.SetReadDeadline(time.Now().Add(extraDataTimeout)) == nil {
 			var b [1]byte
 			n, _ := l.Conn.Read(b[:])
 			l.count(b[:n])
@@ -341,7 +341,7 @@ func (l *countingConn) Close() error {
 func (l *countingConn) sentMoreThan(body int64) bool {
 	select {
 	case <-l.closed: // net/http closes it after the last byte of the body
-	case <-time.After(5 * lastLook):
+	case <-time.After(5 * extraDataTimeout):
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

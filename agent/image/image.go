@@ -70,20 +70,20 @@ type Store struct {
 	// source rather than a peer. Set it before the first fetch. It may be nil.
 	Received func(bytes int, origin bool)
 
-	files  Roots
-	client *http.Client
-	stall  time.Duration // how long a sender may send nothing
-	every  time.Duration // how often a part's progress is saved
+	files              Roots
+	client             *http.Client
+	stallTimeout       time.Duration // how long a sender may send nothing
+	checkpointInterval time.Duration // how often a part's progress is saved
 	// peerStartTimeout is how long to retry peers that have no data yet. peerIdleTimeout is how long to retry peers
 	// that sent some data and then ran out. retryInterval is the pause between attempts.
-	patience, lull, retry time.Duration
+	peerStartTimeout, peerIdleTimeout, retryInterval time.Duration
 	// stalledPartTimeout is how long a part that has stopped growing is still served. Without this limit, two
 	// hosts could wait for each other.
 	stalledPartTimeout time.Duration
 	sending, receiving *rate.Limiter
 
-	born time.Time // older files were written by an earlier process
-	tag  string    // names our unpacked copies, because other hosts may share the folder
+	createdAt time.Time // older files were written by an earlier process
+	tag       string    // names our unpacked copies, because other hosts may share the folder
 
 	mu       sync.Mutex
 	parts    map[string]*part // by path
@@ -97,7 +97,7 @@ func New(files Roots) *Store {
 	tag := make([]byte, 4)
 	_, _ = rand.Read(tag) // crypto/rand.Read never fails
 	return &Store{
-		files: files, client: newClient(), born: time.Now(), tag: hex.EncodeToString(tag), stall: time.Minute, every: time.Second, patience: 5 * time.Second, lull: 2 * time.Second, retry: 300 * time.Millisecond,
+		files: files, client: newClient(), createdAt: time.Now(), tag: hex.EncodeToString(tag), stallTimeout: time.Minute, checkpointInterval: time.Second, peerStartTimeout: 5 * time.Second, peerIdleTimeout: 2 * time.Second, retryInterval: 300 * time.Millisecond,
 		stalledPartTimeout: 5 * time.Second,
 		sending:            newLimiter(), receiving: newLimiter(),
 		parts: make(map[string]*part), unpacked: make(map[string]*unpackedCopy), using: make(map[string]int),
@@ -119,16 +119,16 @@ type Image struct {
 
 var nameRE = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// ours matches the file names in our folder: NAME-DIGEST.FORMAT, and
+// ownFileName matches the file names in our folder: NAME-DIGEST.FORMAT, and
 // NAME-DIGEST.unpacked.TAG.FORMAT for an unpacked copy.
-var ours = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*-[0-9a-f]{12}(\.[a-z0-9]+)+$`)
+var ownFileName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*-[0-9a-f]{12}(\.[a-z0-9]+)+$`)
 
 const unpackedMark = ".unpacked."
 
 // sweep removes what a killed agent left: unused unpacked copies, files without a record, and
 // partly written records.
 func (s *Store) sweep(f Folder) {
-	_ = durable.RemoveTemp(f.Local, s.born) // the next sweep tries again
+	_ = durable.RemoveTemp(f.Local, s.createdAt) // the next sweep tries again
 	entries, err := os.ReadDir(f.Local)
 	if err != nil {
 		return
@@ -138,7 +138,7 @@ func (s *Store) sweep(f Folder) {
 	defer s.mu.Unlock()
 	for _, e := range entries {
 		path := filepath.Join(f.Local, e.Name())
-		isImage := ours.MatchString(e.Name()) && !strings.HasSuffix(e.Name(), recordSuffix)
+		isImage := ownFileName.MatchString(e.Name()) && !strings.HasSuffix(e.Name(), recordSuffix)
 		inUse := s.unpacked[path] != nil || s.using[path] > 0
 		if isImage && !inUse && isAbandoned(path) {
 			_ = os.Remove(path) // the next sweep tries again

@@ -340,7 +340,7 @@ func TestRedirectFromHTTPSToHTTPNeedsDigest(t *testing.T) {
 	}
 	wantMaskedError(t, err, errdefs.ErrRefused)
 
-	g := newGround(t)
+	g := newFixture(t)
 	src := sourceFrom(safe.URL + "/noble.img")
 	_, err = g.fetch(src)
 	g.wantRefused(err, "from https to http", "set the image's sha256")
@@ -378,8 +378,8 @@ func TestHTTPSThroughAProxy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := newGround(t)
-	g.s.Proxy(address)
+	g := newFixture(t)
+	g.s.SetProxy(address)
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
 	}
@@ -464,7 +464,7 @@ func TestURLsWithDifferentQueriesAreDifferentFiles(t *testing.T) {
 	srv := wan.Start(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write(files[r.URL.RawQuery]) }))
 	defer srv.Close()
 
-	g := newGround(t)
+	g := newFixture(t)
 	for query, content := range files {
 		src := sourceFrom(srv.URL + "/get?" + query)
 		img, err := g.fetch(src)

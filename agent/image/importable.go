@@ -22,10 +22,10 @@ type unpackedCopy struct {
 	err   error
 }
 
-// Importable returns the host path of a file that Proxmox can import as a disk. For a compressed
+// PrepareImport returns the host path of a file that Proxmox can import as a disk. For a compressed
 // image, it unpacks a temporary copy of at most room bytes (a negative room means the free space).
 // Concurrent callers share the copy, and the last call of release deletes it.
-func (s *Store) Importable(ctx context.Context, img Image, room int64) (path string, release func(), err error) {
+func (s *Store) PrepareImport(ctx context.Context, img Image, room int64) (path string, release func(), err error) {
 	if img.local == "" {
 		return "", nil, errdefs.Errorf(errdefs.ErrInvalid, "image %s was not found by this store", img.Record.Name)
 	}
@@ -280,7 +280,7 @@ func (s *Store) Remove(sha256 string, in Folder) error {
 	return nil
 }
 
-// Fetching reports whether the file with that digest is being fetched.
-func (s *Store) Fetching(sha256 string) bool {
+// IsFetching reports whether the file with that digest is being fetched.
+func (s *Store) IsFetching(sha256 string) bool {
 	return sha256 != "" && s.partOf(Digests{SHA256: sha256}) != nil
 }

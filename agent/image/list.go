@@ -66,13 +66,13 @@ func isHexOrEmpty(s string, digits int) bool {
 	return s == "" || (len(s) == digits && onlyHex)
 }
 
-// maxList is the maximum size of a checksum list, in bytes.
-const maxList = 1 << 20
+// maxChecksumListBytes is the maximum size of a checksum list, in bytes.
+const maxChecksumListBytes = 1 << 20
 
-// Resolve looks up the image's digests in the source's checksum list, and returns none if the
+// ResolveDigests looks up the image's digests in the source's checksum list, and returns none if the
 // source has no list. It looks the file up by the path of the primary URL, even if a mirror
 // delivers it.
-func (s *Store) Resolve(ctx context.Context, src *homelabv1.ImageSource) (Digests, error) {
+func (s *Store) ResolveDigests(ctx context.Context, src *homelabv1.ImageSource) (Digests, error) {
 	if src.GetChecksumsUrl() == "" {
 		return Digests{}, nil
 	}
@@ -87,9 +87,9 @@ func (s *Store) Resolve(ctx context.Context, src *homelabv1.ImageSource) (Digest
 	}
 	defer body.Close()
 
-	listed, err := digestsFromList(io.LimitReader(body, maxList), u.Path)
+	listed, err := digestsFromList(io.LimitReader(body, maxChecksumListBytes), u.Path)
 	if err != nil {
-		return Digests{}, fmt.Errorf("checksums of image %s (%s): %w", src.GetName(), Masked(src.GetChecksumsUrl()), err)
+		return Digests{}, fmt.Errorf("checksums of image %s (%s): %w", src.GetName(), MaskURL(src.GetChecksumsUrl()), err)
 	}
 	return listed, nil
 }

@@ -65,7 +65,7 @@ func (e errElsewhere) Error() string { return "another host fetches to " + e.pat
 func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error {
 	size := int64(-1)
 	last := time.Now()
-	interval := s.retry
+	interval := s.retryInterval
 	if !job.WAN {
 		interval *= 8 // let a host that may use the source take over first; others would only hold the part and wait
 	}
@@ -85,12 +85,12 @@ func (s *Store) awaitOtherHost(ctx context.Context, job Job, path string) error 
 			}
 		}
 
-		stalled = time.Since(last) > 2*s.stall
+		stalled = time.Since(last) > 2*s.stallTimeout
 		return stalled
 	})
 
 	if stalled {
-		return errdefs.Errorf(errdefs.ErrUnavailable, "image %s: another host is downloading it to storage %s, but has received nothing for %s", job.Source.GetName(), job.To.Storage, 2*s.stall)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "image %s: another host is downloading it to storage %s, but has received nothing for %s", job.Source.GetName(), job.To.Storage, 2*s.stallTimeout)
 	}
 	if !ended {
 		return ctx.Err()

@@ -40,8 +40,8 @@ type sidecar struct {
 }
 
 const (
-	partSuffix = ".part"
-	sideSuffix = ".part.json"
+	partSuffix    = ".part"
+	sidecarSuffix = ".part.json"
 	// partAge is the age at which a part counts as abandoned.
 	partAge = 7 * 24 * time.Hour
 )
@@ -49,13 +49,13 @@ const (
 // part is a file that is being fetched, of which the first done bytes are present. One goroutine
 // appends to it. Others may read the present bytes and wait for more.
 type part struct {
-	path, side string
-	name       string
-	iso        bool
-	want       Digests
-	every      time.Duration // how often the sidecar is written
-	f          *os.File
-	h256, h512 hash.Hash // hashes of the first done bytes; h512 is nil unless it is needed
+	path, sidecarPath  string
+	name               string
+	iso                bool
+	want               Digests
+	checkpointInterval time.Duration // how often the sidecar is written
+	f                  *os.File
+	h256, h512         hash.Hash // hashes of the first done bytes; h512 is nil unless it is needed
 
 	// Only the appending goroutine uses these fields.
 	origin, etag string
@@ -65,7 +65,7 @@ type part struct {
 	saving       chan struct{} // closed when the sidecar write in progress has finished
 
 	mu               sync.Mutex
-	moved            chan struct{} // closed and replaced with each change
+	changed          chan struct{} // closed and replaced with each change
 	done, total      int64
 	restarts         int // number of restarts
 	closed, complete bool
@@ -91,8 +91,8 @@ func hashText(s string) string {
 func (s *Store) openPart(ctx context.Context, src *homelabv1.ImageSource, want Digests, to Folder) (*part, error) {
 	base := filepath.Join(to.Local, "."+src.GetName()+"-"+partKey(src, want))
 	p := &part{
-		path: base + partSuffix, side: base + sideSuffix, name: src.GetName(), iso: isISO(src), want: want, every: s.every,
-		moved: make(chan struct{}), total: src.GetBytes(), saved: time.Now(),
+		path: base + partSuffix, sidecarPath: base + sidecarSuffix, name: src.GetName(), iso: isISO(src), want: want, checkpointInterval: s.checkpointInterval,
+		changed: make(chan struct{}), total: src.GetBytes(), saved: time.Now(),
 	}
 	if !want.Known() {
 		p.total = 0 // without a digest, the size may have changed
@@ -146,7 +146,7 @@ func (s *Store) closePart(p *part, end partEnd) {
 	p.waitForSidecar()
 	if end == partDiscarded {
 		_ = os.Remove(p.path)
-		_ = os.Remove(p.side)
+		_ = os.Remove(p.sidecarPath)
 	}
 	_ = p.f.Close()
 	s.mu.Lock()
@@ -162,7 +162,7 @@ func (s *Store) closePart(p *part, end partEnd) {
 // load verifies the part's data against its sidecar, and truncates the part to the verified bytes.
 func (p *part) load(ctx context.Context) error {
 	p.resetHashes()
-	side, ok := readSidecar(p.side)
+	side, ok := readSidecar(p.sidecarPath)
 	sameFile := side.SHA256 == p.want.SHA256 && side.SHA512 == p.want.SHA512
 	if !ok || side.Done <= 0 || !sameFile {
 		return p.f.Truncate(0)
@@ -244,14 +244,14 @@ func (p *part) restart() error {
 	p.wakeReaders()
 	p.mu.Unlock()
 
-	_ = os.Remove(p.side)
+	_ = os.Remove(p.sidecarPath)
 	return p.f.Truncate(0)
 }
 
 // wakeReaders notifies the waiting readers. p.mu must be held.
 func (p *part) wakeReaders() {
-	close(p.moved)
-	p.moved = make(chan struct{})
+	close(p.changed)
+	p.changed = make(chan struct{})
 }
 
 func (p *part) addBytes(n int) (done int64) {
@@ -295,7 +295,7 @@ func (p *part) isResumable() bool { return p.done > 0 && (p.want.Known() || p.et
 
 // checkpoint syncs the data and then writes the sidecar, in the background and at most once per p.checkpointInterval.
 func (p *part) checkpoint() {
-	if !p.isResumable() || time.Since(p.saved) < p.every {
+	if !p.isResumable() || time.Since(p.saved) < p.checkpointInterval {
 		return
 	}
 	select {
@@ -349,7 +349,7 @@ func (p *part) writeSidecar(side sidecar) error {
 	if err := p.f.Sync(); err != nil {
 		return err
 	}
-	return durable.Write(p.side, data)
+	return durable.Write(p.sidecarPath, data)
 }
 
 // Parts lists the partly fetched image files.
@@ -388,7 +388,7 @@ func (s *Store) partAt(f Folder, path string) *homelabv1.ImagePart {
 		return one
 	}
 
-	side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sideSuffix)
+	side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sidecarSuffix)
 	if !ok || side.Done == 0 {
 		return nil
 	}
@@ -413,7 +413,7 @@ func (s *Store) removeParts(to Folder, name string, all bool) error {
 	}
 
 	for _, path := range paths {
-		side := strings.TrimSuffix(path, partSuffix) + sideSuffix
+		side := strings.TrimSuffix(path, partSuffix) + sidecarSuffix
 		known, ok := readSidecar(side)
 		if ok && known.Name != name {
 			continue // another image whose name starts with this name
@@ -443,7 +443,7 @@ func (s *Store) removePart(path string) error {
 	if s.parts[path] != nil || isLockedElsewhere(path) {
 		return nil
 	}
-	return errors.Join(durable.Remove(path), durable.Remove(strings.TrimSuffix(path, partSuffix)+sideSuffix))
+	return errors.Join(durable.Remove(path), durable.Remove(strings.TrimSuffix(path, partSuffix)+sidecarSuffix))
 }
 
 // abandonedParts returns the parts with that SHA-256 that no host is fetching.
@@ -453,7 +453,7 @@ func (s *Store) abandonedParts(sha256 string, in Folder) []string {
 		s.mu.Lock()
 		active := s.parts[path] != nil
 		s.mu.Unlock()
-		side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sideSuffix)
+		side, ok := readSidecar(strings.TrimSuffix(path, partSuffix) + sidecarSuffix)
 		return active || !ok || side.SHA256 != sha256 || isLockedElsewhere(path)
 	})
 }

@@ -30,22 +30,22 @@ type PeerDownload struct {
 	io.ReadCloser
 	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64
-	// Whole is true if the peer claims to have the complete, verified file.
-	Whole bool
+	// Complete is true if the peer claims to have the complete, verified file.
+	Complete bool
 }
 
-// fromPeers fetches the file from the peers for as long as any of them delivers data. The second
+// fetchFromPeers fetches the file from the peers for as long as any of them delivers data. The second
 // result reports whether the file is complete. If it is false and there is no error, the caller may
 // try the source.
-func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
+func (f *fetch) fetchFromPeers(ctx context.Context) (Image, bool, error) {
 	// A host that may use the source does not wait for peers that have no data yet.
-	patience := f.s.patience
+	timeout := f.s.peerStartTimeout
 	if f.WAN {
-		patience = 0
+		timeout = 0
 	}
 
 	began := time.Now()
-	wait := f.s.retry / 8
+	wait := f.s.retryInterval / 8
 	last := began
 	for {
 		progress := false
@@ -55,7 +55,7 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			}
 
 			together := !f.singleSender
-			img, gave, ok, err := f.fromPeer(ctx, peer)
+			img, gave, ok, err := f.fetchFromPeer(ctx, peer)
 			if ok || err != nil {
 				return img, ok, err
 			}
@@ -75,19 +75,19 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 			// After some progress, wait only briefly for a peer with more data. If there is none,
 			// the controller decides which host continues the download.
 			last = time.Now()
-			patience = min(patience, f.s.lull)
+			timeout = min(timeout, f.s.peerIdleTimeout)
 			continue
 		}
 
 		left := slices.ContainsFunc(f.Peers, func(p Peer) bool { return !f.excluded[p.Name()] })
-		if !left || time.Since(last) >= patience {
+		if !left || time.Since(last) >= timeout {
 			return Image{}, false, nil
 		}
 		// Back off from a short wait, because the first peer has usually just started.
 		if !sleep.For(ctx, wait) {
 			return Image{}, false, ctx.Err()
 		}
-		wait = min(2*wait, f.s.retry)
+		wait = min(2*wait, f.s.retryInterval)
 	}
 }
 
@@ -95,11 +95,11 @@ func (f *fetch) fromPeers(ctx context.Context) (Image, bool, error) {
 // a run start at once. The first peer gets this grace period so that the hosts do not all pull from
 // whichever host was fastest.
 func (f *fetch) isPeerAboutToStart(peer Peer, began time.Time) bool {
-	return !f.WAN && errors.Is(f.why.of(peer.Name()), errdefs.ErrNotFound) && time.Since(began) < f.s.patience/5
+	return !f.WAN && errors.Is(f.why.of(peer.Name()), errdefs.ErrNotFound) && time.Since(began) < f.s.peerStartTimeout/5
 }
 
-// fromPeer fetches what one peer delivers, and verifies the file once it is complete.
-func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bool, err error) {
+// fetchFromPeer fetches what one peer delivers, and verifies the file once it is complete.
+func (f *fetch) fetchFromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bool, err error) {
 	if f.singleSender {
 		if err := f.p.restart(); err != nil {
 			return Image{}, false, false, err
@@ -111,7 +111,7 @@ func (f *fetch) fromPeer(ctx context.Context, peer Peer) (img Image, gave, ok bo
 	after, _ := f.p.size()
 	gave = after > before
 	if err != nil {
-		var checked errChecked
+		var checked checkError
 		if errors.As(err, &checked) {
 			return Image{}, gave, false, err
 		}
@@ -149,7 +149,7 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: f.s.stall}
+	w := &stallGuard{ctx: ctx, cancel: cancel, timeout: f.s.stallTimeout}
 	w.start()
 	got, err := peer.Pull(ctx, f.p.want, done)
 	w.timer.Stop()
@@ -169,8 +169,8 @@ func (f *fetch) pull(ctx context.Context, peer Peer) (whole bool, err error) {
 	}
 
 	f.p.pieces++
-	in := &incoming{body: w, from: done, total: got.Bytes, goesOn: func() bool { return false }}
-	return got.Whole, f.checkAndReceive(ctx, in, peer.Name())
+	in := &incoming{body: w, from: done, total: got.Bytes, sentExtraData: func() bool { return false }}
+	return got.Complete, f.checkAndReceive(ctx, in, peer.Name())
 }
 
 // discardCorrupt discards a file with the wrong digest, and reports who sent it. If several peers
@@ -211,8 +211,8 @@ func (f *fetch) discardCorrupt(last string, whole bool, got Digests) error {
 }
 
 func (f *fetch) reportBadPeer(peer, text string) {
-	if f.Wrong != nil {
-		f.Wrong(peer, text)
+	if f.OnBadPeer != nil {
+		f.OnBadPeer(peer, text)
 	}
 }
 

@@ -21,13 +21,13 @@ import (
 // host is another host's store as a peer, without the network.
 type host struct {
 	name string
-	g    *ground
+	g    *fixture
 	// corrupt modifies the data that the peer sends. failAfter aborts the transfer after that many bytes.
-	lies func(b []byte, offset int64)
-	dies int64
+	corrupt   func(b []byte, offset int64)
+	failAfter int64
 
 	// onPull is called for each request, before the peer answers.
-	asks func()
+	onPull func()
 
 	mu    sync.Mutex
 	asked []int64 // offsets
@@ -45,8 +45,8 @@ func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (imag
 	h.mu.Lock()
 	h.asked = append(h.asked, offset)
 	h.mu.Unlock()
-	if h.asks != nil {
-		h.asks()
+	if h.onPull != nil {
+		h.onPull()
 	}
 	file, err := h.g.s.OpenUpload(want, offset, []image.Folder{h.g.to})
 	if err != nil {
@@ -57,22 +57,22 @@ func (h *host) Pull(ctx context.Context, want image.Digests, offset int64) (imag
 		defer file.Close()
 		_ = w.CloseWithError(h.sendFile(ctx, file, offset, w))
 	}()
-	return image.PeerDownload{ReadCloser: r, Bytes: file.Bytes, Whole: file.Whole}, nil
+	return image.PeerDownload{ReadCloser: r, Bytes: file.Bytes, Complete: file.Complete}, nil
 }
 
 // sendFile sends the file from an offset on, until the host fails.
 func (h *host) sendFile(ctx context.Context, file *image.Upload, at int64, to io.Writer) error {
 	for {
 		b := make([]byte, 64<<10)
-		n, err := file.Next(ctx, b)
+		n, err := file.ReadNext(ctx, b)
 		if err != nil {
 			return err
 		}
-		if h.dies > 0 && at+int64(n) > h.dies {
+		if h.failAfter > 0 && at+int64(n) > h.failAfter {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "connection reset by peer")
 		}
-		if h.lies != nil {
-			h.lies(b[:n], at)
+		if h.corrupt != nil {
+			h.corrupt(b[:n], at)
 		}
 		at += int64(n)
 		if _, err := to.Write(b[:n]); err != nil {
@@ -84,7 +84,7 @@ func (h *host) sendFile(ctx context.Context, file *image.Upload, at int64, to io
 // peerWith returns a host that has the file.
 func peerWith(t *testing.T, name string, content []byte) *host {
 	t.Helper()
-	g := newGround(t)
+	g := newFixture(t)
 	src := sourceFrom(serve(t, wan.New(content)))
 	src.Sha256 = sha256Hex(content)
 	if _, err := g.fetch(src); err != nil {
@@ -94,13 +94,13 @@ func peerWith(t *testing.T, name string, content []byte) *host {
 }
 
 // pull fetches only from peers. It also returns the reports about peers that sent wrong data.
-func (g *ground) pull(src *homelabv1.ImageSource, peers ...image.Peer) (from string, liars map[string]string, err error) {
+func (g *fixture) pull(src *homelabv1.ImageSource, peers ...image.Peer) (from string, badPeers map[string]string, err error) {
 	g.t.Helper()
-	liars = make(map[string]string)
+	badPeers = make(map[string]string)
 	_, _, from, err = g.s.Fetch(g.t.Context(), image.Job{
-		Source: src, To: g.to, Peers: peers, Wrong: func(peer, text string) { liars[peer] = text },
+		Source: src, To: g.to, Peers: peers, OnBadPeer: func(peer, text string) { badPeers[peer] = text },
 	})
-	return from, liars, err
+	return from, badPeers, err
 }
 
 func sourceWithDigest(content []byte) *homelabv1.ImageSource {
@@ -108,8 +108,8 @@ func sourceWithDigest(content []byte) *homelabv1.ImageSource {
 }
 
 func TestFileIsFetchedFromPeer(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	from, _, err := g.pull(sourceWithDigest(content), pve2)
 	expect.NoError(t, "pull", err)
@@ -118,8 +118,8 @@ func TestFileIsFetchedFromPeer(t *testing.T) {
 }
 
 func TestPeersAreNotAskedWithoutDigest(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	src := sourceWithDigest(content)
 	src.Sha256 = ""
@@ -132,11 +132,11 @@ func TestPeersAreNotAskedWithoutDigest(t *testing.T) {
 }
 
 // pauseHalfway makes a source of imageBytes bytes signal that it has sent half of them, and then wait for goOn.
-func stopsHalfway(s *wan.Server) (half, goOn chan struct{}) {
+func pauseHalfway(s *wan.Server) (half, goOn chan struct{}) {
 	half = make(chan struct{})
 	goOn = make(chan struct{})
-	s.Gate = func(offset int64, _ <-chan struct{}) {
-		if offset == megs/2 {
+	s.BeforeSend = func(offset int64, _ <-chan struct{}) {
+		if offset == imageBytes/2 {
 			close(half)
 			<-goOn
 		}
@@ -146,15 +146,15 @@ func stopsHalfway(s *wan.Server) (half, goOn chan struct{}) {
 
 // One host reads the source; a second takes the bytes from it as they come, and a
 // third from the second.
-func TestBytesArePassedOnAsTheyCome(t *testing.T) {
-	content := randomImage(megs, 1)
+func TestDataIsRelayedDuringDownload(t *testing.T) {
+	content := randomImage(imageBytes, 1)
 	s := wan.New(content)
 	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
-	half, goOn := stopsHalfway(s)
-	first := newGround(t)
-	second := newGround(t)
-	third := newGround(t)
+	half, goOn := pauseHalfway(s)
+	first := newFixture(t)
+	second := newFixture(t)
+	third := newFixture(t)
 
 	var all sync.WaitGroup
 	all.Go(func() {
@@ -174,7 +174,7 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 		_, _, _, err := third.s.Fetch(t.Context(), image.Job{
 			Source: src, To: third.to, Peers: []image.Peer{&host{name: "pve2", g: second}},
 			Progress: func(told image.Progress) {
-				if told.Done >= megs/2 {
+				if told.Done >= imageBytes/2 {
 					once.Do(func() { close(passed) })
 				}
 			},
@@ -189,29 +189,29 @@ func TestBytesArePassedOnAsTheyCome(t *testing.T) {
 	close(goOn)
 	all.Wait()
 
-	for _, g := range []*ground{first, second, third} {
+	for _, g := range []*fixture{first, second, third} {
 		g.wantStored(src, content)
 	}
-	if s.Count() != megs {
+	if s.Count() != imageBytes {
 		t.Errorf("the source sent %d bytes", s.Count())
 	}
 }
 
 // All hosts of a run start at once, so a host's first peer may start slightly later than the host.
 func TestFirstPeerGetsGracePeriod(t *testing.T) {
-	content := randomImage(megs, 1)
-	late := &host{name: "pve2", g: newGround(t)}
+	content := randomImage(imageBytes, 1)
+	late := &host{name: "pve2", g: newFixture(t)}
 	has := peerWith(t, "pve3", content)
 	begun := make(chan struct{})
 	begin := sync.OnceFunc(func() { close(begun) })
-	late.asks = func() {
+	late.onPull = func() {
 		if len(late.offsets()) == 2 {
 			begin()
 		}
 	}
 
-	g := newGround(t)
-	g.s = image.New(nil).Hurry(2e9, 200e9) // the test does not wait that long
+	g := newFixture(t)
+	g.s = image.New(nil).WithShortTimeouts(2e9, 200e9) // the test does not wait that long
 	var all sync.WaitGroup
 	all.Go(func() {
 		<-begun
@@ -228,24 +228,24 @@ func TestFirstPeerGetsGracePeriod(t *testing.T) {
 	begin()
 	all.Wait()
 
-	g.s = image.New(nil).Hurry(2e9, 1e9)
+	g.s = image.New(nil).WithShortTimeouts(2e9, 1e9)
 	g.to.Local = t.TempDir()
-	from, _, err = g.pull(sourceWithDigest(content), &host{name: "pve5", g: newGround(t)}, other)
+	from, _, err = g.pull(sourceWithDigest(content), &host{name: "pve5", g: newFixture(t)}, other)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender if the first peer never begins", from, "pve4")
 }
 
 func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	s := wan.New(content)
 	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
-	first := newGround(t)
-	second := newGround(t)
-	second.s = image.New(nil).Hurry(2e9, 0)
+	first := newFixture(t)
+	second := newFixture(t)
+	second.s = image.New(nil).WithShortTimeouts(2e9, 0)
 	ctx, kill := context.WithCancel(t.Context())
-	s.Gate = func(offset int64, done <-chan struct{}) {
-		if offset == megs/2 {
+	s.BeforeSend = func(offset int64, done <-chan struct{}) {
+		if offset == imageBytes/2 {
 			<-done
 		}
 	}
@@ -262,7 +262,7 @@ func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
 	_, _, _, err := second.s.Fetch(t.Context(), image.Job{
 		Source: src, To: second.to, Peers: []image.Peer{&host{name: "pve1", g: first}},
 		Progress: func(told image.Progress) {
-			if told.Done == megs/2 {
+			if told.Done == imageBytes/2 {
 				kill()
 			}
 		},
@@ -270,85 +270,85 @@ func TestPeerResumesWhenTheDownloadingHostDies(t *testing.T) {
 	all.Wait()
 	second.wantKind(err, errdefs.ErrUnavailable, "received 2 MiB of 4 MiB; copying from the other hosts failed: pve1: ")
 
-	s.Change(func(s *wan.Server) { s.Gate = nil })
+	s.Change(func(s *wan.Server) { s.BeforeSend = nil })
 	if _, err := second.fetch(src); err != nil {
 		t.Fatal(err)
 	}
 	second.wantStored(src, content)
-	if s.Count() > megs*105/100 {
+	if s.Count() > imageBytes*105/100 {
 		t.Errorf("the source sent %d bytes", s.Count())
 	}
 }
 
 func TestNextPeerContinuesInterruptedTransfer(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
-	pve2.dies = megs / 2
+	pve2.failAfter = imageBytes / 2
 
 	from, _, err := g.pull(sourceWithDigest(content), pve2, pve3)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "senders", from, "pve2, pve3")
 	g.wantStored(sourceWithDigest(content), content)
-	if got := pve3.offsets(); len(got) != 1 || got[0] != megs/2 {
-		t.Errorf("offsets asked of pve3 = %v, want only %d", got, megs/2)
+	if got := pve3.offsets(); len(got) != 1 || got[0] != imageBytes/2 {
+		t.Errorf("offsets asked of pve3 = %v, want only %d", got, imageBytes/2)
 	}
 }
 
 func corruptByte(b []byte, offset int64) {
-	if offset <= megs/4 && offset+int64(len(b)) > megs/4 {
-		b[megs/4-offset] ^= 1
+	if offset <= imageBytes/4 && offset+int64(len(b)) > imageBytes/4 {
+		b[imageBytes/4-offset] ^= 1
 	}
 }
 
 func TestPeerWithWrongDataIsReportedAndSkipped(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
-	pve2.lies = corruptByte
+	pve2.corrupt = corruptByte
 
-	from, liars, err := g.pull(sourceWithDigest(content), pve2, pve3)
+	from, badPeers, err := g.pull(sourceWithDigest(content), pve2, pve3)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender", from, "pve3")
 	g.wantStored(sourceWithDigest(content), content)
-	expect.Equal(t, "number of liars", len(liars), 1)
+	expect.Equal(t, "number of liars", len(badPeers), 1)
 	prefix, suffix := "pve2 sent data with the wrong checksum: SHA-256 ", ", should be "+sha256Hex(content)
-	if text := liars["pve2"]; !strings.HasPrefix(text, prefix) || !strings.HasSuffix(text, suffix) {
+	if text := badPeers["pve2"]; !strings.HasPrefix(text, prefix) || !strings.HasSuffix(text, suffix) {
 		t.Errorf("report = %q, want %q...%q", text, prefix, suffix)
 	}
 	expect.Equal(t, "requests to pve2", len(pve2.offsets()), 1)
 }
 
 func TestBadPeerAmongSeveralIsIdentified(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	pve3 := peerWith(t, "pve3", content)
 	pve4 := peerWith(t, "pve4", content)
-	pve2.dies = megs / 8
-	pve3.lies = corruptByte
+	pve2.failAfter = imageBytes / 8
+	pve3.corrupt = corruptByte
 
-	from, liars, err := g.pull(sourceWithDigest(content), pve2, pve3, pve4)
+	from, badPeers, err := g.pull(sourceWithDigest(content), pve2, pve3, pve4)
 	expect.NoError(t, "pull", err)
 	expect.Equal(t, "sender", from, "pve4")
 	g.wantStored(sourceWithDigest(content), content)
-	expect.Equal(t, "number of reports", len(liars), 2)
-	if want := "the data from pve2 and pve3 has the wrong checksum"; !strings.Contains(liars[""], want) {
-		t.Errorf("reports = %v, want one with %q", liars, want)
+	expect.Equal(t, "number of reports", len(badPeers), 2)
+	if want := "the data from pve2 and pve3 has the wrong checksum"; !strings.Contains(badPeers[""], want) {
+		t.Errorf("reports = %v, want one with %q", badPeers, want)
 	}
-	if liars["pve3"] == "" {
-		t.Errorf("reports = %v, want one about pve3", liars)
+	if badPeers["pve3"] == "" {
+		t.Errorf("reports = %v, want one about pve3", badPeers)
 	}
 }
 
 func TestFetchFallsBackToSourceAfterBadPeer(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	pve2 := peerWith(t, "pve2", content)
 	s := wan.New(content)
-	pve2.lies = func(b []byte, _ int64) { copy(b, "<html>") }
+	pve2.corrupt = func(b []byte, _ int64) { copy(b, "<html>") }
 	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
 	if _, err := g.fetch(src, pve2); err != nil {
@@ -357,8 +357,8 @@ func TestFetchFallsBackToSourceAfterBadPeer(t *testing.T) {
 	g.wantStored(src, content)
 }
 
-func TestFilesArePassedOnByDigestOnly(t *testing.T) {
-	content := randomImage(megs, 1)
+func TestFilesAreServedByDigestOnly(t *testing.T) {
+	content := randomImage(imageBytes, 1)
 	pve2 := peerWith(t, "pve2", content)
 	folders := []image.Folder{pve2.g.to}
 
@@ -370,7 +370,7 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: strings.Repeat("0", 64)}, 0, folders); !errors.Is(err, errdefs.ErrNotFound) {
 		t.Errorf("OpenUpload of an unknown digest = %v, want ErrNotFound", err)
 	}
-	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, megs+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
+	if _, err := pve2.g.s.OpenUpload(image.Digests{SHA256: sha256Hex(content)}, imageBytes+1, folders); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("OpenUpload past the end = %v, want ErrInvalid", err)
 	}
 
@@ -405,12 +405,12 @@ func TestFilesArePassedOnByDigestOnly(t *testing.T) {
 func TestPeersWithEqualPartsDoNotWaitForEachOther(t *testing.T) {
 	content := raw(1 << 20)
 	whole := peerWith(t, "pve1", content)
-	whole.dies = 512 << 10
+	whole.failAfter = 512 << 10
 	src := sourceWithDigest(content)
-	one := &host{name: "pve2", g: newGround(t)}
-	two := &host{name: "pve3", g: newGround(t)}
+	one := &host{name: "pve2", g: newFixture(t)}
+	two := &host{name: "pve3", g: newFixture(t)}
 	for _, h := range []*host{one, two} {
-		h.g.s.Hurry(time.Minute, time.Minute).Dry(20*time.Millisecond, 20*time.Millisecond)
+		h.g.s.WithShortTimeouts(time.Minute, time.Minute).WithShortPeerTimeouts(20*time.Millisecond, 20*time.Millisecond)
 	}
 
 	var both sync.WaitGroup
@@ -429,7 +429,7 @@ func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 	src := sourceWithDigest(content)
 	server := wan.New(append(raw(1<<20-8), "another!"...))
 	going := make(chan struct{})
-	server.Gate = func(offset int64, done <-chan struct{}) {
+	server.BeforeSend = func(offset int64, done <-chan struct{}) {
 		if offset >= 512<<10 {
 			select {
 			case <-going:
@@ -438,8 +438,8 @@ func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 		}
 	}
 	src.Url = serve(t, server)
-	reader := &host{name: "pve1", g: newGround(t)}
-	other := newGround(t)
+	reader := &host{name: "pve1", g: newFixture(t)}
+	other := newFixture(t)
 
 	var both sync.WaitGroup
 	both.Go(func() {
@@ -464,7 +464,7 @@ func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 	})
 	both.Wait()
 
-	for _, g := range []*ground{reader.g, other} {
+	for _, g := range []*fixture{reader.g, other} {
 		if parts := g.s.Parts([]image.Folder{g.to}); len(parts) > 0 {
 			t.Errorf("parts = %v, want none", parts)
 		}
@@ -472,7 +472,7 @@ func TestWrongDataIsDiscardedByEveryPeer(t *testing.T) {
 }
 
 func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	asked := make(chan struct{})
 	answer := make(chan struct{})
 	files := wan.New(content)
@@ -483,7 +483,7 @@ func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
 	}))
 	defer srv.Close()
 
-	g := newGround(t)
+	g := newFixture(t)
 	src := sourceWithDigest(content)
 	src.Url = srv.URL
 	src.Bytes = 0
@@ -504,8 +504,8 @@ func TestUploadWaitsForTheSizeOfTheFile(t *testing.T) {
 	}
 
 	close(answer)
-	expect.Equal(t, "error of Ready", file.Ready(t.Context()), nil)
-	expect.Equal(t, "bytes", file.Bytes, megs)
+	expect.Equal(t, "error of Ready", file.WaitForSize(t.Context()), nil)
+	expect.Equal(t, "bytes", file.Bytes, imageBytes)
 	if err := <-fetched; err != nil {
 		t.Error(err)
 	}

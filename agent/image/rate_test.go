@@ -11,7 +11,7 @@ import (
 )
 
 func TestUploadRespectsRateLimit(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	pve2 := peerWith(t, "pve2", content)
 	synctest.Test(t, func(t *testing.T) {
 		// A new rate also applies to a running transfer.
@@ -27,7 +27,7 @@ func TestUploadRespectsRateLimit(t *testing.T) {
 		var half time.Duration
 		buf := make([]byte, 64<<10)
 		for {
-			n, err := file.Next(t.Context(), buf)
+			n, err := file.ReadNext(t.Context(), buf)
 			if errors.Is(err, io.EOF) {
 				break
 			}
@@ -35,14 +35,14 @@ func TestUploadRespectsRateLimit(t *testing.T) {
 				t.Fatal(err)
 			}
 			sent += n
-			if sent == megs/2 {
+			if sent == imageBytes/2 {
 				half = time.Since(began)
 				pve2.g.s.SetRate(0)
 			}
 		}
 
-		if sent != megs {
-			t.Fatalf("sent %d bytes, want %d", sent, megs)
+		if sent != imageBytes {
+			t.Fatalf("sent %d bytes, want %d", sent, imageBytes)
 		}
 		if half < 1500*time.Millisecond || half > 2500*time.Millisecond {
 			t.Errorf("2 MiB took %s at 1 MiB/s, want about 2s", half)

@@ -18,21 +18,21 @@ import (
 const (
 	ringBytes  = 2 << 20
 	pieceBytes = 256 << 10
-	// pushBytes is how many bytes are written before writeback is started. Otherwise all data would
+	// writebackBytes is how many bytes are written before writeback is started. Otherwise all data would
 	// wait for the final sync.
-	pushBytes = 8 << 20
+	writebackBytes = 8 << 20
 )
 
 // ring is a ring buffer that lets reading, writing and hashing run in parallel. Its positions count
 // bytes since the start of the transfer.
 type ring struct {
-	mu                    sync.Mutex
-	changed               *sync.Cond
-	buf                   []byte
-	came, written, hashed int64
-	ended                 bool  // no more data will arrive
-	err                   error // the read error; nil at the end of the file
-	broken                error // the error that stopped the writer
+	mu                        sync.Mutex
+	changed                   *sync.Cond
+	buf                       []byte
+	received, written, hashed int64
+	ended                     bool  // no more data will arrive
+	err                       error // the read error; nil at the end of the file
+	writeErr                  error // the error that stopped the writer
 }
 
 // slice returns the contiguous part of the buffer between two positions, at most pieceBytes long.
@@ -48,7 +48,7 @@ func (r *ring) await(ready func() (from, to int64, over bool)) []byte {
 	defer r.mu.Unlock()
 	for {
 		from, to, over := ready()
-		if r.broken != nil {
+		if r.writeErr != nil {
 			return nil
 		}
 		if to > from {
@@ -79,13 +79,13 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 	stages.Go(func() { f.s.readIntoRing(ctx, body, r) })
 	stages.Go(func() {
 		if err := f.writeFromRing(r, start, limit); err != nil {
-			r.update(func() { r.broken = err })
+			r.update(func() { r.writeErr = err })
 			_ = body.Close() // unblocks the reader
 		}
 	})
 
 	for {
-		b := r.await(func() (int64, int64, bool) { return r.hashed, r.written, r.ended && r.written == r.came })
+		b := r.await(func() (int64, int64, bool) { return r.hashed, r.written, r.ended && r.written == r.received })
 		if b == nil {
 			break
 		}
@@ -94,7 +94,7 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 		r.update(func() { r.hashed += int64(len(b)) })
 
 		if f.s.Received != nil {
-			f.s.Received(len(b), who == ItsSource)
+			f.s.Received(len(b), who == SourceSender)
 		}
 		done := f.p.addBytes(len(b))
 		f.p.checkpoint()
@@ -104,8 +104,8 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 
 	stages.Wait()
 	_ = body.Close()
-	if r.broken != nil {
-		return r.broken
+	if r.writeErr != nil {
+		return r.writeErr
 	}
 	return r.err
 }
@@ -113,7 +113,7 @@ func (f *fetch) receive(ctx context.Context, body io.ReadCloser, limit int64, wh
 // readIntoRing copies body into the ring, within the rate limit.
 func (s *Store) readIntoRing(ctx context.Context, body io.Reader, r *ring) {
 	for {
-		b := r.await(func() (int64, int64, bool) { return r.came, r.hashed + int64(len(r.buf)), false })
+		b := r.await(func() (int64, int64, bool) { return r.received, r.hashed + int64(len(r.buf)), false })
 		if b == nil {
 			return
 		}
@@ -124,7 +124,7 @@ func (s *Store) readIntoRing(ctx context.Context, body io.Reader, r *ring) {
 		}
 
 		r.update(func() {
-			r.came += int64(n)
+			r.received += int64(n)
 			if err != nil {
 				r.ended = true
 				if !errors.Is(err, io.EOF) {
@@ -142,7 +142,7 @@ func (s *Store) readIntoRing(ctx context.Context, body io.Reader, r *ring) {
 func (f *fetch) writeFromRing(r *ring, start, limit int64) error {
 	pushed := start
 	for {
-		b := r.await(func() (int64, int64, bool) { return r.written, r.came, r.ended })
+		b := r.await(func() (int64, int64, bool) { return r.written, r.received, r.ended })
 		if b == nil {
 			return nil
 		}
@@ -157,7 +157,7 @@ func (f *fetch) writeFromRing(r *ring, start, limit int64) error {
 		}
 		r.update(func() { r.written += int64(len(b)) })
 
-		if end-pushed >= pushBytes {
+		if end-pushed >= writebackBytes {
 			startWriteback(f.p.f, pushed, end-pushed)
 			pushed = end
 		}
@@ -173,7 +173,7 @@ func (f *fetch) checkLength(n, limit int64) error {
 	case n <= limit:
 		return nil
 	}
-	return errChecked{errdefs.Errorf(errdefs.ErrRefused, "the file is larger than the %d bytes that are free", limit)}
+	return checkError{errdefs.Errorf(errdefs.ErrRefused, "the file is larger than the %d bytes that are free", limit)}
 }
 
 func errTooLong(total int64) error {

@@ -89,8 +89,8 @@ func (r Record) write(dir string) error {
 	return durable.Write(filepath.Join(dir, r.File+recordSuffix), data)
 }
 
-// Copy converts the record to its proto message.
-func (r Record) Copy(storage string) *homelabv1.ImageCopy {
+// ToProto converts the record to its proto message.
+func (r Record) ToProto(storage string) *homelabv1.ImageCopy {
 	c := &homelabv1.ImageCopy{
 		Name: r.Name, Storage: storage, Sha256: r.SHA256, Sha512: r.SHA512, Bytes: r.Bytes, Verified: r.Verified, Url: r.URL,
 		Format: r.Format, Compression: r.Compression, Verification: r.Proof(), Type: homelabv1.ImageType_IMAGE_TYPE_DISK,
@@ -149,7 +149,7 @@ func List(folders []Folder) []*homelabv1.ImageCopy {
 	var out []*homelabv1.ImageCopy
 	for _, f := range folders {
 		for _, r := range readRecords(f) {
-			out = append(out, r.Copy(f.Storage))
+			out = append(out, r.ToProto(f.Storage))
 		}
 	}
 	return out
@@ -200,7 +200,7 @@ func (r Record) matches(src *homelabv1.ImageSource, in Folder) bool {
 		return false
 	}
 	for _, address := range sourceURLs(src) {
-		if r.URL == Masked(address) && r.Query == queryHash(address) {
+		if r.URL == MaskURL(address) && r.Query == queryHash(address) {
 			return true
 		}
 	}

@@ -31,7 +31,7 @@ func TestHostKeepsTwoLastUsedReleases(t *testing.T) {
 		}
 	}
 
-	if err := errors.Join(os.Mkdir(releases.Folder("v4-never-arrived").Local, 0o755), releases.Use("v3")); err != nil {
+	if err := errors.Join(os.Mkdir(releases.Folder("v4-never-arrived").Local, 0o755), releases.MarkUsed("v3")); err != nil {
 		t.Fatal(err)
 	}
 	var kept []string
@@ -77,7 +77,7 @@ func TestK3sSourceIsBlamedOnlyForWrongChecksum(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Fatalf("Fetch of %q = %v, want an error with %q", c.content, err, c.want)
 		}
-		expect.Equal(t, "SourceFault of "+c.content, image.SourceFault(src, err), c.fault)
+		expect.Equal(t, "IsSourceFault of "+c.content, image.IsSourceFault(src, err), c.fault)
 		expect.Equal(t, "stored files", len(image.List([]image.Folder{to})), 0)
 	}
 }

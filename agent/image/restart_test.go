@@ -9,17 +9,17 @@ import (
 
 func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
 	for _, etag := range []string{"", `W/"1"`} {
-		g := newGround(t)
-		newer := randomImage(megs, 2)
-		s := wan.New(randomImage(megs, 1))
+		g := newFixture(t)
+		newer := randomImage(imageBytes, 2)
+		s := wan.New(randomImage(imageBytes, 1))
 		s.ETag = etag
-		s.DropEvery = megs / 2
-		s.Gate = func(offset int64, _ <-chan struct{}) {
-			if offset+wan.Step >= megs/2 {
+		s.DropEvery = imageBytes / 2
+		s.BeforeSend = func(offset int64, _ <-chan struct{}) {
+			if offset+wan.Step >= imageBytes/2 {
 				s.Change(func(s *wan.Server) {
 					s.Replace(newer)
 					s.DropEvery = 0
-					s.Gate = nil
+					s.BeforeSend = nil
 				})
 			}
 		}
@@ -28,14 +28,14 @@ func TestDownloadRestartsWithoutAStrongETag(t *testing.T) {
 		_, err := g.fetch(src)
 		expect.NoError(t, "Fetch", err)
 		g.wantStored(src, newer)
-		expect.Equal(t, "bytes sent", s.Count(), megs*3/2)
+		expect.Equal(t, "bytes sent", s.Count(), imageBytes*3/2)
 	}
 }
 
 func TestDownloadWithAWrongChecksumTriesEachMirrorOnce(t *testing.T) {
-	g := newGround(t)
-	source := wan.New(randomImage(megs, 1))
-	mirror := wan.New(randomImage(megs, 1))
+	g := newFixture(t)
+	source := wan.New(randomImage(imageBytes, 1))
+	mirror := wan.New(randomImage(imageBytes, 1))
 	src := sourceFrom(serve(t, source), serve(t, mirror))
 	src.Sha256 = sha256Hex(nil)
 

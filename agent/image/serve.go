@@ -16,8 +16,8 @@ const maxPulls = 8
 type Upload struct {
 	// Bytes is the size of the whole file, or 0 if unknown.
 	Bytes int64
-	// Whole is true if this host has the complete, verified file.
-	Whole bool
+	// Complete is true if this host has the complete, verified file.
+	Complete bool
 
 	s     *Store
 	f     *os.File
@@ -82,7 +82,7 @@ func (s *Store) openUpload(want Digests, offset int64, folders []Folder) (*Uploa
 	}
 	out.path = img.local
 	out.Bytes = img.Record.Bytes
-	out.Whole = true
+	out.Complete = true
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *Store) partOf(want Digests) *part {
 
 // WaitForSize waits until the file's size is known, or data arrives from a source that states no size.
 // Otherwise a host that asks right at the start would never learn the size. It fails like ReadNext.
-func (t *Upload) Ready(ctx context.Context) error {
+func (t *Upload) WaitForSize(ctx context.Context) error {
 	if t.p == nil || t.Bytes > 0 {
 		return nil
 	}
@@ -123,9 +123,9 @@ func (t *Upload) Ready(ctx context.Context) error {
 	return nil
 }
 
-// Next reads the next bytes into buf, and waits for them if the file is still being fetched. It
+// ReadNext reads the next bytes into buf, and waits for them if the file is still being fetched. It
 // returns io.EOF at the end, or ErrUnavailable if that fetch failed.
-func (t *Upload) Next(ctx context.Context, buf []byte) (int, error) {
+func (t *Upload) ReadNext(ctx context.Context, buf []byte) (int, error) {
 	n := int64(len(buf))
 	if t.p != nil {
 		ready, err := t.p.waitForData(ctx, t.at, t.began, t.s.stalledPartTimeout)
@@ -176,8 +176,8 @@ func (s *Store) release(path string) {
 // waitForData waits until the part has data past at, and returns how many bytes; 0 means the end of the
 // file. It waits at most stallTimeout for the part to grow. Otherwise, two hosts could wait for each other
 // after losing the host that reads the source.
-func (p *part) waitForData(ctx context.Context, at int64, began int, dry time.Duration) (int64, error) {
-	limit := time.NewTimer(dry)
+func (p *part) waitForData(ctx context.Context, at int64, began int, stallTimeout time.Duration) (int64, error) {
+	limit := time.NewTimer(stallTimeout)
 	defer limit.Stop()
 	for {
 		p.mu.Lock()
@@ -186,7 +186,7 @@ func (p *part) waitForData(ctx context.Context, at int64, began int, dry time.Du
 		over := p.closed
 		whole := p.complete
 		now := p.restarts
-		moved := p.moved
+		moved := p.changed
 		p.mu.Unlock()
 
 		switch {
@@ -204,7 +204,7 @@ func (p *part) waitForData(ctx context.Context, at int64, began int, dry time.Du
 		select {
 		case <-moved:
 		case <-limit.C:
-			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download has been stuck at %s for %s", formatProgress(done, total), dry)
+			return 0, errdefs.Errorf(errdefs.ErrUnavailable, "the host's download has been stuck at %s for %s", formatProgress(done, total), stallTimeout)
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}

@@ -12,12 +12,12 @@ import (
 
 // On shared storage, the agents of two hosts use one folder. If both wrote the same part, one would truncate the other's data.
 func TestSharedStorageIsFilledByOneHost(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	s := wan.New(content)
 	src := sourceWithDigest(content)
 	src.Url = serve(t, s)
-	half, goOn := stopsHalfway(s)
-	pve1 := newGround(t)
+	half, goOn := pauseHalfway(s)
+	pve1 := newFixture(t)
 	pve2 := pve1.afterRestart()
 
 	var all sync.WaitGroup
@@ -46,25 +46,25 @@ func TestSharedStorageIsFilledByOneHost(t *testing.T) {
 
 	all.Wait()
 	pve1.wantStored(src, content)
-	if s.Count() != megs {
+	if s.Count() != imageBytes {
 		t.Errorf("the source sent %d bytes", s.Count())
 	}
 }
 
 func TestUnpackedCopyOfAnotherHostIsLeftAlone(t *testing.T) {
 	content := randomImage(1<<20, 1)
-	pve1 := newGround(t)
+	pve1 := newFixture(t)
 	pve2 := pve1.afterRestart()
 	img, err := pve1.fetch(sourceFrom(serve(t, wan.New(compressGzip(content)))))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	path, release, err := pve1.s.Importable(t.Context(), img, -1)
+	path, release, err := pve1.s.PrepareImport(t.Context(), img, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, others, err := pve2.s.Importable(t.Context(), img, -1)
+	_, others, err := pve2.s.PrepareImport(t.Context(), img, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,10 +79,10 @@ func TestUnpackedCopyOfAnotherHostIsLeftAlone(t *testing.T) {
 
 // A host that started earlier and received nothing removes the empty folder with its part.
 func TestWaitingHostRecreatesFolder(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	src := sourceWithDigest(content)
 	src.Url = serve(t, wan.New(content))
-	pve1 := newGround(t)
+	pve1 := newFixture(t)
 	pve2 := pve1.afterRestart()
 
 	var all sync.WaitGroup
@@ -90,7 +90,7 @@ func TestWaitingHostRecreatesFolder(t *testing.T) {
 	waits := make(chan struct{})
 	all.Go(func() {
 		var once sync.Once
-		nobody := &host{name: "pve3", g: newGround(t), asks: func() {
+		nobody := &host{name: "pve3", g: newFixture(t), onPull: func() {
 			once.Do(func() { close(asked) })
 			<-waits
 		}}

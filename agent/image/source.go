@@ -77,8 +77,8 @@ func FilePath(address string) (string, bool) {
 	return rest, true
 }
 
-// Masked returns a URL without its user, password and query. The query may contain a signature.
-func Masked(address string) string {
+// MaskURL returns a URL without its user, password and query. The query may contain a signature.
+func MaskURL(address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
 		return "an invalid URL"

@@ -16,31 +16,31 @@ import (
 // maxAttemptsWithoutProgress is the maximum number of consecutive attempts without progress for one source.
 const maxAttemptsWithoutProgress = 5
 
-// ItsSource is the sender name for data that does not come from a peer.
-const ItsSource = "its source"
+// SourceSender is the sender name for data that does not come from a peer.
+const SourceSender = "its source"
 
-// fromSources tries the image's URL and then its mirrors, until one delivers the file.
-func (f *fetch) fromSources(ctx context.Context) (Image, error) {
+// fetchFromSources tries the image's URL and then its mirrors, until one delivers the file.
+func (f *fetch) fetchFromSources(ctx context.Context) (Image, error) {
 	var why reasons
 	for _, address := range sourceURLs(f.Source) {
-		img, err := f.fromSource(ctx, address)
+		img, err := f.fetchFromSource(ctx, address)
 		if err == nil {
 			return img, nil
 		}
 		if ctx.Err() != nil {
 			return Image{}, ctx.Err()
 		}
-		var checked errChecked
+		var checked checkError
 		if errors.As(err, &checked) {
 			return Image{}, err
 		}
-		why.add(Masked(address), err)
+		why.add(MaskURL(address), err)
 	}
 
 	kind := why.kind()
 	hint := downloadAdvice(f.Source, f.Source.GetUrl(), kind)
 	for _, one := range why {
-		var wrong *wrongDigest
+		var wrong *digestError
 		if errors.As(one.err, &wrong) {
 			hint = f.digestMismatchHint()
 		}
@@ -84,15 +84,15 @@ func (f *fetch) digestMismatchHint() remediation.Text {
 	return remediation.Textf("\n  the file at the source has changed; %v", remediation.FetchImages.To("to use the new file", f.Source.GetName(), "--newest"))
 }
 
-// wrongDigest is the error for a download with an unexpected digest.
-type wrongDigest struct{ text string }
+// digestError is the error for a download with an unexpected digest.
+type digestError struct{ text string }
 
-func (e *wrongDigest) Error() string { return e.text }
-func (e *wrongDigest) Unwrap() error { return errdefs.ErrRefused }
+func (e *digestError) Error() string { return e.text }
+func (e *digestError) Unwrap() error { return errdefs.ErrRefused }
 
-// fromSource downloads the file from one URL. It resumes after a broken connection for as long as
+// fetchFromSource downloads the file from one URL. It resumes after a broken connection for as long as
 // the attempts make progress.
-func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
+func (f *fetch) fetchFromSource(ctx context.Context, address string) (Image, error) {
 	if f.singleSender {
 		if err := f.p.restart(); err != nil {
 			return Image{}, err
@@ -122,7 +122,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 				return Image{}, err
 			}
 			if !several || once {
-				return Image{}, &wrongDigest{differs}
+				return Image{}, &digestError{differs}
 			}
 			furthest = 0
 			again = 0
@@ -143,7 +143,7 @@ func (f *fetch) fromSource(ctx context.Context, address string) (Image, error) {
 		if again >= maxAttemptsWithoutProgress {
 			return Image{}, f.withReceivedSize(err)
 		}
-		if !sleep.For(ctx, f.s.retry) {
+		if !sleep.For(ctx, f.s.retryInterval) {
 			return Image{}, ctx.Err()
 		}
 	}
@@ -218,7 +218,7 @@ func (f *fetch) downloadOnce(ctx context.Context, address string) error {
 	f.p.origin = hashText(address)
 	f.p.etag = in.etag
 	f.p.pieces++
-	return f.checkAndReceive(ctx, in, ItsSource)
+	return f.checkAndReceive(ctx, in, SourceSender)
 }
 
 // open requests the file at address from offset on.
@@ -250,7 +250,7 @@ func (f *fetch) open(ctx context.Context, address string, offset int64) (*incomi
 		_ = file.Close()
 		return nil, err
 	}
-	return &incoming{body: file, from: offset, total: size, goesOn: func() bool { return false }}, nil
+	return &incoming{body: file, from: offset, total: size, sentExtraData: func() bool { return false }}, nil
 }
 
 // checkAndReceive checks the file's first bytes, and then appends the incoming data to the part.
@@ -272,7 +272,7 @@ func (f *fetch) checkAndReceive(ctx context.Context, in *incoming, who string) e
 	switch {
 	case total > 0 && done < total:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the download stopped after %d of %d bytes", done, total)
-	case in.goesOn():
+	case in.sentExtraData():
 		return errTooLong(total)
 	}
 	f.p.setTotal(done)
@@ -324,16 +324,16 @@ func (f *fetch) readHead(head []byte, size int64) (Head, error) {
 // error.
 func prependBytes(begin []byte, err error, rest io.ReadCloser) io.ReadCloser {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return again{io.MultiReader(strings.NewReader(string(begin)), rest), rest}
+		return prefixedBody{io.MultiReader(strings.NewReader(string(begin)), rest), rest}
 	}
-	return again{io.MultiReader(strings.NewReader(string(begin)), failing{err}), rest}
+	return prefixedBody{io.MultiReader(strings.NewReader(string(begin)), failingReader{err}), rest}
 }
 
-type again struct {
+type prefixedBody struct {
 	io.Reader
 	io.Closer
 }
 
-type failing struct{ err error }
+type failingReader struct{ err error }
 
-func (f failing) Read([]byte) (int, error) { return 0, f.err }
+func (f failingReader) Read([]byte) (int, error) { return 0, f.err }

@@ -41,15 +41,15 @@ func newDecompressor(kind string, r io.Reader) (io.ReadCloser, error) {
 		if err != nil {
 			return nil, decompressError(kind, err)
 		}
-		return unpacking{Reader: z, kind: kind}, nil
+		return decompressor{Reader: z, kind: kind}, nil
 	case "bz2":
-		return unpacking{Reader: bzip2.NewReader(r), kind: kind}, nil
+		return decompressor{Reader: bzip2.NewReader(r), kind: kind}, nil
 	case "xz":
 		z, err := xz.NewReader(bufio.NewReaderSize(r, headBytes), maxWindow)
 		if err != nil {
 			return nil, decompressError(kind, err)
 		}
-		return unpacking{Reader: z, kind: kind}, nil
+		return decompressor{Reader: z, kind: kind}, nil
 	case "zst":
 		// A concurrency of 1 means no goroutines and a single window. WithDecoderMaxMemory would
 		// not limit a stream, only a block that is decoded at once.
@@ -57,19 +57,19 @@ func newDecompressor(kind string, r io.Reader) (io.ReadCloser, error) {
 		if err != nil {
 			return nil, decompressError(kind, err)
 		}
-		return unpacking{Reader: z, kind: kind, free: z.Close}, nil
+		return decompressor{Reader: z, kind: kind, free: z.Close}, nil
 	}
 	return nil, errdefs.Errorf(errdefs.ErrUnsupported, "compression %q", kind)
 }
 
-// unpacking wraps a decoder, and adds an error kind to its errors.
-type unpacking struct {
+// decompressor wraps a decoder, and adds an error kind to its errors.
+type decompressor struct {
 	io.Reader
 	kind string
 	free func()
 }
 
-func (u unpacking) Read(p []byte) (int, error) {
+func (u decompressor) Read(p []byte) (int, error) {
 	n, err := u.Reader.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
 		err = decompressError(u.kind, err)
@@ -77,7 +77,7 @@ func (u unpacking) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (u unpacking) Close() error {
+func (u decompressor) Close() error {
 	if u.free != nil {
 		u.free()
 	}

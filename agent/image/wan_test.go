@@ -25,30 +25,30 @@ func randomImage(size int, seed uint64) []byte {
 }
 
 // fixture is the image folder and the store of one host.
-type ground struct {
+type fixture struct {
 	t  *testing.T
 	s  *image.Store
 	to image.Folder
 }
 
-func newGround(t *testing.T) *ground {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	return &ground{t: t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: image.FolderOf(t.TempDir(), "local", "/var/lib/vz", "")}
+	return &fixture{t: t, s: image.New(nil).WithShortTimeouts(2*time.Second, 2*time.Second), to: image.FolderOf(t.TempDir(), "local", "/var/lib/vz", "")}
 }
 
 // afterRestart returns the fixture as it is after the agent was killed.
-func (g *ground) afterRestart() *ground {
-	return &ground{t: g.t, s: image.New(nil).Hurry(2*time.Second, 2*time.Second), to: g.to}
+func (g *fixture) afterRestart() *fixture {
+	return &fixture{t: g.t, s: image.New(nil).WithShortTimeouts(2*time.Second, 2*time.Second), to: g.to}
 }
 
-func (g *ground) fetch(src *homelabv1.ImageSource, peers ...image.Peer) (image.Image, error) {
+func (g *fixture) fetch(src *homelabv1.ImageSource, peers ...image.Peer) (image.Image, error) {
 	g.t.Helper()
 	img, _, _, err := g.s.Fetch(g.t.Context(), image.Job{Source: src, To: g.to, WAN: true, Peers: peers})
 	return img, err
 }
 
 // wantStored checks that the folder has that file, and nothing half-written.
-func (g *ground) wantStored(src *homelabv1.ImageSource, content []byte) {
+func (g *fixture) wantStored(src *homelabv1.ImageSource, content []byte) {
 	g.t.Helper()
 	img, ok := image.Find(src, g.to)
 	if !ok {
@@ -59,7 +59,7 @@ func (g *ground) wantStored(src *homelabv1.ImageSource, content []byte) {
 }
 
 // wantNoPartialFiles checks that nothing half-written is left.
-func (g *ground) wantNoPartialFiles() {
+func (g *fixture) wantNoPartialFiles() {
 	g.t.Helper()
 	if left, _ := filepath.Glob(filepath.Join(g.to.Local, ".*")); len(left) > 0 {
 		g.t.Errorf("left over: %v", left)
@@ -77,13 +77,13 @@ func sourceFrom(url string, mirrors ...string) *homelabv1.ImageSource {
 	return &homelabv1.ImageSource{Name: "noble", Url: url, Mirrors: mirrors}
 }
 
-func (g *ground) wantRefused(err error, texts ...string) {
+func (g *fixture) wantRefused(err error, texts ...string) {
 	g.t.Helper()
 	g.wantKind(err, errdefs.ErrRefused, texts...)
 	g.wantNoPartialFiles()
 }
 
-func (g *ground) wantKind(err error, kind errdefs.Kind, texts ...string) {
+func (g *fixture) wantKind(err error, kind errdefs.Kind, texts ...string) {
 	g.t.Helper()
 	if errdefs.KindOf(err) != kind {
 		g.t.Errorf("kind %q, want %q: %v", errdefs.KindOf(err), kind, err)
@@ -95,25 +95,25 @@ func (g *ground) wantKind(err error, kind errdefs.Kind, texts ...string) {
 	}
 }
 
-const megs = 4 << 20
+const imageBytes = 4 << 20
 
 func TestRepeatedlyDroppedDownloadTransfersFileOnce(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	for name, src := range map[string]func(*wan.Server) *homelabv1.ImageSource{
 		"with a checksum":    func(*wan.Server) *homelabv1.ImageSource { return &homelabv1.ImageSource{Sha256: sha256Hex(content)} },
 		"with a strong ETag": func(s *wan.Server) *homelabv1.ImageSource { s.ETag = `"1"`; return new(homelabv1.ImageSource) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := newGround(t)
+			g := newFixture(t)
 			s := wan.New(content)
-			s.DropEvery = megs / 8
+			s.DropEvery = imageBytes / 8
 			one := src(s)
 			one.Name, one.Url = "noble", serve(t, s)
 			if _, err := g.fetch(one); err != nil {
 				t.Fatal(err)
 			}
 			g.wantStored(one, content)
-			if n := float64(s.Count()) / megs; n > 1.05 {
+			if n := float64(s.Count()) / imageBytes; n > 1.05 {
 				t.Errorf("the server sent %.2f times the file", n)
 			}
 		})
@@ -122,10 +122,10 @@ func TestRepeatedlyDroppedDownloadTransfersFileOnce(t *testing.T) {
 
 func TestResumeNeedsStrongETagOrChecksum(t *testing.T) {
 	for _, etag := range []string{"", `W/"1"`} {
-		g := newGround(t)
-		s := wan.New(randomImage(megs, 1))
+		g := newFixture(t)
+		s := wan.New(randomImage(imageBytes, 1))
 		s.ETag = etag
-		s.DropEvery = megs / 8
+		s.DropEvery = imageBytes / 8
 		_, err := g.fetch(sourceFrom(serve(t, s)))
 		g.wantKind(err, errdefs.ErrUnavailable, "512 KiB of 4 MiB")
 		g.wantNoPartialFiles()
@@ -141,20 +141,20 @@ func TestResumeNeedsStrongETagOrChecksum(t *testing.T) {
 }
 
 func TestDownloadRestartsIfFileChangesUnderETag(t *testing.T) {
-	g := newGround(t)
-	old := randomImage(megs, 1)
-	content := randomImage(megs, 2)
+	g := newFixture(t)
+	old := randomImage(imageBytes, 1)
+	content := randomImage(imageBytes, 2)
 	s := wan.New(old)
 	s.ETag = `"1"`
-	s.EndsAt = megs / 2
+	s.EndsAt = imageBytes / 2
 	src := sourceFrom(serve(t, s))
-	s.Gate = func(offset int64, _ <-chan struct{}) {
-		if offset+wan.Step >= megs/2 {
+	s.BeforeSend = func(offset int64, _ <-chan struct{}) {
+		if offset+wan.Step >= imageBytes/2 {
 			s.Change(func(s *wan.Server) {
 				s.Replace(content)
 				s.ETag = `"2"`
 				s.EndsAt = 0
-				s.Gate = nil
+				s.BeforeSend = nil
 			})
 		}
 	}
@@ -169,11 +169,11 @@ func TestDownloadRestartsIfFileChangesUnderETag(t *testing.T) {
 }
 
 func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	short := wan.New(content)
 	good := wan.New(content)
-	short.EndsAt = megs / 2
+	short.EndsAt = imageBytes / 2
 	src := sourceFrom(serve(t, short), serve(t, good))
 	if _, err := g.fetch(src); err != nil {
 		t.Fatal(err)
@@ -183,13 +183,13 @@ func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
 		t.Errorf("without a checksum no mirror goes on from another's part: %+v", r)
 	}
 
-	g = newGround(t)
+	g = newFixture(t)
 	_, err := g.fetch(sourceFrom(src.GetUrl()))
 	g.wantKind(err, errdefs.ErrUnavailable, "2 MiB of 4 MiB")
 	g.wantNoPartialFiles()
 
 	// With a checksum the download is resumed, and the received data is kept for the next fetch.
-	g = newGround(t)
+	g = newFixture(t)
 	again := wan.New(content)
 	known := &homelabv1.ImageSource{Name: "noble", Url: src.GetUrl(), Sha256: sha256Hex(content)}
 	_, err = g.fetch(known)
@@ -198,8 +198,8 @@ func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
 	if len(parts) != 1 {
 		t.Fatalf("parts = %v, want one", parts)
 	}
-	expect.Equal(t, "done bytes", parts[0].GetDoneBytes(), megs/2)
-	expect.Equal(t, "bytes", parts[0].GetBytes(), megs)
+	expect.Equal(t, "done bytes", parts[0].GetDoneBytes(), imageBytes/2)
+	expect.Equal(t, "bytes", parts[0].GetBytes(), imageBytes)
 	expect.Equal(t, "active", parts[0].GetActive(), false)
 	expect.Equal(t, "SHA-256", parts[0].GetSha256(), sha256Hex(content))
 
@@ -208,36 +208,36 @@ func TestTruncatedDownloadTriesMirrorAndReportsReceivedSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.wantStored(known, content)
-	if n := again.Count(); n != megs/2 {
+	if n := again.Count(); n != imageBytes/2 {
 		t.Errorf("the mirror sent %d bytes", n)
 	}
 }
 
 func TestFetchRefusesDataPastTheContentLength(t *testing.T) {
-	content := randomImage(megs, 1)
+	content := randomImage(imageBytes, 1)
 	for _, with := range []string{"", sha256Hex(content)} {
-		g := newGround(t)
+		g := newFixture(t)
 		s := wan.New(content)
-		s.GoesOn = 100
+		s.ExtraBytes = 100
 		src := sourceFrom(serve(t, s))
 		src.Sha256 = with
 		_, err := g.fetch(src)
 		g.wantRefused(err, "is longer than its announced length of 4194304 bytes")
 	}
 	// A server that states no length sends more than the size that the step knows.
-	g := newGround(t)
-	s := wan.New(randomImage(megs+100, 1))
+	g := newFixture(t)
+	s := wan.New(randomImage(imageBytes+100, 1))
 	s.NoLength = true
 	src := sourceFrom(serve(t, s))
 	src.Sha256 = sha256Hex(content)
-	src.Bytes = megs
+	src.Bytes = imageBytes
 	_, err := g.fetch(src)
 	g.wantRefused(err, "is longer than its announced length of 4194304 bytes")
 }
 
 func TestHTMLPageIsRefused(t *testing.T) {
-	g := newGround(t)
-	s := wan.New(randomImage(megs, 1))
+	g := newFixture(t)
+	s := wan.New(randomImage(imageBytes, 1))
 	s.HTML = true
 	src := sourceFrom(serve(t, s))
 	_, err := g.fetch(src)
@@ -248,14 +248,14 @@ func TestHTMLPageIsRefused(t *testing.T) {
 }
 
 func TestWrongChecksumIsRefusedAndURLNotRetried(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
-	bad := wan.New(randomImage(megs, 2))
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
+	bad := wan.New(randomImage(imageBytes, 2))
 	good := wan.New(content)
 	src := sourceFrom(serve(t, bad))
 	src.Sha256 = sha256Hex(content)
 	_, err := g.fetch(src)
-	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(megs, 2)))
+	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(imageBytes, 2)))
 	if n := len(bad.Requests()); n != 1 {
 		t.Errorf("asked %d times", n)
 	}
@@ -267,16 +267,16 @@ func TestWrongChecksumIsRefusedAndURLNotRetried(t *testing.T) {
 }
 
 func TestPartOfAnotherFileIsDiscardedBeforeServerIsBlamed(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
-	s := wan.New(randomImage(megs, 2))
-	s.EndsAt = megs / 2
-	s.Gate = func(offset int64, _ <-chan struct{}) {
-		if offset+wan.Step >= megs/2 {
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
+	s := wan.New(randomImage(imageBytes, 2))
+	s.EndsAt = imageBytes / 2
+	s.BeforeSend = func(offset int64, _ <-chan struct{}) {
+		if offset+wan.Step >= imageBytes/2 {
 			s.Change(func(s *wan.Server) {
 				s.Replace(content)
 				s.EndsAt = 0
-				s.Gate = nil
+				s.BeforeSend = nil
 			})
 		}
 	}
@@ -289,21 +289,21 @@ func TestPartOfAnotherFileIsDiscardedBeforeServerIsBlamed(t *testing.T) {
 }
 
 func TestFileThatDiffersFromRecordIsRefused(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
-	s := wan.New(randomImage(megs/2, 2))
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
+	s := wan.New(randomImage(imageBytes/2, 2))
 	src := sourceFrom(serve(t, s))
 	src.Sha256 = sha256Hex(content)
 	src.Verification = homelabv1.Verification_VERIFICATION_NO
-	src.Bytes = megs
+	src.Bytes = imageBytes
 	_, err := g.fetch(src)
-	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(megs/2, 2)), "hlctl images fetch noble --newest")
+	g.wantRefused(err, sha256Hex(content), sha256Hex(randomImage(imageBytes/2, 2)), "hlctl images fetch noble --newest")
 }
 
 func TestNewestDoesNotAdviseItselfWhenTheFileDiffersFromItsList(t *testing.T) {
-	g := newGround(t)
-	src := sourceFrom(serve(t, wan.New(randomImage(megs/2, 2))))
-	src.Sha256 = sha256Hex(randomImage(megs/2, 1))
+	g := newFixture(t)
+	src := sourceFrom(serve(t, wan.New(randomImage(imageBytes/2, 2))))
+	src.Sha256 = sha256Hex(randomImage(imageBytes/2, 1))
 	src.Verification = homelabv1.Verification_VERIFICATION_LIST
 	_, err := g.fetch(src)
 	g.wantRefused(err, "hlctl images fetch noble --newest")
@@ -315,8 +315,8 @@ func TestNewestDoesNotAdviseItselfWhenTheFileDiffersFromItsList(t *testing.T) {
 }
 
 func TestFetchHandlesServerResponses(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	s.Status = 503
 	s.Times = 2
@@ -327,7 +327,7 @@ func TestFetchHandlesServerResponses(t *testing.T) {
 	g.wantStored(src, content)
 
 	for status, kind := range map[int]errdefs.Kind{404: errdefs.ErrNotFound, 403: errdefs.ErrUnavailable, 500: errdefs.ErrUnavailable} {
-		g := newGround(t)
+		g := newFixture(t)
 		s := wan.New(content)
 		s.Status = status
 		_, err := g.fetch(sourceFrom(serve(t, s)))
@@ -341,7 +341,7 @@ func TestFetchHandlesServerResponses(t *testing.T) {
 	}
 
 	// The error names all sources, and a refusal decides its kind.
-	g = newGround(t)
+	g = newFixture(t)
 	missing := wan.New(nil)
 	page := wan.New(nil)
 	missing.Status = 404
@@ -352,8 +352,8 @@ func TestFetchHandlesServerResponses(t *testing.T) {
 }
 
 func TestUserAndPasswordAreSentButNeverReported(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	s.User = "me"
 	s.Password = "hush"
@@ -377,8 +377,8 @@ func TestUserAndPasswordAreSentButNeverReported(t *testing.T) {
 }
 
 func TestRedirectsAreFollowed(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	away := wan.New(nil)
 	away.Redirect = serve(t, s)
@@ -390,14 +390,14 @@ func TestRedirectsAreFollowed(t *testing.T) {
 }
 
 func TestStalledServerEndsAttempt(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
-	g.s.Hurry(2*time.Second, 0)
+	g.s.WithShortTimeouts(2*time.Second, 0)
 	stood := false
 	s.ETag = `"1"`
-	s.Gate = func(offset int64, done <-chan struct{}) {
-		if offset >= megs/2 && !stood {
+	s.BeforeSend = func(offset int64, done <-chan struct{}) {
+		if offset >= imageBytes/2 && !stood {
 			stood = true
 			<-done
 		}
@@ -414,14 +414,14 @@ func TestStalledServerEndsAttempt(t *testing.T) {
 }
 
 // interruptHalfway fetches about half of the file, and then stops like an agent that is killed.
-func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
+func (g *fixture) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 	g.t.Helper()
 	ctx, kill := context.WithCancel(g.t.Context())
 	defer kill()
 	reached := make(chan struct{})
 	s.Change(func(s *wan.Server) {
-		s.Gate = func(offset int64, done <-chan struct{}) {
-			if offset == megs/2 {
+		s.BeforeSend = func(offset int64, done <-chan struct{}) {
+			if offset == imageBytes/2 {
 				close(reached)
 				<-done
 			}
@@ -431,7 +431,7 @@ func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 	go func() {
 		<-reached
 		for { // wait until the sent data has arrived
-			if p := g.s.Parts([]image.Folder{g.to}); len(p) == 1 && p[0].GetDoneBytes() >= megs/2 && p[0].GetActive() {
+			if p := g.s.Parts([]image.Folder{g.to}); len(p) == 1 && p[0].GetDoneBytes() >= imageBytes/2 && p[0].GetActive() {
 				kill()
 				return
 			}
@@ -441,12 +441,12 @@ func (g *ground) interruptHalfway(src *homelabv1.ImageSource, s *wan.Server) {
 	if _, _, _, err := g.s.Fetch(ctx, image.Job{Source: src, To: g.to, WAN: true}); !errors.Is(err, context.Canceled) {
 		g.t.Fatal(err)
 	}
-	s.Change(func(s *wan.Server) { s.Gate = nil })
+	s.Change(func(s *wan.Server) { s.BeforeSend = nil })
 }
 
 func TestKilledFetchResumesFromItsPart(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	src := sourceFrom(serve(t, s))
 	src.Sha512 = ""
@@ -456,20 +456,20 @@ func TestKilledFetchResumesFromItsPart(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.wantStored(src, content)
-	if n := s.Count(); n > megs*105/100 {
+	if n := s.Count(); n > imageBytes*105/100 {
 		t.Errorf("%d bytes", n)
 	}
 }
 
 // The parts are deleted even if there is no complete file.
 func TestRemoveDeletesPartialDownloads(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	src := sourceFrom(serve(t, s))
 	src.Sha256 = sha256Hex(content)
 	g.interruptHalfway(src, s)
-	if got := g.s.Paths(sha256Hex(randomImage(megs, 2)), g.to); len(got) > 0 {
+	if got := g.s.Paths(sha256Hex(randomImage(imageBytes, 2)), g.to); len(got) > 0 {
 		t.Errorf("of another digest: %v", got)
 	}
 	if got := g.s.Paths(sha256Hex(content), g.to); len(got) != 1 || filepath.Dir(got[0]) != g.to.Host {
@@ -485,14 +485,14 @@ func TestRemoveDeletesPartialDownloads(t *testing.T) {
 
 // What a power cut leaves is what was synced before the sidecar was written.
 func TestFetchResumesAfterACrash(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	src := sourceFrom(serve(t, s))
 	src.Sha256 = sha256Hex(content)
 	goOn := make(chan struct{})
-	s.Gate = func(offset int64, _ <-chan struct{}) {
-		if offset == megs/2 {
+	s.BeforeSend = func(offset int64, _ <-chan struct{}) {
+		if offset == imageBytes/2 {
 			<-goOn
 		}
 	}
@@ -503,7 +503,7 @@ func TestFetchResumesAfterACrash(t *testing.T) {
 		_, _, _, _ = g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true})
 	}()
 
-	after := newGround(t)
+	after := newFixture(t)
 	var done int64
 	for done == 0 { // as the disk has it
 		if p := g.afterRestart().s.Parts([]image.Folder{g.to}); len(p) == 1 {
@@ -537,14 +537,14 @@ func TestFetchResumesAfterACrash(t *testing.T) {
 	if len(requests) != len(before)+1 {
 		t.Fatalf("requests = %+v, want %d", requests, len(before)+1)
 	}
-	if r := requests[1]; r.Range == "" || r.Sent > megs-done {
-		t.Errorf("second request = %+v, want a range of at most %d bytes", r, megs-done)
+	if r := requests[1]; r.Range == "" || r.Sent > imageBytes-done {
+		t.Errorf("second request = %+v, want a range of at most %d bytes", r, imageBytes-done)
 	}
 }
 
 func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
-	content := randomImage(megs, 1)
-	g := newGround(t)
+	content := randomImage(imageBytes, 1)
+	g := newFixture(t)
 	s := wan.New(content)
 	src := sourceFrom(serve(t, s))
 	src.Sha256 = sha256Hex(content)
@@ -558,7 +558,7 @@ func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _ = f.WriteAt([]byte("damage"), megs/4)
+	_, _ = f.WriteAt([]byte("damage"), imageBytes/4)
 	_ = f.Close()
 
 	if _, err := g.afterRestart().fetch(src); err != nil {
@@ -571,8 +571,8 @@ func TestFetchDoesNotResumeADamagedPart(t *testing.T) {
 }
 
 func TestCheckRefusesBeforeTheBodyIsRead(t *testing.T) {
-	g := newGround(t)
-	s := wan.Of(wan.Synthetic{Seed: 1, Size: 1 << 30}, 1<<30)
+	g := newFixture(t)
+	s := wan.FromReader(wan.Synthetic{Seed: 1, Size: 1 << 30}, 1<<30)
 	src := sourceFrom(serve(t, s))
 	var seen image.FileInfo
 	_, _, _, err := g.s.Fetch(t.Context(), image.Job{Source: src, To: g.to, WAN: true, Check: func(s image.FileInfo) (int64, error) {

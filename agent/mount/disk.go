@@ -52,7 +52,7 @@ func (d disk) isEmpty() bool {
 }
 
 // manualMountFix is the fix for a disk that the user must mount.
-const byHand = "\nto mount the disk yourself, remove its mount key from the Spec"
+const manualMountFix = "\nto mount the disk yourself, remove its mount key from the Spec"
 
 // diskRefusal returns why the disk is neither formatted nor mounted, or no text.
 func (d disk) diskRefusal(guest string) remediation.Text {
@@ -62,26 +62,26 @@ func (d disk) diskRefusal(guest string) remediation.Text {
 		return remediation.Textf("the guest has no %s\n%v", diskslot.Device(d.slot), remediation.Restart.To("remove the disk's options serial and wwn, or", guest))
 	case d.isEmpty():
 	case d.partitions != "":
-		return remediation.Textf("the disk has a partition table%s", byHand)
+		return remediation.Textf("the disk has a partition table%s", manualMountFix)
 	case d.blkid == blkidNothing:
 		return remediation.Textf("the disk has no file system, but is unreadable or not blank%s", format)
 	case d.blkid != blkidFound || d.fileSystem == "":
 		return remediation.Textf("the disk's content is unknown, because blkid exited with code %s\n%v",
 			d.blkid, remediation.InGuest(guest, "to see why", "blkid -p "+diskslot.Device(d.slot)))
 	case !slices.Contains(fileSystems, d.fileSystem):
-		return remediation.Textf("the disk contains %q, not ext4, xfs or btrfs%s", d.fileSystem, byHand)
+		return remediation.Textf("the disk contains %q, not ext4, xfs or btrfs%s", d.fileSystem, manualMountFix)
 	}
 	return remediation.Text{}
 }
 
-// mounted is a file system that is mounted now.
-type mounted struct{ device, folder string }
+// activeMount is a file system that is mounted now.
+type activeMount struct{ device, folder string }
 
 // guestState is what a guest mounts at its boot, and what it has mounted now.
 type guestState struct {
 	name  string
 	table fstab
-	now   []mounted
+	now   []activeMount
 }
 
 // deviceAt returns the device that is visible at a folder, or "" if it is no mount point.
@@ -97,7 +97,7 @@ func (g guestState) deviceAt(folder string) string {
 // folderRefusal returns why the disk cannot be mounted at its folder, or no text. vacated is true if the folder is in a disk
 // that is unmounted first, so that its content is not known yet.
 func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
-	elsewhere := slices.IndexFunc(g.now, func(m mounted) bool { return m.device == d.device })
+	elsewhere := slices.IndexFunc(g.now, func(m activeMount) bool { return m.device == d.device })
 	other := g.table.find(func(e entry) bool {
 		return e.slot() == "" && (e.folder == d.folder) != (e.device == diskslot.Device(d.slot))
 	})
@@ -114,7 +114,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 	case d.realFolder != d.folder:
 		return remediation.Textf("the folder is a link to %q\nset that path in the Spec", d.realFolder)
 	case d.hasContent && g.table.entryForSlot(d.slot).folder != "":
-		return bothHaveFiles(g.name, d)
+		return bothHaveFilesRefusal(g.name, d)
 	case d.hasContent:
 		return remediation.Textf("the folder has files, which the disk would hide\nthe next plan moves them onto the disk; if it does not, upgrade the controller")
 	}
@@ -123,7 +123,7 @@ func (g guestState) folderRefusal(d disk, vacated bool) remediation.Text {
 
 // bothHaveFilesRefusal returns the refusal to mount a disk with data on a folder that has files. Its fix moves the files to
 // where no removal of k3s deletes them.
-func bothHaveFiles(guest string, d disk) remediation.Text {
+func bothHaveFilesRefusal(guest string, d disk) remediation.Text {
 	aside := d.folder + ".old"
 	if isWithin(d.folder, "/var/lib/rancher") {
 		aside = "/var/lib/k3s-storage.old"

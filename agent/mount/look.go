@@ -12,7 +12,7 @@ import (
 )
 
 //go:embed look.sh
-var lookScript string
+var inspectFoldersScript string
 
 // recordsDir is the guest's folder for the records of moves, one for each slot.
 const recordsDir = "/var/lib/hl/moves"
@@ -51,7 +51,7 @@ func Inspect(ctx context.Context, shell Shell, folders []string) (Inspection, er
 }
 
 func (j *job) inspectFolders(ctx context.Context, folders []string) (records map[string]record, withFiles []string, err error) {
-	out, err := j.run(ctx, "inspect the folders", sh.WithArgs(lookScript, append([]string{recordsDir}, folders...)...), nil)
+	out, err := j.run(ctx, "inspect the folders", sh.WithArgs(inspectFoldersScript, append([]string{recordsDir}, folders...)...), nil)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -70,7 +70,7 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	if len(req.Folders) == 0 {
 		return Result{}, nil
 	}
-	if err := j.endInterruptedMoves(ctx); err != nil {
+	if err := j.resolveInterruptedMoves(ctx); err != nil {
 		return Result{}, err
 	}
 
@@ -78,7 +78,7 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if err := j.unmount(ctx); err != nil {
+	if err := j.unmountFolders(ctx); err != nil {
 		return Result{}, err
 	}
 
@@ -88,7 +88,7 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 	}
 	for _, d := range disks {
 		options := j.optionsFor(d)
-		if d, err = j.mount(ctx, d, options); err != nil {
+		if d, err = j.mountDisk(ctx, d, options); err != nil {
 			return Result{}, err
 		}
 		table = table.withDisk(d, options)
@@ -98,7 +98,7 @@ func Apply(ctx context.Context, shell Shell, req Request) (Result, error) {
 }
 
 // resolveInterruptedMoves finishes or cancels the interrupted moves onto the request's disks, and then reads the guest's state.
-func (j *job) endInterruptedMoves(ctx context.Context) error {
+func (j *job) resolveInterruptedMoves(ctx context.Context) error {
 	for _, slot := range slices.Sorted(maps.Keys(j.req.Folders)) {
 		r, found, err := j.loadRecord(ctx, slot)
 		switch {
@@ -158,7 +158,7 @@ func (j *job) readState(ctx context.Context) error {
 	now, err := j.run(ctx, "list the mounts", "findmnt -rnvo SOURCE,TARGET,FSTYPE", nil)
 	for line := range strings.Lines(now) {
 		if f := strings.Fields(line); len(f) == 3 {
-			j.now = append(j.now, mounted{f[0], f[1]})
+			j.now = append(j.now, activeMount{f[0], f[1]})
 		}
 	}
 	return err
@@ -219,7 +219,7 @@ func notMountedError(d disk, why remediation.Text) error {
 }
 
 // formatDisk creates a file system on a disk that is provably empty, and returns the updated disk.
-func (j *job) format(ctx context.Context, d disk) (disk, error) {
+func (j *job) formatDisk(ctx context.Context, d disk) (disk, error) {
 	if !d.isEmpty() {
 		return d, nil
 	}
@@ -230,7 +230,7 @@ func (j *job) format(ctx context.Context, d disk) (disk, error) {
 
 // unmountFolders removes the mounts that are no longer wanted. A folder that is in use stays mounted until the next boot,
 // unless a disk needs it now.
-func (j *job) unmount(ctx context.Context) error {
+func (j *job) unmountFolders(ctx context.Context) error {
 	for _, e := range j.entriesToUnmount() {
 		overlaps := func(folder string) bool { return folder != "" && diskslot.Overlap(folder, e.folder) }
 		needed := slices.ContainsFunc(slices.Collect(maps.Values(j.req.Folders)), overlaps)
@@ -245,7 +245,7 @@ func (j *job) unmount(ctx context.Context) error {
 		case err != nil:
 			return err
 		case res.Exit == 0:
-			j.now = slices.DeleteFunc(j.now, func(m mounted) bool { return m.folder == e.folder })
+			j.now = slices.DeleteFunc(j.now, func(m activeMount) bool { return m.folder == e.folder })
 			j.reportDone("unmounted %s", e.folder)
 		case needed:
 			return errdefs.Errorf(errdefs.ErrRefused, "%w\n%v", res.Check("unmount "+e.folder), remediation.Apply.To("stop the programs that use it, then"))
@@ -256,9 +256,9 @@ func (j *job) unmount(ctx context.Context) error {
 	return nil
 }
 
-// mount mounts a disk, and returns it with its file system. /etc/fstab follows later, so that it never names a disk
+// mountDisk mounts a disk, and returns it with its file system. /etc/fstab follows later, so that it never names a disk
 // that could not be mounted.
-func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
+func (j *job) mountDisk(ctx context.Context, d disk, options string) (disk, error) {
 	if j.deviceAt(d.folder) == d.device && !d.isEmpty() {
 		j.reportDone("%s is mounted at %s", d.slot, d.folder)
 		return d, nil
@@ -266,7 +266,7 @@ func (j *job) mount(ctx context.Context, d disk, options string) (disk, error) {
 
 	device := diskslot.Device(d.slot)
 	formats := d.isEmpty()
-	d, err := j.format(ctx, d)
+	d, err := j.formatDisk(ctx, d)
 	if err != nil {
 		return d, err
 	}

@@ -39,7 +39,7 @@ func (g *fakeGuest) Run(_ context.Context, script string, stdin io.Reader) (res 
 		res.Stdout = []byte(root + g.fstab)
 	case program == "findmnt":
 		res.Stdout = []byte("/dev/sda1 / ext4\n" + g.mounts)
-	case strings.HasSuffix(script, lookScript):
+	case strings.HasSuffix(script, inspectFoldersScript):
 	case strings.HasSuffix(script, inspectScript):
 		res.Stdout = []byte(g.disk)
 	case strings.HasSuffix(script, mountScript):

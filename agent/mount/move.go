@@ -167,8 +167,8 @@ func notMovedError(r record, why remediation.Text) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "cannot move the files of %s onto %s: %s\n%v", r.Folder, r.Slot, why, remediation.Apply.To("then"))
 }
 
-// putVolumesBack returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
-const putVolumesBack = `[ -e "$1" ] || [ ! -d /var/lib/rancher/hl-storage ] || { mkdir -p /var/lib/rancher/k3s && mv -T /var/lib/rancher/hl-storage "$1"; }`
+// restoreVolumesScript returns the volumes of pods to their folder. Earlier releases put them aside when they removed k3s.
+const restoreVolumesScript = `[ -e "$1" ] || [ ! -d /var/lib/rancher/hl-storage ] || { mkdir -p /var/lib/rancher/k3s && mv -T /var/lib/rancher/hl-storage "$1"; }`
 
 // prepareDisk returns the disk, with an empty file system that has enough space.
 func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
@@ -186,7 +186,7 @@ func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 	}
 
 	if r.Folder == k3s.StorageDir {
-		if _, err := j.run(ctx, "restore the pod volumes", sh.WithArgs(putVolumesBack, r.Folder), nil); err != nil {
+		if _, err := j.run(ctx, "restore the pod volumes", sh.WithArgs(restoreVolumesScript, r.Folder), nil); err != nil {
 			return d, err
 		}
 	}
@@ -198,7 +198,7 @@ func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 		return d, notMovedError(*r, remediation.Text{Words: inUseText(u.obstacles)})
 	}
 
-	if d, err = j.format(ctx, d); err != nil {
+	if d, err = j.formatDisk(ctx, d); err != nil {
 		return d, err
 	}
 	if r.Copying {
@@ -211,16 +211,16 @@ func (j *job) prepareDisk(ctx context.Context, r *record) (disk, error) {
 	if err != nil {
 		return d, err
 	}
-	if why := j.roomRefusal(d, measured); why.Exists() {
+	if why := j.spaceRefusal(d, measured); why.Exists() {
 		return d, notMovedError(*r, why)
 	}
 	return d, nil
 }
 
 // spaceRefusal returns why the files do not fit on the disk, or no text. measured is the output of the verb measure.
-func (j *job) roomRefusal(d disk, measured map[string]string) remediation.Text {
+func (j *job) spaceRefusal(d disk, measured map[string]string) remediation.Text {
 	if measured["files"] != "" {
-		return bothHaveFiles(j.name, d)
+		return bothHaveFilesRefusal(j.name, d)
 	}
 
 	readable := true

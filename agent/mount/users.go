@@ -168,7 +168,7 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 		return err
 	}
 
-	j.node().NotePriorities(ctx)
+	j.node().SavePriorities(ctx)
 	if len(r.Stopped) > 0 {
 		j.req.Progress("stopping " + strings.Join(r.Stopped, ", "))
 		if _, err := j.run(ctx, "stop the folder's users", "systemctl stop -- "+sh.Line(r.Stopped), nil); err != nil {
@@ -181,8 +181,8 @@ func (j *job) stopUsers(ctx context.Context, r *record) error {
 	return j.checkUnused(ctx, *r)
 }
 
-func (j *job) node() pods.Member {
-	return pods.Member{Shell: j.shell, Progress: j.req.Progress, Warn: func(text string) { j.result.Warnings = append(j.result.Warnings, text) }}
+func (j *job) node() pods.Node {
+	return pods.Node{Shell: j.shell, Progress: j.req.Progress, Warn: func(text string) { j.result.Warnings = append(j.result.Warnings, text) }}
 }
 
 // stopPods stops the pods that still use the folder, and removes their mounts. Pods outlive k3s, which starts them again.
@@ -193,14 +193,14 @@ func (j *job) stopPods(ctx context.Context, folder string) error {
 	}
 
 	if len(u.pods) > 0 {
-		if err := j.node().End(ctx, u.podUIDs); err != nil {
+		if err := j.node().StopPods(ctx, u.podUIDs); err != nil {
 			return err
 		}
 		left, err := j.findUsers(ctx, folder)
 		if err != nil {
 			return err
 		}
-		if err := j.node().Signal(ctx, left.pods); err != nil {
+		if err := j.node().KillProcesses(ctx, left.pods); err != nil {
 			return err
 		}
 	}

@@ -15,7 +15,7 @@ import (
 func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error {
 	m := u.guestMachine(want)
 	defer m.shell.close()
-	defer u.cache.occupy(m.key)()
+	defer u.cache.suspendReadings(m.key)()
 
 	if _, err := m.awaitJob(ctx, e); err != nil {
 		return err
@@ -33,6 +33,6 @@ func (u *Updater) AddPackages(ctx context.Context, want *homelabv1.GuestWant, na
 	}
 
 	err = m.startJob(ctx, packages.Add, strings.Join(names, " "), packages.AddScript(names, m.proxy), e)
-	u.cache.forget(m.key, time.Now())
+	u.cache.invalidate(m.key, time.Now())
 	return err
 }

@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// readingLife is how long a reading is used while nothing is known to have changed.
-	readingLife = 3 * time.Hour
+	// readingMaxAge is how long a reading is used while nothing is known to have changed.
+	readingMaxAge = 3 * time.Hour
 	// unfinishedMaxAge replaces readingMaxAge for a reading during an installation.
-	unfinishedLife = 30 * time.Second
+	unfinishedMaxAge = 30 * time.Second
 	// retryPause follows a background reading that has failed.
 	retryPause = time.Minute
 	// restFactor is the pause after a reading, as a multiple of its duration. The host's files change constantly while a user runs apt.
 	restFactor = 20
-	// refreshLife is how long downloaded lists count as new. A plan and its run both ask for them.
-	refreshLife = 5 * time.Minute
+	// refreshMaxAge is how long downloaded lists count as new. A plan and its run both ask for them.
+	refreshMaxAge = 5 * time.Minute
 )
 
 // cache holds the last reading of each machine. The zero value is ready to use, and is safe for concurrent use.
 type cache struct {
-	mu sync.Mutex
-	of map[string]*entry
+	mu    sync.Mutex
+	byKey map[string]*entry
 }
 
 type entry struct {
@@ -45,13 +45,13 @@ type entry struct {
 func (c *cache) withEntry(key string, f func(*entry)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.of == nil {
-		c.of = map[string]*entry{}
+	if c.byKey == nil {
+		c.byKey = map[string]*entry{}
 	}
-	if c.of[key] == nil {
-		c.of[key] = &entry{}
+	if c.byKey[key] == nil {
+		c.byKey[key] = &entry{}
 	}
-	f(c.of[key])
+	f(c.byKey[key])
 }
 
 // get returns the packages for an observation, or nil. If they are due to be read, the caller must do so, and then release the machine.
@@ -62,9 +62,9 @@ func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Pack
 			e.rested = time.Time{}
 		}
 
-		life := readingLife
+		life := readingMaxAge
 		if e.packages.GetUnfinished() || e.packages.GetLockedBy() != "" {
-			life = unfinishedLife
+			life = unfinishedMaxAge
 		}
 		outdated := e.packages == nil || e.stamp != stamp || now.Sub(e.since) > life
 		p = e.packages
@@ -77,7 +77,7 @@ func (c *cache) get(key, bootID, stamp string, now time.Time) (p *homelabv1.Pack
 }
 
 // suspendReadings prevents background readings of a machine, until the returned function is called.
-func (c *cache) occupy(key string) (release func()) {
+func (c *cache) suspendReadings(key string) (release func()) {
 	c.withEntry(key, func(e *entry) { e.users++ })
 	return func() { c.release(key, time.Time{}) }
 }
@@ -105,8 +105,8 @@ func (c *cache) put(key string, r packages.Reading, stamp string, began time.Tim
 	})
 }
 
-// forget drops the readings up to now, also one that is under way.
-func (c *cache) forget(key string, now time.Time) {
+// invalidate drops the readings up to now, also one that is under way.
+func (c *cache) invalidate(key string, now time.Time) {
 	c.withEntry(key, func(e *entry) {
 		e.packages = nil
 		e.since = now
@@ -116,7 +116,7 @@ func (c *cache) forget(key string, now time.Time) {
 // recentRefresh returns the digest of the repositories whose lists are new, or "".
 func (c *cache) recentRefresh(key string, now time.Time) (repositories string) {
 	c.withEntry(key, func(e *entry) {
-		if now.Sub(e.refreshed) < refreshLife {
+		if now.Sub(e.refreshed) < refreshMaxAge {
 			repositories = e.repositories
 		}
 	})

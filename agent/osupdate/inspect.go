@@ -94,7 +94,7 @@ func (u *Updater) inspectPackages(ctx context.Context, m *machine, refresh bool)
 
 // refreshLists downloads a machine's lists of packages, unless they are new. It waits for the refresh of another program.
 func (u *Updater) refreshLists(ctx context.Context, m *machine) (lists packages.Refresh, err error) {
-	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
+	wait.Until(ctx, 2*time.Second, wait.UnreachableTimeout, func() bool {
 		var out []byte
 		out, err = m.run(ctx, refreshTimeout, packages.RefreshScript(m.proxy, u.cache.recentRefresh(m.key, time.Now())))
 		if err != nil {
@@ -129,14 +129,14 @@ func (u *Updater) readPackages(ctx context.Context, m *machine, withSpace bool) 
 
 // readWhenUnlocked reads a machine until no other program holds dpkg's lock.
 func (u *Updater) readWhenUnlocked(ctx context.Context, m *machine, withSpace bool, e step.Emit) (r packages.Reading, err error) {
-	err = e.Wait(ctx, step.Waiting{
-		Phase: "waiting", Limit: lockTimeout, Pause: 5 * time.Second,
+	err = e.Wait(ctx, step.Condition{
+		Phase: "waiting", Timeout: lockTimeout, Pause: 5 * time.Second,
 		Check: func(ctx context.Context) (bool, string, error) {
 			r, err = u.readPackages(ctx, m, withSpace)
 			program := r.Packages.GetLockedBy()
 			return err == nil && program == "", lockText(program, m.name), err
 		},
-		Overdue: func(text string) error {
+		OnTimeout: func(text string) error {
 			return fmt.Errorf("timed out after %s: %s; when that program has finished, run the command again", human.Span(lockTimeout), text)
 		},
 	})
@@ -172,7 +172,7 @@ func (u *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, p
 		in.Votes = h.Votes
 	}
 	switch {
-	case u.host.BacksUp():
+	case u.host.IsBackupRunning():
 		in.Busy = "a reboot would abort a backup that is running on the host; wait for the backup to finish"
 	case h.LockedBy != "":
 		in.Busy = lockText(h.LockedBy, u.name)

@@ -24,7 +24,7 @@ var errInterrupted = errors.New("interrupted")
 // runJob starts a job, and waits for its end. p is the machine's latest reading. An error without a kind means that the
 // package manager has failed.
 func (m *machine) runJob(ctx context.Context, task packages.Task, p *homelabv1.Packages, e step.Emit) error {
-	if err := m.ready(); err != nil {
+	if err := m.checkReady(); err != nil {
 		return err
 	}
 	what := "kernels"
@@ -51,7 +51,7 @@ func (m *machine) startJob(ctx context.Context, task packages.Task, what, script
 		return err
 	case job.State == packages.Failed:
 		// Viewers get only the first line.
-		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.Log, m.name, job.Output)
+		return fmt.Errorf("%s\nsee %s on %s, correct the cause, and run the command again. The end of that file:\n%s", job.Failure, packages.LogPath, m.name, job.Output)
 	}
 	// Somebody may have stopped it on purpose, so this is not tried again.
 	return fmt.Errorf("the package manager was %w on %s: the unit hl-update was stopped, or the machine rebooted; to finish, run the command again", errInterrupted, m.name)
@@ -86,7 +86,7 @@ func (m *machine) followJob(ctx context.Context, job packages.Job, e step.Emit) 
 func (m *machine) pollJob(ctx context.Context, job packages.Job, e step.Emit) (packages.Job, error) {
 	var out []byte
 	var err error
-	wait.Until(ctx, 2*time.Second, wait.Patience, func() bool {
+	wait.Until(ctx, 2*time.Second, wait.UnreachableTimeout, func() bool {
 		out, err = m.run(ctx, pollTimeout, packages.AwaitScript())
 		mayAnswerAgain := job.State == packages.Running && errors.Is(err, errdefs.ErrUnavailable) && ctx.Err() == nil
 		if mayAnswerAgain {

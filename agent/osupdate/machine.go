@@ -27,8 +27,8 @@ type machine struct {
 	shell   shell
 	// stamp changes when the packages may have changed. A guest's never does.
 	stamp func() string
-	// ready returns an error if no job may start now.
-	ready func() error
+	// checkReady returns an error if no job may start now.
+	checkReady func() error
 }
 
 // shell runs sh as root.
@@ -41,7 +41,7 @@ type shell interface {
 func (u *Updater) hostMachine() *machine {
 	return &machine{
 		name: u.name, key: "host", program: step.CallHost, shell: hostShell(u.host.Path("bin/sh")),
-		stamp: u.host.PackageStamp, ready: func() error { return host.Ready(u.host.Observe(u.now())) },
+		stamp: u.host.PackageStamp, checkReady: func() error { return host.CheckReady(u.host.Observe(u.now())) },
 	}
 }
 
@@ -49,14 +49,14 @@ func (u *Updater) guestMachine(want *homelabv1.GuestWant) *machine {
 	id := want.GetIdentity()
 	return &machine{
 		name: id.GetGuest(), key: fmt.Sprint(id.GetUuid(), "/", id.GetGeneration()), program: step.CallGuest, proxy: want.GetProxy(),
-		shell: &guestShell{guests: u.guests, want: want}, stamp: func() string { return "" }, ready: func() error { return nil },
+		shell: &guestShell{guests: u.guests, want: want}, stamp: func() string { return "" }, checkReady: func() error { return nil },
 	}
 }
 
 // run returns a script's output. The script goes through standard input, so that no list of processes shows the
 // password of a proxy. The braces make sh read all of it first.
-func (m *machine) run(ctx context.Context, limit time.Duration, script string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (m *machine) run(ctx context.Context, timeout time.Duration, script string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	res, err := m.shell.run(ctx, "{\n"+script+"\n} </dev/null\n")
 	if err != nil && ctx.Err() != nil {

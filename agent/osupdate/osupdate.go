@@ -36,7 +36,7 @@ func (u *Updater) Handlers() map[homelabv1.Action]step.Handler {
 		return func(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 			m := open(req.GetWant())
 			defer m.shell.close()
-			defer u.cache.occupy(m.key)()
+			defer u.cache.suspendReadings(m.key)()
 			return do(ctx, m, req.GetStep().GetPackages(), e)
 		}
 	}

@@ -35,7 +35,7 @@ func TestMachineIsReadAgainOnlyAfterChange(t *testing.T) {
 	expect("a change, right after the reading", "first", "b", time.Second, 3, false)
 	expect("a change", "first", "b", time.Hour, 3, true)
 
-	c.forget("m", start.Add(time.Hour+time.Second))
+	c.invalidate("m", start.Add(time.Hour+time.Second))
 	read(3, "b", time.Hour)
 	expect("an installation has overtaken the reading", "first", "b", time.Hour, 0, false)
 	c.release("m", time.Time{})

@@ -60,7 +60,7 @@ func (u *Updater) reboot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 func checkReboot(name string, in *homelabv1.HostInspection) *homelabv1.Fact {
 	votes := in.GetVotes()
 	alone := fact.IsYes(votes.GetKnown()) && votes.GetTotal() == votes.GetOwn() // no other host runs that could reset itself
-	needsQuorum := votes != nil && !alone && fencing.Threatens(in)
+	needsQuorum := votes != nil && !alone && fencing.MayFenceOtherHost(in)
 	hasQDevice := slices.ContainsFunc(in.GetProviders(), func(p *homelabv1.Provider) bool { return p.GetStorage() == "" && fact.IsYes(p.GetHere()) })
 
 	switch left := fencing.VotesLeft(votes, hasQDevice); {

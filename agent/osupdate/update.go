@@ -28,7 +28,7 @@ func (u *Updater) prepare(ctx context.Context, m *machine, confirmed *homelabv1.
 	if err != nil {
 		return r, earlier, err
 	}
-	if why := r.Refusal(confirmed); why != "" {
+	if why := r.WhyRefused(confirmed); why != "" {
 		return r, earlier, errdefs.Errorf(errdefs.ErrRefused, "%s", why)
 	}
 	return r, earlier, nil
@@ -66,9 +66,9 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 
 	if r.Pending() {
 		before := r.Packages
-		u.cache.forget(m.key, time.Now())
+		u.cache.invalidate(m.key, time.Now())
 		err := m.runJob(ctx, packages.Install, before, e)
-		u.cache.forget(m.key, time.Now()) // an Inspect may have read it meanwhile
+		u.cache.invalidate(m.key, time.Now()) // an Inspect may have read it meanwhile
 		if err != nil {
 			return nil, u.explainInstallFailure(ctx, m, err)
 		}
@@ -82,7 +82,7 @@ func (u *Updater) install(ctx context.Context, m *machine, confirmed *homelabv1.
 		if r.Packages.GetUnfinished() {
 			return nil, fmt.Errorf("some packages are still not set up; to see them, run on %s: dpkg --audit", m.name)
 		}
-		if lacking := r.Lacks(before); len(lacking) > 0 {
+		if lacking := r.MissingVersions(before); len(lacking) > 0 {
 			return nil, fmt.Errorf("%s reported success, but has not installed %s; see /var/log/hl-update.log on %s", before.GetManager(), human.Abbreviate(lacking, 3), m.name)
 		}
 		result = step.Done(true, "%s", describeInstalled(before))
@@ -102,7 +102,7 @@ func (m *machine) decideReboot(result *agentv1.StepResult, after *homelabv1.Pack
 	if after.GetRebootNeeded() != "" {
 		result.Text += "; reboot required: " + after.GetRebootNeeded()
 	}
-	if m.program == step.CallGuest || packages.KernelWaits(after) { // an update reboots a host only for a kernel
+	if m.program == step.CallGuest || packages.KernelNeedsReboot(after) { // an update reboots a host only for a kernel
 		result.Learned.RebootNeeded = after.GetRebootNeeded()
 	}
 	return result, nil

@@ -68,7 +68,7 @@ func (a *fakeApt) run(_ context.Context, input string) (guest.Result, error) {
 func (*fakeApt) close() {}
 
 func (a *fakeApt) machine() *machine {
-	return &machine{name: "web", key: "web", program: step.CallGuest, shell: a, stamp: func() string { return "" }, ready: func() error { return nil }}
+	return &machine{name: "web", key: "web", program: step.CallGuest, shell: a, stamp: func() string { return "" }, checkReady: func() error { return nil }}
 }
 
 func ignoreEvents(*homelabv1.Event) {}
@@ -103,7 +103,7 @@ func TestInstallDoesNotStartOnUnreadyMachine(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate, job: endedJob("0"), after: noUpdates}
 	shutsDown := errors.New("it is shutting down")
 	m := apt.machine()
-	m.ready = func() error { return shutsDown }
+	m.checkReady = func() error { return shutsDown }
 	_, err := installOn(t, m)
 	if !errors.Is(err, shutsDown) {
 		t.Errorf("installOn: got %v, want %v", err, shutsDown)
@@ -178,8 +178,8 @@ func TestStalledMachineIsUnknown(t *testing.T) {
 
 		began := time.Now()
 		_, err := m.followJob(t.Context(), packages.Job{State: packages.Running}, ignoreEvents)
-		if took := time.Since(began); !errdefs.IsUnknown(err) || took < wait.Patience {
-			t.Errorf("follow: got %v after %v, want an unknown error after %v", err, took, wait.Patience)
+		if took := time.Since(began); !errdefs.IsUnknown(err) || took < wait.UnreachableTimeout {
+			t.Errorf("follow: got %v after %v, want an unknown error after %v", err, took, wait.UnreachableTimeout)
 		}
 	})
 }

@@ -8,13 +8,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// OfHost returns the host's packages for an observation, or nil. It starts no process, and does not wait.
-func (u *Updater) OfHost(bootID string) *homelabv1.Packages {
+// HostPackages returns the host's packages for an observation, or nil. It starts no process, and does not wait.
+func (u *Updater) HostPackages(bootID string) *homelabv1.Packages {
 	return u.cachedPackages(u.hostMachine(), bootID)
 }
 
 // GuestPackages is HostPackages for a guest. Watch reads the guest over sh, the SSH connection of the observation.
-func (u *Updater) OfGuest(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
+func (u *Updater) GuestPackages(want *homelabv1.GuestWant, bootID string, sh *guest.Shell) *homelabv1.Packages {
 	m := u.guestMachine(want)
 	m.shell = borrowedShell{sh}
 	return u.cachedPackages(m, bootID)

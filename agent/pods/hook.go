@@ -72,7 +72,7 @@ func (c container) resolvePort(numberOrName json.RawMessage) string {
 }
 
 // findAddress reads the address of a pod that has an HTTP hook.
-func (m Member) findAddress(ctx context.Context, p *pod) error {
+func (m Node) findAddress(ctx context.Context, p *pod) error {
 	hasHTTPHook := func(c container) bool { return c.preStopHook().HTTPGet != nil }
 	if !slices.ContainsFunc(slices.Concat(p.containers, p.sidecars), hasHTTPHook) {
 		return nil

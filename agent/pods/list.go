@@ -24,12 +24,12 @@ var (
 
 const (
 	// tasksDir has a folder for each container that runs, also while containerd does not.
-	tasksDir = "/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io"
-	notePath = "/run/hl-pods.json"
+	tasksDir       = "/run/k3s/containerd/io.containerd.runtime.v2.task/k8s.io"
+	prioritiesPath = "/run/hl-pods.json"
 )
 
 var (
-	notePrioritiesScript = fmt.Sprintf("[ -d %s ] || exit 0\numask 077\n{\n%s} >%s.new && mv -f %[3]s.new %[3]s\n", tasksDir, k3s.OwnPodsScript, notePath)
+	savePrioritiesScript = fmt.Sprintf("[ -d %s ] || exit 0\numask 077\n{\n%s} >%s.new && mv -f %[3]s.new %[3]s\n", tasksDir, k3s.OwnPodsScript, prioritiesPath)
 	mainProcessesScript  = sh.WithArgs(mainProcessesSh, tasksDir)
 )
 
@@ -43,8 +43,8 @@ const (
 	startIfDown listMode = "start"
 )
 
-// noRuntime is the exit code of list.sh if containers run, and containerd does not answer.
-const noRuntime = 3
+// noRuntimeExit is the exit code of list.sh if containers run, and containerd does not answer.
+const noRuntimeExit = 3
 
 // container is an entry of crictl ps. The kubelet copies all that is needed to stop a container into its annotations.
 type container struct {
@@ -63,8 +63,8 @@ type container struct {
 	}
 }
 
-// notedPod is a pod as the API has listed it.
-type notedPod struct {
+// savedPod is a pod as the API has listed it.
+type savedPod struct {
 	Metadata struct{ UID string }
 	Spec     struct {
 		Priority       int
@@ -73,12 +73,12 @@ type notedPod struct {
 }
 
 // listPods returns the pods that have a running container. The result is nil only if containerd was not needed for that.
-func (m Member) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
+func (m Node) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
 	listed, err := m.Shell.Run(ctx, guest.LocalPath+sh.WithArgs(listScript, tasksDir, string(mode), k3s.RuntimeUnit), nil)
 	switch {
 	case err != nil:
 		return nil, err
-	case listed.Exit == noRuntime:
+	case listed.Exit == noRuntimeExit:
 		return nil, fmt.Errorf("%w: %s", errNoRuntime, guest.Tail(listed.Stderr, 1))
 	case listed.Exit != 0:
 		return nil, listed.Check("list the containers")
@@ -90,11 +90,11 @@ func (m Member) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
 		return nil, fmt.Errorf("%w: list the containers: %w", errNoRuntime, err)
 	}
 
-	note, err := m.Shell.Run(ctx, "cat "+notePath, nil)
+	note, err := m.Shell.Run(ctx, "cat "+prioritiesPath, nil)
 	if err != nil {
 		return nil, err
 	}
-	noted, _, _ := k3s.ParsePage[notedPod](note.Stdout) // the priorities may not have been saved
+	noted, _, _ := k3s.ParsePage[savedPod](note.Stdout) // the priorities may not have been saved
 	// The pattern ends above the mounts, which may hang.
 	volumes, err := m.Shell.Run(ctx, "echo /var/lib/kubelet/pods/*/volume*/*", nil)
 	if err != nil {
@@ -106,12 +106,12 @@ func (m Member) listPods(ctx context.Context, mode listMode) ([]*pod, error) {
 // claimFolder matches the kubelet's folder for those volumes of a pod that outlive it.
 var claimFolder = regexp.MustCompile(`/pods/([^/ ]+)/volume(?:s|Devices)/kubernetes\.io~(?:csi|nfs|iscsi|fc|local-volume)\b`)
 
-func podsOf(running []container, noted []notedPod, volumeFolders string) []*pod {
+func podsOf(running []container, noted []savedPod, volumeFolders string) []*pod {
 	hasClaim := map[string]bool{}
 	for _, match := range claimFolder.FindAllStringSubmatch(volumeFolders, -1) {
 		hasClaim[match[1]] = true
 	}
-	notes := map[string]notedPod{}
+	notes := map[string]savedPod{}
 	for _, n := range noted {
 		notes[n.Metadata.UID] = n
 	}
@@ -140,7 +140,7 @@ func podsOf(running []container, noted []notedPod, volumeFolders string) []*pod 
 }
 
 func podOf(c container, hasClaim bool) *pod {
-	seconds := min(c.Annotations.GraceSeconds, int64(k3s.LongestGrace/time.Second))
+	seconds := min(c.Annotations.GraceSeconds, int64(k3s.MaxGracePeriod/time.Second))
 	return &pod{
 		uid:      c.Labels.UID,
 		sandbox:  c.Sandbox,
@@ -152,6 +152,6 @@ func podOf(c container, hasClaim bool) *pod {
 }
 
 // releaseRuntime stops the containerd that listPods may have started. If that fails, the next start or removal of k3s stops it.
-func (m Member) releaseRuntime(ctx context.Context) {
+func (m Node) releaseRuntime(ctx context.Context) {
 	_, _ = m.Shell.Run(ctx, "timeout -k 1 20 systemctl stop "+k3s.RuntimeUnit, nil)
 }

@@ -29,8 +29,8 @@ type Shell interface {
 	Run(ctx context.Context, script string, stdin io.Reader) (guest.Result, error)
 }
 
-// Member is a guest that may have pods. Its methods are safe to repeat.
-type Member struct {
+// Node is a guest that may have pods. Its methods are safe to repeat.
+type Node struct {
 	Shell    Shell
 	Progress func(text string)
 	// Warn is called for each container that did not stop gracefully.
@@ -38,22 +38,22 @@ type Member struct {
 }
 
 // NewNode returns a Node that reports to a step.
-func Of(shell Shell, e step.Emit, phase string) Member {
-	return Member{Shell: shell, Progress: func(text string) { e.Progress(phase, text) }, Warn: e.Warn}
+func NewNode(shell Shell, e step.Emit, phase string) Node {
+	return Node{Shell: shell, Progress: func(text string) { e.Progress(phase, text) }, Warn: e.Warn}
 }
 
 // SavePriorities saves what only the API knows of the node's pods, until its next boot. Call it before k3s stops. If the API
 // does not answer, the previous file stays.
-func (m Member) NotePriorities(ctx context.Context) {
-	_, _ = m.Shell.Run(ctx, notePrioritiesScript, nil) // without the file, the pods' volumes decide the order
+func (m Node) SavePriorities(ctx context.Context) {
+	_, _ = m.Shell.Run(ctx, savePrioritiesScript, nil) // without the file, the pods' volumes decide the order
 }
 
 // ExceedsShutdownGrace reports whether an application asks for more time than the kubelet gives it at a shutdown. It saves the
 // priorities first.
-func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
+func (m Node) ExceedsShutdownGrace(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
 	defer cancel()
-	m.NotePriorities(ctx)
+	m.SavePriorities(ctx)
 	running, _ := m.listPods(ctx, ifUp) // without containerd, there is no kubelet either
 	for _, p := range running {
 		if p.group == application && p.grace > k3s.ApplicationShutdownTime {
@@ -63,8 +63,8 @@ func (m Member) ExceedsShutdownGrace(ctx context.Context) bool {
 	return false
 }
 
-// EndApplications stops the applications only. Those of other nodes may still need this node's storage.
-func (m Member) EndApplications(ctx context.Context) error {
+// StopApplications stops the applications only. Those of other nodes may still need this node's storage.
+func (m Node) StopApplications(ctx context.Context) error {
 	err := m.stopByGroup(ctx, applicationPods)
 	if errors.Is(err, errNoRuntime) {
 		return nil // StopAll follows
@@ -73,7 +73,7 @@ func (m Member) EndApplications(ctx context.Context) error {
 }
 
 // StopAll stops all pods.
-func (m Member) EndAll(ctx context.Context) error {
+func (m Node) StopAll(ctx context.Context) error {
 	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return running })
 	if !errors.Is(err, errNoRuntime) {
 		return err
@@ -84,7 +84,7 @@ func (m Member) EndAll(ctx context.Context) error {
 }
 
 // StopPods stops the pods with those uids, and the applications whose volumes they may serve. The caller checks what is left.
-func (m Member) End(ctx context.Context, uids []string) error {
+func (m Node) StopPods(ctx context.Context, uids []string) error {
 	err := m.stopByGroup(ctx, func(running []*pod) []*pod { return withDependants(running, uids) })
 	if errors.Is(err, errNoRuntime) {
 		m.warnOfSignals(err)
@@ -94,20 +94,20 @@ func (m Member) End(ctx context.Context, uids []string) error {
 }
 
 // KillProcesses is the last resort for processes that containerd has not stopped. They get SIGTERM, and SIGKILL after 30 s.
-func (m Member) Signal(ctx context.Context, pids []string) error {
+func (m Node) KillProcesses(ctx context.Context, pids []string) error {
 	_, err := m.Shell.Run(ctx, sh.WithArgs(signalScript, pids...), nil)
 	return err
 }
 
-func (m Member) warnOfSignals(cause error) {
+func (m Node) warnOfSignals(cause error) {
 	m.Warn("all pods are terminated at once, with SIGTERM and a grace period of 30 s: " + cause.Error())
 }
 
 // stopAttempts is how often a group is stopped. The containerd of a k3s that has just stopped may exit during the first attempt.
-const attempts = 2
+const stopAttempts = 2
 
 // stopByGroup stops the pods that pick chooses, one group after the other.
-func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*pod) error {
+func (m Node) stopByGroup(ctx context.Context, pick func(running []*pod) []*pod) error {
 	running, err := m.listPods(ctx, startIfDown)
 	if running == nil && err == nil {
 		return nil
@@ -121,7 +121,7 @@ func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*po
 			return nil
 		}
 		tried[next[0].group]++
-		if tried[next[0].group] > attempts {
+		if tried[next[0].group] > stopAttempts {
 			return fmt.Errorf("%w: %s is still running", errNoRuntime, next[0].name)
 		}
 		if err := m.stopGroup(ctx, next); err != nil {
@@ -133,7 +133,7 @@ func (m Member) stopByGroup(ctx context.Context, pick func(running []*pod) []*po
 }
 
 // stopGroup stops the pods of one group, which are sorted by their grace periods.
-func (m Member) stopGroup(ctx context.Context, pods []*pod) error {
+func (m Node) stopGroup(ctx context.Context, pods []*pod) error {
 	slowest := pods[0]
 	m.Progress(fmt.Sprintf("stopping %s (%d); %s may take %s", slowest.group, len(pods), slowest.name, human.Span(slowest.grace)))
 	for _, p := range pods {

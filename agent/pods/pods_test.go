@@ -14,13 +14,13 @@ import (
 
 // fakeGuest has containers that exit when a script stops them.
 type fakeGuest struct {
-	running  map[string]string // by id: the entry of crictl ps
-	note     string
-	broken   bool // containerd does not start
-	stubborn bool // no container exits
-	rounds   []string
-	scripts  string
-	warnings []string
+	running     map[string]string // by id: the entry of crictl ps
+	note        string
+	broken      bool // containerd does not start
+	ignoresStop bool // no container exits
+	rounds      []string
+	scripts     string
+	warnings    []string
 }
 
 const priorities = `{"kind":"PodList","items":[{"metadata":{"uid":"web"}},{"metadata":{"uid":"db"},"spec":{"initContainers":[{"name":"proxy"}]}},
@@ -41,8 +41,8 @@ func (g *fakeGuest) add(namespace, pod, name string, grace int) {
 "labels":{"io.kubernetes.pod.uid":%q,"io.kubernetes.pod.name":%[3]q,"io.kubernetes.pod.namespace":%q}}`, name, grace, pod, namespace)
 }
 
-func (g *fakeGuest) node() Member {
-	return Member{Shell: g, Progress: func(string) {}, Warn: func(text string) { g.warnings = append(g.warnings, text) }}
+func (g *fakeGuest) node() Node {
+	return Node{Shell: g, Progress: func(string) {}, Warn: func(text string) { g.warnings = append(g.warnings, text) }}
 }
 
 func (g *fakeGuest) Run(_ context.Context, script string, _ io.Reader) (guest.Result, error) {
@@ -50,10 +50,10 @@ func (g *fakeGuest) Run(_ context.Context, script string, _ io.Reader) (guest.Re
 	out := ""
 	switch {
 	case strings.HasSuffix(script, listScript) && g.broken:
-		return guest.Result{Exit: noRuntime}, nil
+		return guest.Result{Exit: noRuntimeExit}, nil
 	case strings.HasSuffix(script, listScript):
 		out = `{"containers":[` + strings.Join(slices.Sorted(maps.Values(g.running)), ",") + "]}"
-	case script == "cat "+notePath:
+	case script == "cat "+prioritiesPath:
 		out = g.note
 	case strings.HasPrefix(script, "echo "):
 		out = "/var/lib/kubelet/pods/db/volumes/kubernetes.io~csi /var/lib/kubelet/pods/longhorn/volumes/kubernetes.io~projected"
@@ -68,21 +68,21 @@ func (g *fakeGuest) Run(_ context.Context, script string, _ io.Reader) (guest.Re
 func (g *fakeGuest) stop(script string) {
 	asked := slices.DeleteFunc(slices.Sorted(maps.Keys(g.running)), func(id string) bool { return !strings.Contains(script, "stop '"+id+"'") })
 	g.rounds = append(g.rounds, strings.Join(asked, " "))
-	maps.DeleteFunc(g.running, func(id, _ string) bool { return !g.stubborn && slices.Contains(asked, id) })
+	maps.DeleteFunc(g.running, func(id, _ string) bool { return !g.ignoresStop && slices.Contains(asked, id) })
 }
 
 func TestApplicationsStopBeforeTheirStorage(t *testing.T) {
-	one := func(uid string) func(Member, context.Context) error {
-		return func(m Member, ctx context.Context) error { return m.End(ctx, []string{uid}) }
+	one := func(uid string) func(Node, context.Context) error {
+		return func(m Node, ctx context.Context) error { return m.StopPods(ctx, []string{uid}) }
 	}
 	for name, c := range map[string]struct {
 		note string
-		end  func(Member, context.Context) error
+		end  func(Node, context.Context) error
 		want string
 	}{
-		"by priority":       {priorities, Member.EndAll, "db proxy web, longhorn, dns"},
-		"without the API":   {"", Member.EndAll, "db proxy, longhorn web, dns"},
-		"only applications": {priorities, Member.EndApplications, "db proxy web"},
+		"by priority":       {priorities, Node.StopAll, "db proxy web, longhorn, dns"},
+		"without the API":   {"", Node.StopAll, "db proxy, longhorn web, dns"},
+		"only applications": {priorities, Node.StopApplications, "db proxy web"},
 		"one application":   {priorities, one("web"), "web"},
 		"one storage pod":   {priorities, one("longhorn"), "db proxy, longhorn"},
 	} {
@@ -104,9 +104,9 @@ func TestApplicationsStopBeforeTheirStorage(t *testing.T) {
 func TestSidecarStopsLastWithinLimitedGracePeriod(t *testing.T) {
 	g := newGuest(priorities)
 	const want = "begin_pod 300\nstop 'db' 'container db of apps/db' &\nwait\nstop 'proxy' "
-	err := g.node().EndAll(t.Context())
+	err := g.node().StopAll(t.Context())
 	if err != nil {
-		t.Fatalf("EndAll: %v", err)
+		t.Fatalf("StopAll: %v", err)
 	}
 	if !strings.Contains(g.scripts, want) {
 		t.Errorf("scripts = %q, want it to contain %q", g.scripts, want)
@@ -117,11 +117,11 @@ func TestSignalsAreTheLastResort(t *testing.T) {
 	for broken, want := range map[bool]string{true: "signals", false: "db proxy web, db proxy web, signals"} {
 		g := newGuest(priorities)
 		g.broken = broken
-		g.stubborn = true
-		err := g.node().EndAll(t.Context())
+		g.ignoresStop = true
+		err := g.node().StopAll(t.Context())
 		got := strings.Join(g.rounds, ", ")
 		if err != nil {
-			t.Fatalf("EndAll: %v", err)
+			t.Fatalf("StopAll: %v", err)
 		}
 		if got != want {
 			t.Errorf("rounds = %v, want %v", got, want)

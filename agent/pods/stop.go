@@ -14,16 +14,16 @@ var stopSh string
 
 // maxParallelStops is how many pods stop at a time. Each container needs its own crictl, and a hundred would fill a small
 // guest's memory.
-const lanes = 8
+const maxParallelStops = 8
 
 // stopScript returns a script that stops the pods, and prints warnings. It then flushes what the pods have written, while
 // their storage still runs.
 func stopScript(pods []*pod) string {
 	var script strings.Builder
 	script.WriteString(guest.LocalPath + "\n" + stopSh)
-	for lane := range min(lanes, len(pods)) {
+	for lane := range min(maxParallelStops, len(pods)) {
 		script.WriteString("(\n")
-		for i := lane; i < len(pods); i += lanes {
+		for i := lane; i < len(pods); i += maxParallelStops {
 			p := pods[i]
 			fmt.Fprintf(&script, "begin_pod %.0f\n", p.grace.Seconds())
 			script.WriteString(stopContainersScript(p, p.containers))

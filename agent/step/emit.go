@@ -67,8 +67,8 @@ func (e Emit) Warn(text string) {
 
 // Warnf is like Warn, and keeps the fixes among its arguments.
 func (e Emit) Warnf(format string, args ...any) {
-	text, ways := remediation.Textf(format, args...).Fields()
-	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text, WaysOut: ways})
+	text, fixes := remediation.Textf(format, args...).Fields()
+	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: text, WaysOut: fixes})
 }
 
 // Inform sends the user a result that is shown at the end of the run.
@@ -76,7 +76,7 @@ func (e Emit) Inform(text string) {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info", Text: text})
 }
 
-// OnlyWaits reports that the step changes nothing from here on.
-func (e Emit) OnlyWaits() {
+// ReportOnlyWaiting reports that the step changes nothing from here on.
+func (e Emit) ReportOnlyWaiting() {
 	e(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, OnlyWaits: true})
 }

@@ -92,13 +92,13 @@ func (s *Intents) Write(i *homelabv1.Intent) error {
 	return nil
 }
 
-// Failed records why the work on a VMID failed.
-func (s *Intents) Failed(vmid int32, why error) error {
-	i := s.Of(vmid)
+// RecordFailure records why the work on a VMID failed.
+func (s *Intents) RecordFailure(vmid int32, why error) error {
+	i := s.Get(vmid)
 	if i == nil {
 		return nil
 	}
-	i.Failure = remediation.TextOf(why).Fact()
+	i.Failure = remediation.TextOf(why).WithoutFixes()
 	return s.Write(i)
 }
 
@@ -116,8 +116,8 @@ func (s *Intents) Close(vmid int32) error {
 	return nil
 }
 
-// Of returns the open intent of a VMID, or nil.
-func (s *Intents) Of(vmid int32) *homelabv1.Intent {
+// Get returns the open intent of a VMID, or nil.
+func (s *Intents) Get(vmid int32) *homelabv1.Intent {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if i := s.open[vmid]; i != nil {

@@ -37,14 +37,14 @@ func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 			said = append(said, ev.GetText())
 		})
 
-		err := e.Wait(t.Context(), Waiting{Phase: "booting", Limit: time.Minute, Check: func(context.Context) (bool, string, error) {
+		err := e.Wait(t.Context(), Condition{Phase: "booting", Timeout: time.Minute, Check: func(context.Context) (bool, string, error) {
 			at := time.Since(began)
 			looks = append(looks, at)
 			if at < 12*time.Second {
 				return false, "SSH refused", nil
 			}
 			return at > 14*time.Second, "cloud-init runs", nil
-		}, Overdue: func(string) error { t.Error("overdue"); return nil }})
+		}, OnTimeout: func(string) error { t.Error("overdue"); return nil }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -70,9 +70,9 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 		began := time.Now()
 		late := errdefs.Errorf(errdefs.ErrUnavailable, "late")
 		var waited string
-		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{Phase: "x", Limit: 30 * time.Second, Check: func(ctx context.Context) (bool, string, error) {
+		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Condition{Phase: "x", Timeout: 30 * time.Second, Check: func(ctx context.Context) (bool, string, error) {
 			return false, "the API", nil
-		}, Overdue: func(text string) error { waited = text; return late }})
+		}, OnTimeout: func(text string) error { waited = text; return late }})
 		// The controller must not retry a timeout.
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("Wait: got %v, want context.DeadlineExceeded", err)
@@ -91,10 +91,10 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 		}
 
 		// A check that hangs is interrupted by the timeout, and its own error is not returned.
-		err = Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{Phase: "x", Limit: time.Second, Check: func(ctx context.Context) (bool, string, error) {
+		err = Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Condition{Phase: "x", Timeout: time.Second, Check: func(ctx context.Context) (bool, string, error) {
 			<-ctx.Done()
 			return false, "", ctx.Err()
-		}, Overdue: func(string) error { return late }})
+		}, OnTimeout: func(string) error { return late }})
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("hung Check: got %v, want context.DeadlineExceeded", err)
 		}
@@ -105,9 +105,9 @@ func TestWaitTimesOutWithReason(t *testing.T) {
 		// A cancelled wait is not a timeout.
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		err = Emit(func(*homelabv1.Event) {}).Wait(ctx, Waiting{
-			Phase: "x", Limit: time.Hour, Check: func(context.Context) (bool, string, error) { return false, "y", nil },
-			Overdue: func(string) error { return late },
+		err = Emit(func(*homelabv1.Event) {}).Wait(ctx, Condition{
+			Phase: "x", Timeout: time.Hour, Check: func(context.Context) (bool, string, error) { return false, "y", nil },
+			OnTimeout: func(string) error { return late },
 		})
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: got %v, want context.Canceled", err)
@@ -120,8 +120,8 @@ func TestWaitIsWokenAtOnce(t *testing.T) {
 		began := time.Now()
 		wake := make(chan struct{})
 		time.AfterFunc(10*time.Second+time.Millisecond, func() { close(wake) })
-		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Waiting{
-			Limit: time.Minute, Wake: wake,
+		err := Emit(func(*homelabv1.Event) {}).Wait(t.Context(), Condition{
+			Timeout: time.Minute, Wake: wake,
 			Check: func(context.Context) (bool, string, error) {
 				select {
 				case <-wake:
@@ -165,8 +165,8 @@ func TestEveryActionHasADeadline(t *testing.T) {
 		if a == homelabv1.Action_ACTION_UNSPECIFIED || a == homelabv1.Action_ACTION_AWAIT { // no agent is sent these
 			continue
 		}
-		got := action.Deadline(&agentv1.RunRequest{Step: &homelabv1.Step{Action: a}, Want: &homelabv1.GuestWant{}, Soak: durationpb.New(time.Minute)})
-		if got < action.Slack || got == action.Slack && !slices.Contains(short, a) {
+		got := action.StepTimeout(&agentv1.RunRequest{Step: &homelabv1.Step{Action: a}, Want: &homelabv1.GuestWant{}, Soak: durationpb.New(time.Minute)})
+		if got < action.TimeoutMargin || got == action.TimeoutMargin && !slices.Contains(short, a) {
 			t.Errorf("deadline of %v = %v, want one of its own", name, got)
 		}
 	}

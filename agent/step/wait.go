@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// sayEvery is the maximum interval between the progress events of a wait.
-const sayEvery = 5 * time.Second
+// progressInterval is the maximum interval between the progress events of a wait.
+const progressInterval = 5 * time.Second
 
 // The polling interval of a wait grows from FirstPoll to LastPoll, because most waits end soon.
 // ShortPoll is the maximum for cheap checks whose result a user is waiting for.
@@ -23,18 +23,18 @@ const (
 	LastPoll  = 2 * time.Second
 )
 
-// Waiting describes a condition to wait for.
-type Waiting struct {
+// Condition describes a condition to wait for.
+type Condition struct {
 	// Phase names the wait in progress events ("booting"). Timeout is its maximum duration.
-	Phase string
-	Limit time.Duration
+	Phase   string
+	Timeout time.Duration
 	// Before is how long the phase has already lasted. Events show Before plus Timeout as the limit.
 	Before time.Duration
 	// Check reports whether the condition holds, or describes what is missing. An error ends the
 	// wait.
 	Check func(context.Context) (done bool, text string, err error)
-	// Overdue builds the timeout error from the last text that Check returned.
-	Overdue func(text string) error
+	// OnTimeout builds the timeout error from the last text that Check returned.
+	OnTimeout func(text string) error
 	// Wake, if set, triggers the next check at once.
 	Wake <-chan struct{}
 	// Pause is the maximum interval between checks. The default is 2 s.
@@ -46,28 +46,28 @@ type Waiting struct {
 
 // Wait polls until the condition holds. It reports what is missing whenever that changes, and at
 // least every 5 seconds.
-func (e Emit) Wait(ctx context.Context, w Waiting) error {
+func (e Emit) Wait(ctx context.Context, w Condition) error {
 	began := time.Now()
-	ctx, cancel := context.WithDeadline(ctx, began.Add(w.Limit))
+	ctx, cancel := context.WithDeadline(ctx, began.Add(w.Timeout))
 	defer cancel()
 
 	var pause time.Duration
 	var said string
 	var saidAt time.Time
 	var result error
-	poll := wait.Poll{Interval: func() time.Duration { return pause }, Limit: wait.Forever, Wake: w.Wake}
+	poll := wait.Poll{Interval: func() time.Duration { return pause }, Timeout: wait.Forever, Wake: w.Wake}
 	ended := poll.Until(ctx, func() bool {
 		done, text, err := w.Check(ctx)
-		over := ctx.Err() != nil || time.Since(began) >= w.Limit // a connection may notice the deadline before ctx does
+		over := ctx.Err() != nil || time.Since(began) >= w.Timeout // a connection may notice the deadline before ctx does
 		if done || (err != nil && !over) {
 			result = err
 			return true
 		}
 
 		pause = w.nextPause(pause)
-		if isNews := text != said || time.Since(saidAt)+pause > sayEvery; isNews && !over {
+		if isNews := text != said || time.Since(saidAt)+pause > progressInterval; isNews && !over {
 			e(&homelabv1.Event{
-				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: w.Phase, Text: text, Limit: durationpb.New(w.Before + w.Limit),
+				Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: w.Phase, Text: text, Limit: durationpb.New(w.Before + w.Timeout),
 			})
 			said = text
 			saidAt = time.Now()
@@ -81,7 +81,7 @@ func (e Emit) Wait(ctx context.Context, w Waiting) error {
 	return result
 }
 
-func (w Waiting) nextPause(last time.Duration) time.Duration {
+func (w Condition) nextPause(last time.Duration) time.Duration {
 	if last == 0 || (w.Soon != nil && w.Soon()) {
 		return FirstPoll
 	}
@@ -89,23 +89,23 @@ func (w Waiting) nextPause(last time.Duration) time.Duration {
 }
 
 // timeoutOrCancelError returns the error for a wait that timed out or was canceled.
-func (w Waiting) timeoutOrCancelError(ctx context.Context, began time.Time, said string) error {
-	if time.Since(began) < w.Limit {
+func (w Condition) timeoutOrCancelError(ctx context.Context, began time.Time, said string) error {
+	if time.Since(began) < w.Timeout {
 		return ctx.Err()
 	}
-	return Overduef("%v", w.Overdue(said))
+	return Timeoutf("%v", w.OnTimeout(said))
 }
 
 // Timeoutf returns a TimeoutError that keeps the fixes among its arguments.
-func Overduef(format string, args ...any) error {
+func Timeoutf(format string, args ...any) error {
 	text := remediation.Textf(format, args...)
-	return remediation.Worded(OverdueError(text.Words), text.Ways)
+	return remediation.WithFixes(TimeoutError(text.Words), text.Fixes)
 }
 
-// OverdueError is the error of a wait that timed out. It wraps context.DeadlineExceeded and
+// TimeoutError is the error of a wait that timed out. It wraps context.DeadlineExceeded and
 // deliberately has no other kind: the controller retries ErrUnavailable, and a retry would take
 // just as long.
-type OverdueError string
+type TimeoutError string
 
-func (e OverdueError) Error() string { return string(e) }
-func (e OverdueError) Unwrap() error { return context.DeadlineExceeded }
+func (e TimeoutError) Error() string { return string(e) }
+func (e TimeoutError) Unwrap() error { return context.DeadlineExceeded }

@@ -40,15 +40,15 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 
-	r := step.Done(changed || action.VariantOf(req.GetStep()) == action.TakeBack, "VM %d (%s) is guest %s", id.GetVmid(), vm.GetName(), id.GetGuest())
+	r := step.Done(changed || action.VariantOf(req.GetStep()) == action.ReclaimVM, "VM %d (%s) is guest %s", id.GetVmid(), vm.GetName(), id.GetGuest())
 	text, locked := s.inspectAndGainAccess(ctx, vm, want, r.GetLearned(), e)
 	// The snippet comes after the reading, because a wrong hostname or instance-id in it would change the guest.
-	if err := s.restoreSnippets(ctx, vm, guest.Corrected(want, r.GetLearned()), e); err != nil {
+	if err := s.restoreSnippets(ctx, vm, guest.WithLearned(want, r.GetLearned()), e); err != nil {
 		return nil, err
 	}
 
 	switch {
-	case locked != nil && action.VariantOf(req.GetStep()) == action.TakeBack && !changed:
+	case locked != nil && action.VariantOf(req.GetStep()) == action.ReclaimVM && !changed:
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", locked)
 	case locked != nil:
 		text = locked.Error()
@@ -59,7 +59,7 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 
 // writeMark gives a VM the mark of id, and the name unless that is empty. before is a mark that may be replaced.
 func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before, name string, e step.Emit) (vm *homelabv1.VirtualMachine, changed bool, err error) {
-	vm, _, err = s.guests.At(ctx, id.GetVmid())
+	vm, _, err = s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, false, err

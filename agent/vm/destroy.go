@@ -37,13 +37,13 @@ func blocksDestroy(open *homelabv1.Intent, id *homelabv1.Identity) bool {
 // interrupted destroy can be continued, or finished by a rollback.
 func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
-	open := s.intents.Of(id.GetVmid())
+	open := s.intents.Get(id.GetVmid())
 	if blocksDestroy(open, id) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d has an interrupted operation of guest %s (%s), which must be rolled back first",
 			id.GetVmid(), open.GetIdentity().GetGuest(), open.GetStep())
 	}
 
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
@@ -54,7 +54,7 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 		return r, s.removeUserData(req.GetWant(), e)
 	case vm == nil:
-		if err := guest.CheckFree(seen, id.GetVmid()); err != nil {
+		if err := guest.CheckVMIDFree(seen, id.GetVmid()); err != nil {
 			return nil, err
 		}
 		return step.Done(false, "there is no VM %d", id.GetVmid()), s.removeUserData(req.GetWant(), e)
@@ -69,11 +69,11 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 	}
 
 	moved := slotsOf(req.GetDataDisks())
-	if kept := req.GetStep().GetKept(); kept != nil {
+	if retained := req.GetStep().GetKept(); retained != nil {
 		if err := s.retainSystemDisk(ctx, req, e); err != nil {
 			return nil, err
 		}
-		moved = append(moved, kept.GetSlot())
+		moved = append(moved, retained.GetSlot())
 	}
 
 	used, _ := s.snippetInUse(ctx, o, req.GetWant()) // on error, the snippet with the guest's current name is still removed
@@ -102,10 +102,10 @@ func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e st
 
 // retainSystemDisk moves the system disk to a placeholder VM before the guest's VM is destroyed.
 func (s *destruction) retainSystemDisk(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
-	kept := req.GetStep().GetKept()
+	retained := req.GetStep().GetKept()
 	_, err := (&placeholders{s.intentKeeper}).detach(ctx, &agentv1.RunRequest{
 		Step: req.GetStep(), Want: req.GetWant(), Holder: req.GetHolder(),
-		DataDisks: []*homelabv1.Disk{{Slot: kept.GetSlot(), Storage: kept.GetStorage(), SizeBytes: kept.GetSizeBytes()}},
+		DataDisks: []*homelabv1.Disk{{Slot: retained.GetSlot(), Storage: retained.GetStorage(), SizeBytes: retained.GetSizeBytes()}},
 	}, e)
 	if err != nil {
 		return fmt.Errorf("the system disk cannot be retained (to retain none, set keep: 0 in the Spec): %w", err)
@@ -150,7 +150,7 @@ func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...st
 // checkReplaceable checks that the VM can be destroyed and, unless the guest is deleted
 // permanently, created again. The VM may still be running.
 func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return err
 	}
 	if err := checkVolumesUsable(o, vm); err != nil {
@@ -173,7 +173,7 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 		return err
 	}
 
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	if err != nil || vm == nil || isRemnant(vm) {
 		return err // without an error, an earlier attempt is already past this step
 	}
@@ -204,8 +204,8 @@ func (s *destruction) checkRecreation(ctx context.Context, req *agentv1.RunReque
 			check.MoveSlots = append(check.MoveSlots, d.GetSlot())
 		}
 	}
-	if kept := req.GetStep().GetKept(); kept != nil && volumeInSlot(vm, kept.GetSlot()) != "" {
-		check.MoveSlots = append(check.MoveSlots, kept.GetSlot())
+	if retained := req.GetStep().GetKept(); retained != nil && volumeInSlot(vm, retained.GetSlot()) != "" {
+		check.MoveSlots = append(check.MoveSlots, retained.GetSlot())
 	}
 	if err := s.driver.CheckDestroy(ctx, check); err != nil && !errors.Is(err, errdefs.ErrUnsupported) {
 		return err

@@ -39,10 +39,10 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return withFetchedImage(img, folder.Storage, step.Done(false, "image %s is already there", src.GetName())), nil
 	}
 
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return nil, err
 	}
-	room, err := s.roomOf(ctx, o, req)
+	room, err := s.readImageSpace(ctx, o, req)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *Images) fetch(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	}
 
 	text := "fetched image %s (%s, %s) from %s"
-	if img.Record.Proof() == homelabv1.Verification_VERIFICATION_NO && !image.IsOfTemplate(src) {
+	if img.Record.Proof() == homelabv1.Verification_VERIFICATION_NO && !image.IsTemplateCopy(src) {
 		text = "fetched image %s (%s, %s) from %s, not verified: the Spec gives no checksum"
 	}
 	format := img.Record.Format
@@ -73,7 +73,7 @@ func (s *Images) transfer(
 		Source: src, To: folder, WAN: req.GetWan(), Refresh: req.GetStep().GetNewest(), Check: check,
 		Disk:  s.templateDisk(req.GetStep().GetTemplateDisk(), e),
 		Peers: s.peersFor(req.GetImagePeers(), s.badPeers.of(run, digest)), Progress: reportProgress(e),
-		Wrong: func(peer, text string) {
+		OnBadPeer: func(peer, text string) {
 			if peer != "" {
 				s.badPeers.add(run, digest, peer)
 			}
@@ -81,7 +81,7 @@ func (s *Images) transfer(
 		},
 	}
 
-	args := []string{"fetch", image.Masked(src.GetUrl()), folder.Host}
+	args := []string{"fetch", image.MaskURL(src.GetUrl()), folder.Host}
 	if len(job.Peers) > 0 && digest != "" {
 		args[1] = "peer:" + job.Peers[0].Name()
 	}
@@ -90,7 +90,7 @@ func (s *Images) transfer(
 		img, _, from, err = s.Store.Fetch(ctx, job)
 		return 0, err
 	})
-	if err != nil && req.GetWan() && job.Disk == nil && image.SourceFault(src, err) {
+	if err != nil && req.GetWan() && job.Disk == nil && image.IsSourceFault(src, err) {
 		e(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "fetching", Text: "the source did not deliver the expected file", ImageFault: err.Error(),
 		})
@@ -115,7 +115,7 @@ func (s *Images) templateDisk(disk *homelabv1.TemplateDisk, e step.Emit) *image.
 // fetchK3s gets a file of a k3s release onto this host. The step ends with its run, because no plan would wait for it.
 // The next run resumes the transfer.
 func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	e.OnlyWaits()
+	e.ReportOnlyWaiting()
 	src := req.GetImage()
 	version := req.GetK3S().GetVersion()
 	folder := s.Releases.Folder(version)
@@ -124,24 +124,24 @@ func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.E
 	if !there {
 		var from string
 		var err error
-		if img, from, err = s.transfer(ctx, req, folder, s.roomForK3s, e); err != nil {
+		if img, from, err = s.transfer(ctx, req, folder, s.maxK3sFileSize, e); err != nil {
 			return nil, err
 		}
-		if req.GetWan() && strings.Contains(from, image.ItsSource) && src.GetVerification() == homelabv1.Verification_VERIFICATION_LIST {
+		if req.GetWan() && strings.Contains(from, image.SourceSender) && src.GetVerification() == homelabv1.Verification_VERIFICATION_LIST {
 			e.Inform(fmt.Sprintf("%s downloaded %s of release %s (%s) for all hosts, and verified its checksum", s.Name, src.GetName(), version, human.Size(img.Record.Bytes)))
 		}
 	}
 
-	if err := s.Releases.Use(version); err != nil {
+	if err := s.Releases.MarkUsed(version); err != nil {
 		e.Warn(fmt.Sprintf("%s cannot remove its old releases of k3s: %v", s.Name, err))
 	}
 	return withFetchedImage(img, folder.Storage, step.Done(!there, "has %s of k3s %s", src.GetName(), version)), nil
 }
 
-// roomForK3s returns the maximum size of a file of k3s. The file must not fill the root file system, which Proxmox needs.
-func (s *Images) roomForK3s(seen image.FileInfo) (int64, error) {
+// maxK3sFileSize returns the maximum size of a file of k3s. The file must not fill the root file system, which Proxmox needs.
+func (s *Images) maxK3sFileSize(seen image.FileInfo) (int64, error) {
 	used, all, ok := s.Host.RootSpace()
-	if !ok || !s.Host.OnRoot(string(s.Releases)) {
+	if !ok || !s.Host.IsOnRoot(string(s.Releases)) {
 		return -1, nil
 	}
 	room := maxUnpackedSize(-1, used, all)
@@ -159,14 +159,14 @@ func needsRefresh(req *agentv1.RunRequest) bool {
 
 func withFetchedImage(img image.Image, storage string, r *agentv1.StepResult) *agentv1.StepResult {
 	r.Learned.ImageSha256 = img.Record.SHA256
-	r.Learned.Image = img.Record.Copy(storage)
+	r.Learned.Image = img.Record.ToProto(storage)
 	return r
 }
 
 // reportProgress returns a callback that emits a fetch's progress at most twice a second.
 func reportProgress(e step.Emit) func(image.Progress) {
 	var said time.Time
-	var m meter
+	var m rateMeter
 	return func(t image.Progress) {
 		now := time.Now()
 		m.add(now, t.Done)
@@ -181,13 +181,13 @@ func reportProgress(e step.Emit) func(image.Progress) {
 // meterSpan is the window over which a transfer rate is measured.
 const meterSpan = 4 * time.Second
 
-// meter measures a transfer's rate over the last meterSpan.
-type meter struct {
+// rateMeter measures a transfer's rate over the last meterSpan.
+type rateMeter struct {
 	at   []time.Time
 	done []int64
 }
 
-func (m *meter) add(now time.Time, done int64) {
+func (m *rateMeter) add(now time.Time, done int64) {
 	n := len(m.at)
 	switch {
 	case n == 0:
@@ -207,7 +207,7 @@ func (m *meter) add(now time.Time, done int64) {
 }
 
 // rate returns the bytes per second, or 0 if that is not known yet.
-func (m *meter) rate() float64 {
+func (m *rateMeter) rate() float64 {
 	n := len(m.at)
 	if n < 2 {
 		return 0
@@ -216,7 +216,7 @@ func (m *meter) rate() float64 {
 }
 
 // text formats the progress, such as "212 MiB of 512 MiB, 48 MiB/s, 0:06 left, from pve2".
-func (m *meter) text(t image.Progress) string {
+func (m *rateMeter) text(t image.Progress) string {
 	out := human.Size(t.Done) + " of " + formatTotalSize(t.Total)
 	if r := m.rate(); r > 0 {
 		out += ", " + human.Size(int64(r)) + "/s"

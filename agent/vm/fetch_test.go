@@ -12,7 +12,7 @@ import (
 
 func TestFetchProgressShowsTheRecentRate(t *testing.T) {
 	const mib = 1 << 20
-	var m meter
+	var m rateMeter
 	began := time.Unix(0, 0)
 	if got, want := m.text(image.Progress{From: "its source"}), "0 B of ?, from its source"; got != want {
 		t.Errorf("%q, want %q", got, want)
@@ -34,6 +34,6 @@ func TestFetchProgressShowsTheRecentRate(t *testing.T) {
 
 func TestK3sMustNotFillTheRootFileSystem(t *testing.T) {
 	s := &Images{Name: "pve1", Host: host.New(t.TempDir()), Releases: "/"}
-	_, err := s.roomForK3s(image.FileInfo{Bytes: 1 << 60})
-	expect.ErrorOf(t, "roomForK3s", err, errdefs.ErrRefused, "would fill the root file system of pve1")
+	_, err := s.maxK3sFileSize(image.FileInfo{Bytes: 1 << 60})
+	expect.ErrorOf(t, "maxK3sFileSize", err, errdefs.ErrRefused, "would fill the root file system of pve1")
 }

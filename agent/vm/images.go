@@ -63,10 +63,10 @@ func (s *Images) remove(req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResu
 		return step.Done(false, "image %s is no longer on storage %s", src.GetName(), folder.Storage), nil
 	}
 
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return nil, err
 	}
-	if s.Store.Fetching(src.GetSha256()) {
+	if s.Store.IsFetching(src.GetSha256()) {
 		return nil, errdefs.Errorf(errdefs.ErrBusy, "image %s is being fetched", src.GetName())
 	}
 	for _, path := range paths {
@@ -97,7 +97,7 @@ func (s *Images) checkNoDrive(o *homelabv1.Observation, src *homelabv1.ImageSour
 		node = "" // on shared storage, check the VMs of all nodes
 	}
 
-	vms, err := s.Host.NamedBy(path, node)
+	vms, err := s.Host.VMsReferencing(path, node)
 	switch {
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "check which VMs have image %s in a drive: %w", src.GetName(), err)
@@ -128,17 +128,17 @@ func (s *Images) prepareImport(ctx context.Context, o *homelabv1.Observation, im
 	if err != nil {
 		return "", nil, err
 	}
-	if used, all, ok := s.Host.RootSpace(); ok && s.Host.OnRoot(img.Path) {
+	if used, all, ok := s.Host.RootSpace(); ok && s.Host.IsOnRoot(img.Path) {
 		free = maxUnpackedSize(free, used, all)
 	}
-	return s.Store.Importable(ctx, img, free)
+	return s.Store.PrepareImport(ctx, img, free)
 }
 
 // maxUnpackedSize returns the maximum size of an unpacked copy on the root file system, because the real
 // size is often unknown in advance. used and all are that file system's bytes. free is the
 // storage's free space, or negative if unknown.
 func maxUnpackedSize(free, used, all int64) int64 {
-	room := max(0, all/100*host.FullRoot-used)
+	room := max(0, all/100*host.FullRootPercent-used)
 	if free < 0 {
 		return room
 	}

@@ -52,7 +52,7 @@ func (s *intentKeeper) destroyVM(ctx context.Context, req *driverv1.DestroyReque
 // closeIntentIfIntact closes the intent of a refused destroy if the VM is still intact. A refusal
 // means that nothing was changed.
 func (s *intentKeeper) closeIntentIfIntact(ctx context.Context, id *homelabv1.Identity) error {
-	vm, _, err := s.guests.At(ctx, id.GetVmid())
+	vm, _, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	if err != nil || vm == nil || guest.CheckIdentity(vm, id) != nil {
 		return nil //nolint:nilerr // not known: the intent stays, and nothing follows from it while the VM is whole
 	}
@@ -62,7 +62,7 @@ func (s *intentKeeper) closeIntentIfIntact(ctx context.Context, id *homelabv1.Id
 // closeIntentIfRunning closes the intent of an abandoned destroy once the VM runs again. Otherwise,
 // volumes found at its VMID much later would count as its leftovers.
 func (s *intentKeeper) closeIntentIfRunning(id *homelabv1.Identity) error {
-	if i := s.intents.Of(id.GetVmid()); i.GetDestroying() && step.SameVM(i.GetIdentity(), id) {
+	if i := s.intents.Get(id.GetVmid()); i.GetDestroying() && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
 	}
 	return nil
@@ -113,7 +113,7 @@ func (s *intentKeeper) checkGone(ctx context.Context, intent *homelabv1.Intent) 
 // VM now has the VMID.
 func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Intent, e step.Emit) (*agentv1.StepResult, error) {
 	id := intent.GetIdentity()
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
@@ -128,7 +128,7 @@ func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Inte
 		return step.Done(false, "VM %d is now another VM (%s), so it is not removed", id.GetVmid(), vm.GetName()), s.intents.Close(id.GetVmid())
 	}
 	if vm == nil {
-		if err := guest.CheckFree(seen, id.GetVmid()); errors.Is(err, errdefs.ErrRefused) {
+		if err := guest.CheckVMIDFree(seen, id.GetVmid()); errors.Is(err, errdefs.ErrRefused) {
 			return step.Done(false, "%v", err), s.intents.Close(id.GetVmid())
 		} else if err != nil {
 			return nil, err
@@ -165,20 +165,20 @@ func (s *intentKeeper) finishDestroy(ctx context.Context, intent *homelabv1.Inte
 // messages. As for a guest, removeVM writes an intent first.
 func (s *intentKeeper) removeVM(ctx context.Context, stepID, what string, destroy *driverv1.DestroyRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := destroy.GetIdentity()
-	open := s.intents.Of(id.GetVmid())
+	open := s.intents.Get(id.GetVmid())
 	if blocksDestroy(open, id) {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d has an interrupted operation of %s (%s), which must be rolled back first",
 			id.GetVmid(), open.GetIdentity().GetGuest(), open.GetStep())
 	}
 
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
 	case open.GetDestroying() && (vm == nil || isRemnant(vm)):
 		return s.finishDestroy(ctx, open, e)
 	case vm == nil:
-		if err := guest.CheckFree(seen, id.GetVmid()); err != nil {
+		if err := guest.CheckVMIDFree(seen, id.GetVmid()); err != nil {
 			return nil, err
 		}
 		return step.Done(false, "there is no %s %d", what, id.GetVmid()), nil
@@ -221,7 +221,7 @@ func checkRemovable(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, id *
 		return errdefs.Errorf(errdefs.ErrRefused, "VMs are linked clones of the disk of %s %d: %s", what, vm.GetVmid(), strings.Join(vm.GetLinkedClones(), ", "))
 	}
 
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return err
 	}
 	return checkVolumesUsable(o, vm)

@@ -20,7 +20,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "step %s has no target host", req.GetStep().GetId())
 	}
 
-	vm, _, err := s.guests.At(ctx, id.GetVmid())
+	vm, _, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
@@ -39,7 +39,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 		return nil, err
 	}
 
-	switch err := s.send(ctx, req, e); {
+	switch err := s.migrateVM(ctx, req, e); {
 	case err != nil && stopped:
 		return nil, s.startAgain(ctx, req, e, err)
 	case err != nil:
@@ -55,7 +55,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 }
 
 // migrateVM migrates the VM, without its cloud-init drive if necessary. If the migration fails, it restores that drive.
-func (s *migration) send(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
+func (s *migration) migrateVM(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	id := req.GetWant().GetIdentity()
 	if req.GetStep().GetEjectsCloudInit() {
 		if err := s.setCloudInit(ctx, id, true, e); err != nil {

@@ -21,10 +21,10 @@ import (
 
 // resolversFor returns the DNS servers of a guest with these interfaces. A guest with a static address whose networks
 // name none gets those of the host that it can reach, or else its gateway.
-func resolversFor(ofHost, stated []string, nics []*homelabv1.Nic) []string {
+func resolversFor(ofHost, explicit []string, nics []*homelabv1.Nic) []string {
 	isStatic := func(n *homelabv1.Nic) bool { return n.GetAddress() != "" }
-	if len(stated) > 0 || !slices.ContainsFunc(nics, isStatic) {
-		return stated
+	if len(explicit) > 0 || !slices.ContainsFunc(nics, isStatic) {
+		return explicit
 	}
 	if len(ofHost) > 0 {
 		return ofHost

@@ -22,15 +22,15 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// pair is the current state of a guest's VM and its placeholder VM. Either is nil if it does not exist.
-type pair struct{ vm, placeholder *homelabv1.VirtualMachine }
+// vmPair is the current state of a guest's VM and its placeholder VM. Either is nil if it does not exist.
+type vmPair struct{ vm, placeholder *homelabv1.VirtualMachine }
 
 // readPair reads both VMs. It returns an error if another VM has one of their VMIDs.
-func (s *placeholders) readPair(ctx context.Context, req *agentv1.RunRequest) (pair, *driverv1.ObserveResponse, error) {
+func (s *placeholders) readPair(ctx context.Context, req *agentv1.RunRequest) (vmPair, *driverv1.ObserveResponse, error) {
 	id := req.GetWant().GetIdentity()
 	placeholder := req.GetHolder()
-	var p pair
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	var p vmPair
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	if err != nil {
 		return p, nil, err
 	}
@@ -57,7 +57,7 @@ func (s *placeholders) readPair(ctx context.Context, req *agentv1.RunRequest) (p
 // volumeInSlot returns the id of the VM's own volume in a slot, or "" if there is none.
 func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
-		if v.GetSlot() == slot && !parse.Foreign(v.GetVolid(), vm.GetVmid()) {
+		if v.GetSlot() == slot && !parse.IsForeign(v.GetVolid(), vm.GetVmid()) {
 			return v.GetVolid()
 		}
 	}
@@ -77,12 +77,12 @@ func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string 
 
 // disksToMove returns the data disks that still have to move from one VM to the other. It refuses the
 // whole move if a disk is in both VMs or in neither.
-func (p pair) disksToMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
+func (p vmPair) disksToMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMachine) (rest []*homelabv1.Disk, err error) {
 	for _, d := range disks {
 		here := volumeInSlot(from, d.GetSlot()) != ""
 		there := volumeInSlot(to, d.GetSlot()) != ""
 		switch {
-		case parse.Unused(d.GetSlot()): // a detached disk moves to any free unusedN slot
+		case parse.IsUnusedSlot(d.GetSlot()): // a detached disk moves to any free unusedN slot
 			if here {
 				rest = append(rest, d)
 			}
@@ -100,7 +100,7 @@ func (p pair) disksToMove(disks []*homelabv1.Disk, from, to *homelabv1.VirtualMa
 
 // checkMovable checks that disks can be moved: both VMs must be stopped, and the disks' storages
 // active.
-func (p pair) checkMovable(o *homelabv1.Observation, from *homelabv1.VirtualMachine, disks []*homelabv1.Disk) error {
+func (p vmPair) checkMovable(o *homelabv1.Observation, from *homelabv1.VirtualMachine, disks []*homelabv1.Disk) error {
 	for _, vm := range []*homelabv1.VirtualMachine{p.vm, p.placeholder} {
 		if vm != nil && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 			return errdefs.Errorf(errdefs.ErrRefused, "VM %d is %s; its disks are moved when it is stopped", vm.GetVmid(), guest.PowerText(vm))
@@ -134,7 +134,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 
 	if len(disks) > 0 {
 		o := s.observe()
-		if err := host.Ready(o); err != nil {
+		if err := host.CheckReady(o); err != nil {
 			return nil, err
 		}
 		if err := p.checkMovable(o, p.vm, disks); err != nil {
@@ -163,7 +163,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		r.Text += s.setBackup(ctx, req.GetHolder(), p.placeholder, &homelabv1.Hardware{ExcludeFromBackup: true}, e)
 	}
 	for _, d := range req.GetDataDisks() {
-		if parse.Unused(d.GetSlot()) {
+		if parse.IsUnusedSlot(d.GetSlot()) {
 			continue // the driver has already verified this move
 		}
 		volid := volumeInSlot(p.placeholder, d.GetSlot())
@@ -223,10 +223,10 @@ func (s *placeholders) moveDisks(ctx context.Context, from, to *homelabv1.Identi
 
 // ensurePlaceholder creates the placeholder VM if it is missing. It replaces a half-built placeholder if an intent
 // proves that it is ours.
-func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRequest, p pair, seen *driverv1.ObserveResponse, e step.Emit) error {
+func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRequest, p vmPair, seen *driverv1.ObserveResponse, e step.Emit) error {
 	id := req.GetHolder()
 	there := p.placeholder
-	open := s.intents.Of(id.GetVmid())
+	open := s.intents.Get(id.GetVmid())
 	interrupted := open.GetDestroying() && open.GetIdentity().GetGuest() == id.GetGuest()
 	if interrupted && (there == nil || isRemnant(there)) {
 		// Finish the interrupted destroy of an earlier placeholder.
@@ -234,7 +234,7 @@ func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRe
 			return err
 		}
 		var err error
-		if there, seen, err = s.guests.At(ctx, id.GetVmid()); err != nil {
+		if there, seen, err = s.guests.FindAnyVM(ctx, id.GetVmid()); err != nil {
 			return err
 		}
 	}
@@ -243,7 +243,7 @@ func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRe
 	case there != nil && !there.GetHalfBuilt():
 		return s.closeIntentOf(id)
 	case there != nil:
-		intent := s.intents.Of(id.GetVmid())
+		intent := s.intents.Get(id.GetVmid())
 		if intent == nil || !step.SameVM(intent.GetIdentity(), id) || intent.GetDestroying() {
 			return errdefs.Errorf(errdefs.ErrRefused, "VM %d is incomplete and was not created by this host agent, so it is not changed; see: qm config %d", id.GetVmid(), id.GetVmid())
 		}
@@ -257,7 +257,7 @@ func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRe
 			return err
 		}
 	default:
-		if err := guest.CheckFree(seen, id.GetVmid()); err != nil {
+		if err := guest.CheckVMIDFree(seen, id.GetVmid()); err != nil {
 			return err
 		}
 	}
@@ -284,7 +284,7 @@ func (s *placeholders) ensurePlaceholder(ctx context.Context, req *agentv1.RunRe
 
 // placeholderVMName returns the name in Proxmox of a guest's placeholder VM.
 func placeholderVMName(id *homelabv1.Identity, guest string) string {
-	if _, ok := mark.KeptOf(id.GetGuest()); ok {
+	if _, ok := mark.ParseRetainedDisk(id.GetGuest()); ok {
 		return "hl-kept-" + guest
 	}
 	return "hl-holder-" + guest
@@ -312,7 +312,7 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 	}
 	if len(disks) > 0 {
 		o := s.observe()
-		if err := host.Ready(o); err != nil {
+		if err := host.CheckReady(o); err != nil {
 			return nil, err
 		}
 		if err := p.checkMovable(o, p.placeholder, disks); err != nil {
@@ -351,10 +351,10 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 // that time, and for a placeholder with data disks, the user must have asked for it.
 func (s *placeholders) free(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetHolder()
-	kept, ok := mark.KeptOf(id.GetGuest())
+	retained, ok := mark.ParseRetainedDisk(id.GetGuest())
 	data := !ok && req.GetNamed()
-	if !req.GetNamed() && (!ok || kept.Until.After(s.now())) {
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d retains a disk until %s, so it is not deleted", id.GetVmid(), kept.Until.Format(time.DateTime))
+	if !req.GetNamed() && (!ok || retained.Until.After(s.now())) {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d retains a disk until %s, so it is not deleted", id.GetVmid(), retained.Until.Format(time.DateTime))
 	}
 	return s.removeVM(ctx, req.GetStep().GetId(), "VM", &driverv1.DestroyRequest{Identity: id, Purge: true, Named: data, Loss: req.GetStep().GetLoss()}, e)
 }
@@ -362,10 +362,10 @@ func (s *placeholders) free(ctx context.Context, req *agentv1.RunRequest, e step
 // removePlaceholder destroys the placeholder VM if it is empty. A placeholder stays if it has a volume or its
 // volumes cannot be listed, and left then says why. removePlaceholder writes an intent first, because an
 // interrupted destroy leaves a configuration without a name.
-func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRequest, p pair, e step.Emit) (removed bool, left string, err error) {
+func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRequest, p vmPair, e step.Emit) (removed bool, left string, err error) {
 	id := req.GetHolder()
 	placeholder := p.placeholder
-	open := s.intents.Of(id.GetVmid())
+	open := s.intents.Get(id.GetVmid())
 	interrupted := open.GetDestroying() && step.SameVM(open.GetIdentity(), id)
 	if interrupted && (placeholder == nil || isRemnant(placeholder)) {
 		r, err := s.finishDestroy(ctx, open, e)

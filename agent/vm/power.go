@@ -81,7 +81,7 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 	}
 
 	o := s.observe()
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return nil, err
 	}
 	if err := checkNetworks(o, req.GetWant().GetHardware().GetNics()); err != nil {
@@ -91,7 +91,7 @@ func (s *power) start(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if req.GetStep().GetHoldsK3S() {
-		if err := s.holdRestoredK3s(ctx, vm, req.GetWant(), e); err != nil {
+		if err := s.disableRestoredK3s(ctx, vm, req.GetWant(), e); err != nil {
 			return nil, err
 		}
 	}

@@ -23,7 +23,7 @@ import (
 // checkCreate checks all preconditions for creating a guest. It does no I/O. there is true if the
 // VM already exists with the full identity.
 func checkCreate(o *homelabv1.Observation, seen *driverv1.ObserveResponse, want *homelabv1.GuestWant) (there bool, err error) {
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return false, err
 	}
 	there, err = checkVMIDFreeOrOurs(o, seen, want.GetIdentity())
@@ -80,11 +80,11 @@ func checkSpaceForNewVM(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, 
 	}
 
 	linked := req.GetWant().GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED
-	need := space.SystemDisk(st.GetProvisioning(), linked, system.GetSizeBytes(), image)
+	need := space.NeededBySystemDisk(st.GetProvisioning(), linked, system.GetSizeBytes(), image)
 	free := st.GetFreeBytes()
 	for _, d := range vm.GetDisks() {
 		if d.GetSlot() == system.GetSlot() && d.GetStorage() == system.GetStorage() && !action.VariantOf(req.GetStep()).OnRetainedDisk() {
-			free += space.Freed(st, vm, d)
+			free += space.FreedByDisk(st, vm, d)
 		}
 	}
 
@@ -132,7 +132,7 @@ func checkNetworks(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 		if i < 0 {
 			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s does not exist; the host has %s", n.GetBridge(), bridge.List(o.GetBridges()))
 		}
-		if why := bridge.Refusal(o.GetBridges()[i], n, position == 0); why != "" {
+		if why := bridge.WhyRefused(o.GetBridges()[i], n, position == 0); why != "" {
 			return errdefs.Errorf(errdefs.ErrRefused, "bridge %s %s", n.GetBridge(), why)
 		}
 	}

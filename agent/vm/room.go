@@ -18,8 +18,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// room holds the free space for an image and for the disks that will be created from it.
-type room struct {
+// imageSpace holds the free space for an image and for the disks that will be created from it.
+type imageSpace struct {
 	req      *agentv1.RunRequest
 	storages []*homelabv1.Storage
 	// onRoot is true for each storage whose folder is on the root file system. rootUsed and rootAll
@@ -28,20 +28,20 @@ type room struct {
 	rootUsed, rootAll int64
 }
 
-// roomOf asks Proxmox once for the free space of each storage. If the driver does not support that,
+// readImageSpace asks Proxmox once for the free space of each storage. If the driver does not support that,
 // it uses pvestatd's latest figures.
-func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agentv1.RunRequest) (room, error) {
-	r := room{req: req, storages: o.GetStorages(), onRoot: make(map[string]bool)}
+func (s *Images) readImageSpace(ctx context.Context, o *homelabv1.Observation, req *agentv1.RunRequest) (imageSpace, error) {
+	r := imageSpace{req: req, storages: o.GetStorages(), onRoot: make(map[string]bool)}
 	now, err := s.readStorages(ctx)
 	switch {
 	case err == nil:
 		r.storages = now
 	case !errors.Is(err, errdefs.ErrUnsupported):
-		return room{}, fmt.Errorf("check the free space on storages: %w", err)
+		return imageSpace{}, fmt.Errorf("check the free space on storages: %w", err)
 	}
 	if req.GetImage().GetType() == homelabv1.ImageType_IMAGE_TYPE_ISO {
 		if err := r.checkAllowsISO(s.Name); err != nil {
-			return room{}, err
+			return imageSpace{}, err
 		}
 	}
 
@@ -53,7 +53,7 @@ func (s *Images) roomOf(ctx context.Context, o *homelabv1.Observation, req *agen
 				path = other.GetPath()
 			}
 		}
-		r.onRoot[st.GetName()] = path != "" && s.Host.OnRoot(path)
+		r.onRoot[st.GetName()] = path != "" && s.Host.IsOnRoot(path)
 	}
 
 	var ok bool
@@ -82,7 +82,7 @@ func (s *Images) readStorages(ctx context.Context) ([]*homelabv1.Storage, error)
 
 // checkAllowsISO returns an error unless the image storage allows ISO content. The agent does not change
 // a storage's settings itself.
-func (r room) checkAllowsISO(host string) error {
+func (r imageSpace) checkAllowsISO(host string) error {
 	st := r.storage(r.req.GetImagesStorage())
 	if st == nil || slices.Contains(st.GetContent(), "iso") {
 		return nil
@@ -92,7 +92,7 @@ func (r room) checkAllowsISO(host string) error {
 		st.GetName(), host, st.GetName(), content)
 }
 
-func (r room) storage(name string) *homelabv1.Storage {
+func (r imageSpace) storage(name string) *homelabv1.Storage {
 	i := slices.IndexFunc(r.storages, func(st *homelabv1.Storage) bool { return st.GetName() == name })
 	if i < 0 {
 		return nil
@@ -102,26 +102,26 @@ func (r room) storage(name string) *homelabv1.Storage {
 
 // Labels for the image's own files in messages.
 const (
-	theImage    = "the image"
-	itsUnpacked = "its unpacked copy"
+	imageLabel    = "the image"
+	unpackedLabel = "its unpacked copy"
 )
 
-// need is one item of the required space.
-type need struct {
+// spaceNeed is one item of the required space.
+type spaceNeed struct {
 	bytes int64
 	what  string
 }
 
-func (n need) String() string { return n.what + " " + human.Size(n.bytes) }
+func (n spaceNeed) String() string { return n.what + " " + human.Size(n.bytes) }
 
-func totalBytes(needs []need) (total int64) {
+func totalBytes(needs []spaceNeed) (total int64) {
 	for _, n := range needs {
 		total += n.bytes
 	}
 	return total
 }
 
-func describeNeeds(needs []need) string {
+func describeNeeds(needs []spaceNeed) string {
 	out := make([]string, 0, len(needs))
 	for _, n := range needs {
 		out = append(out, n.String())
@@ -131,15 +131,15 @@ func describeNeeds(needs []need) string {
 
 // check verifies that there is space for an image before it is fetched, and returns the image's
 // maximum size in bytes (negative if there is no known limit). It does no I/O.
-func (r room) check(seen image.FileInfo) (int64, error) {
+func (r imageSpace) check(seen image.FileInfo) (int64, error) {
 	if err := checkImageFitsDisk(seen.VirtualBytes, r.req); err != nil {
 		return 0, err
 	}
 
-	on := make(map[string][]need)
+	on := make(map[string][]spaceNeed)
 	at := r.req.GetImagesStorage()
 	if seen.Compression != "" && seen.UnpackedBytes > 0 {
-		on[at] = append(on[at], need{seen.UnpackedBytes, itsUnpacked})
+		on[at] = append(on[at], spaceNeed{seen.UnpackedBytes, unpackedLabel})
 	}
 	for _, n := range r.req.GetNeeds() {
 		bytes := n.GetBytes()
@@ -147,7 +147,7 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 			bytes = seen.VirtualBytes
 		}
 		if bytes > 0 {
-			on[n.GetStorage()] = append(on[n.GetStorage()], need{bytes, n.GetWhat()})
+			on[n.GetStorage()] = append(on[n.GetStorage()], spaceNeed{bytes, n.GetWhat()})
 		}
 	}
 
@@ -155,10 +155,10 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 	if st := r.storage(at); st != nil && fact.IsYes(st.GetSpaceKnown()) {
 		allowed = st.GetFreeBytes() - totalBytes(on[at])
 	}
-	image := need{max(0, seen.Bytes-seen.Done), theImage}
-	on[at] = append([]need{image}, on[at]...)
+	image := spaceNeed{max(0, seen.Bytes-seen.Done), imageLabel}
+	on[at] = append([]spaceNeed{image}, on[at]...)
 
-	var root []need
+	var root []spaceNeed
 	for _, st := range r.storages {
 		needs := on[st.GetName()]
 		if fact.IsYes(st.GetSpaceKnown()) && totalBytes(needs) > st.GetFreeBytes() {
@@ -171,10 +171,10 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 	}
 
 	if r.rootAll > 0 && len(root) > 0 {
-		limit := r.rootAll / 100 * host.FullRoot
+		limit := r.rootAll / 100 * host.FullRootPercent
 		if after := r.rootUsed + totalBytes(root); after > limit {
 			return 0, errdefs.Errorf(errdefs.ErrRefused, "the root file system would be %.0f %% full (the limit is %d %%), because %s are needed: %s",
-				100*float64(after)/float64(r.rootAll), host.FullRoot, human.Size(totalBytes(root)), describeNeeds(root))
+				100*float64(after)/float64(r.rootAll), host.FullRootPercent, human.Size(totalBytes(root)), describeNeeds(root))
 		}
 		if r.onRoot[at] {
 			allowed = min(allowed, limit-r.rootUsed-totalBytes(root)+image.bytes)
@@ -190,10 +190,10 @@ func (r room) check(seen image.FileInfo) (int64, error) {
 // immediateNeeds returns the space that the needs take up right away. Disks are sparse files, so each
 // takes at most content bytes. content covers the image's virtual size, because a qcow2, VMDK or
 // compressed file expands on import. The image's own files count in full.
-func immediateNeeds(needs []need, images bool, content int64) []need {
-	var out []need
+func immediateNeeds(needs []spaceNeed, images bool, content int64) []spaceNeed {
+	var out []spaceNeed
 	for _, n := range needs {
-		if own := images && (n.what == theImage || n.what == itsUnpacked); !own {
+		if own := images && (n.what == imageLabel || n.what == unpackedLabel); !own {
 			n.bytes = min(n.bytes, content)
 		}
 		out = append(out, n)

@@ -49,7 +49,7 @@ func TestSpaceCheckCoversImageAndItsDisks(t *testing.T) {
 		},
 		"and so it is bounded": {seen: image.FileInfo{Head: qcow2}, root: [2]int64{90 * gib, 100 * gib}, allowed: 5 * gib},
 	} {
-		r := room{
+		r := imageSpace{
 			req:      &agentv1.RunRequest{ImagesStorage: "local", Needs: tc.needs, DiskBytes: tc.disk},
 			storages: []*homelabv1.Storage{space("local", 10*gib), space("lvm", 5*gib)},
 			onRoot:   map[string]bool{"local": true}, rootUsed: tc.root[0], rootAll: tc.root[1],
@@ -63,7 +63,7 @@ func TestSpaceCheckCoversImageAndItsDisks(t *testing.T) {
 		}
 	}
 
-	err := room{req: &agentv1.RunRequest{ImagesStorage: "local"}, storages: []*homelabv1.Storage{space("local", 0)}}.checkAllowsISO("pve1")
+	err := imageSpace{req: &agentv1.RunRequest{ImagesStorage: "local"}, storages: []*homelabv1.Storage{space("local", 0)}}.checkAllowsISO("pve1")
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Fatalf("holdsISO: got %v, want ErrRefused", err)
 	}
@@ -72,7 +72,7 @@ func TestSpaceCheckCoversImageAndItsDisks(t *testing.T) {
 	}
 }
 
-func TestUnpackedCopyLeavesRoomOnRootFileSystem(t *testing.T) {
+func TestUnpackedCopyLeavesSpaceOnRootFileSystem(t *testing.T) {
 	for name, tc := range map[string]struct{ free, used, want int64 }{
 		"the storage has less":                 {3, 50, 3},
 		"the storage has more":                 {10, 90, 5},
@@ -87,16 +87,16 @@ func TestUnpackedCopyLeavesRoomOnRootFileSystem(t *testing.T) {
 }
 
 // hungDriver is a driver whose Storages call hangs.
-type stuck struct{ driver.Full }
+type hungDriver struct{ driver.Full }
 
-func (stuck) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
+func (hungDriver) Storages(ctx context.Context) ([]*homelabv1.Storage, error) {
 	<-ctx.Done()
 	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "pvesm status is still at work: %w", ctx.Err())
 }
 
 func TestHungStorageFailsFetchOnlyOnThatHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Images{Driver: stuck{}}
+		s := &Images{Driver: hungDriver{}}
 		_, err := s.readStorages(t.Context())
 		expect.ErrorOf(t, "storagesNow", err, errdefs.ErrRefused, "pvesm status")
 

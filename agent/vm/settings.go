@@ -25,12 +25,12 @@ import (
 // does not hold up the others.
 func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
 	case vm == nil:
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no VM %d: %w", id.GetVmid(), guest.CheckFree(seen, id.GetVmid()))
+		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no VM %d: %w", id.GetVmid(), guest.CheckVMIDFree(seen, id.GetVmid()))
 	}
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (s *settings) changeInside(ctx context.Context, want *homelabv1.GuestWant, 
 			err = s.guests.Keys.Authorize(ctx, sh, want.GetUser(), want.GetAuthorizedKeys(), removed)
 		}
 		if slices.Contains(settings, addressesInside) {
-			err = guest.TakeAddresses(ctx, sh)
+			err = guest.ApplyNetworkAtEveryBoot(ctx, sh)
 		}
 		if setting.ContainsName(settings, setting.DNS) || setting.ContainsName(settings, setting.Search) {
 			err = errors.Join(err, guest.SetResolvers(ctx, sh, want.GetHardware().GetDns(), want.GetHardware().GetSearch()))

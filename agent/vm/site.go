@@ -31,7 +31,7 @@ type site struct {
 func (s *site) observe() *homelabv1.Observation { return s.host.Observe(s.now()) }
 
 // checkHostReady returns an error if the host must not be changed now (see host.CheckReady).
-func (s *site) checkHostReady() error { return host.Ready(s.observe()) }
+func (s *site) checkHostReady() error { return host.CheckReady(s.observe()) }
 
 // inspect returns a VMID's VM and its volumes on the given storages (all, if none are given). Other
 // storages may be down or belong to another host, because the whole PVE cluster shares storage.cfg.
@@ -78,14 +78,14 @@ func storagesOf(disks ...*homelabv1.Disk) []string {
 
 // checkUnused returns an error if any VM or container in the PVE cluster has the VMID.
 func (s *site) checkUnused(ctx context.Context, vmid int32) error {
-	vm, seen, err := s.guests.At(ctx, vmid)
+	vm, seen, err := s.guests.FindAnyVM(ctx, vmid)
 	switch {
 	case err != nil:
 		return err
 	case vm != nil:
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) exists, so none of its volumes are deleted", vmid, vm.GetName())
 	}
-	return guest.CheckFree(seen, vmid)
+	return guest.CheckVMIDFree(seen, vmid)
 }
 
 // inspectOwn returns one of our VMs, with its VMID's volumes on the storages that its configuration

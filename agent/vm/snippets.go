@@ -40,7 +40,7 @@ func (s *site) placeSnippet(ctx context.Context, req *agentv1.RunRequest, e step
 	// The record may be outdated. With a wrong hostname or instance-id, cloud-init would change the guest at its next boot.
 	if agent := s.guests.Agent(vm); agent != nil && want.GetTakesBack() {
 		if system, err := guest.ReadSystem(ctx, agent, want.GetIdentity()); err == nil {
-			want = guest.Corrected(want, &agentv1.Learned{NodeName: system.NodeName(want), DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
+			want = guest.WithLearned(want, &agentv1.Learned{NodeName: system.NodeName(want), DiskUuid: system.DiskUUID, DiskGeneration: system.DiskGeneration})
 		}
 	}
 
@@ -77,7 +77,7 @@ func (s *site) removeSnippetOfMovedVM(ctx context.Context, want *homelabv1.Guest
 
 // unusedSnippet returns a snippet with its storage, or nil if a VM on this host may use it.
 func (s *site) unusedSnippet(ctx context.Context, volid string) (*snippet, *homelabv1.Storage, error) {
-	_, seen, err := s.guests.At(ctx, 0) // only the list of all VMs counts
+	_, seen, err := s.guests.FindAnyVM(ctx, 0) // only the list of all VMs counts
 	if err != nil || slices.ContainsFunc(seen.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
 		return !fact.IsYes(vm.GetReadable()) || slices.Contains(vm.GetSnippets(), volid)
 	}) {

@@ -26,12 +26,12 @@ const connectTimeout = 10 * time.Second
 // time, cannot because it is paused, or is known to hang.
 func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
-	vm, seen, err := s.guests.At(ctx, id.GetVmid())
+	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
 		return nil, err
 	case vm == nil:
-		return step.Done(false, "there is no VM %d", id.GetVmid()), guest.CheckFree(seen, id.GetVmid())
+		return step.Done(false, "there is no VM %d", id.GetVmid()), guest.CheckVMIDFree(seen, id.GetVmid())
 	}
 	if err := guest.CheckIdentity(vm, id); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	}
 
 	// Verify the state even after a successful shutdown.
-	if vm, _, err = s.guests.At(ctx, id.GetVmid()); err != nil {
+	if vm, _, err = s.guests.FindAnyVM(ctx, id.GetVmid()); err != nil {
 		return nil, err
 	}
 	if vm == nil || vm.GetPower() == homelabv1.Power_POWER_STOPPED {
@@ -81,14 +81,14 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 // shutDown asks a VM to shut down, and waits for that. It needs neither SSH nor a guest agent. A VM that still runs is no error.
 func (s *power) shutDown(ctx context.Context, want *homelabv1.GuestWant, vm *homelabv1.VirtualMachine, e step.Emit) error {
 	s.prepareShutdown(ctx, want, e)
-	limit := action.ShutdownLimit(vm.GetHardware().GetStartup())
-	short, cancel := context.WithTimeout(ctx, limit)
+	timeout := action.ShutdownTimeout(vm.GetHardware().GetStartup())
+	short, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	// qm fails at once for a QEMU that stalls. That is no reason to cut the power.
 	var err error
 	answers := false
-	wait.Until(short, step.ShortPoll, wait.Patience, func() bool {
+	wait.Until(short, step.ShortPoll, wait.UnreachableTimeout, func() bool {
 		_, err = step.ChangeVM(short, s.driver.Stop, &driverv1.StopRequest{Identity: want.GetIdentity(), Deadline: step.Remaining(short)}, e)
 		if answers || !errors.Is(err, errdefs.ErrUnavailable) {
 			return true
@@ -110,7 +110,7 @@ func (s *power) cutPower(ctx context.Context, id *homelabv1.Identity, e step.Emi
 	if _, err := step.ChangeVM(ctx, s.driver.Stop, &driverv1.StopRequest{Identity: id, Force: true, Deadline: step.Remaining(ctx)}, e); err != nil {
 		return err
 	}
-	vm, _, err := s.guests.At(ctx, id.GetVmid())
+	vm, _, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	if err != nil {
 		return err
 	}
@@ -131,18 +131,18 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	}
 	defer sh.Close()
 
-	ctx, cancelAll := context.WithTimeout(ctx, action.EndPodsLimit)
+	ctx, cancelAll := context.WithTimeout(ctx, action.StopPodsTimeout)
 	defer cancelAll()
-	member := pods.Of(sh, e, "stopping")
+	node := pods.NewNode(sh, e, "stopping")
 	script := k3s.GracefulStopScript
 	if want.GetK3S() {
 		guest.AddStartHooks(ctx, sh, "", e)
-		if member.ExceedsShutdownGrace(ctx) {
+		if node.ExceedsShutdownGrace(ctx) {
 			script = k3s.StopUnitsScript
 		}
 	}
 
-	quiet, cancel := context.WithTimeout(ctx, action.GracefulStopLimit)
+	quiet, cancel := context.WithTimeout(ctx, action.GracefulStopTimeout)
 	defer cancel()
 	e.Progress("stopping", "stopping k3s, if installed")
 	var res guest.Result
@@ -156,12 +156,12 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	case err != nil:
 		e.Progress("stopping", "k3s did not stop, but the guest is shut down anyway: "+err.Error())
 		return
-	case k3s.KubeletEndsPods(res.Stdout):
+	case k3s.KubeletStopsPods(res.Stdout):
 		e.Progress("stopping", "stopping applications, then storage, then k3s")
 		return
 	}
 
-	if err := member.EndAll(ctx); err != nil {
+	if err := node.StopAll(ctx); err != nil {
 		e.Warn("the pods could not be stopped before the shutdown: " + err.Error())
 	}
 }

@@ -29,7 +29,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 	}
 
 	o := s.observe()
-	if err := host.Ready(o); err != nil {
+	if err := host.CheckReady(o); err != nil {
 		return nil, err
 	}
 	seen, err := s.driver.Observe(ctx, false)
@@ -48,7 +48,7 @@ func (s *templates) create(ctx context.Context, req *agentv1.RunRequest, e step.
 	if err != nil {
 		return nil, err
 	}
-	if made := templateOf(seen, id); made != nil && s.intents.Of(id.GetVmid()) == nil {
+	if made := templateOf(seen, id); made != nil && s.intents.Get(id.GetVmid()) == nil {
 		r := step.Done(false, "VM %d is the template of image %s", id.GetVmid(), src.GetName())
 		r.Learned.ImageSha256 = img.Record.SHA256
 		return r, nil

@@ -30,6 +30,6 @@ func storagesToTry(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, hw *h
 	added := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return volumeInSlot(vm, d.GetSlot()) != "" })
 	return slices.DeleteFunc(storagesOf(append(added, hw.GetSystemDisk())...), func(name string) bool {
 		st, err := host.UsableStorage(o, name, "")
-		return err == nil && st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK && space.Exhausted(st)
+		return err == nil && st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK && space.IsExhausted(st)
 	})
 }

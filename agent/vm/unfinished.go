@@ -21,7 +21,7 @@ import (
 // intent for the same VM, because only that intent knows which volumes existed before the first
 // attempt. storages will hold the VM's volumes. template is the VM to clone, or nil.
 func (s *intentKeeper) beginCreate(ctx context.Context, id *homelabv1.Identity, stepID string, storages []string, template *homelabv1.Identity) (*homelabv1.Intent, error) {
-	if open := s.intents.Of(id.GetVmid()); open != nil {
+	if open := s.intents.Get(id.GetVmid()); open != nil {
 		switch {
 		case open.GetDestroying():
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "VMID %d has leftovers of the interrupted deletion of guest %s, which must be removed first",
@@ -42,7 +42,7 @@ func (s *intentKeeper) beginCreate(ctx context.Context, id *homelabv1.Identity, 
 // storages as not ours.
 func (s *intentKeeper) extendIntent(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
 	more := slices.DeleteFunc(slices.Clone(storages), func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
-	begun := s.intents.Of(intent.GetIdentity().GetVmid()) != nil
+	begun := s.intents.Get(intent.GetIdentity().GetVmid()) != nil
 	addsStorages := len(intent.GetStorages()) > 0 && len(more) > 0
 	if !begun || addsStorages {
 		was, err := s.inspect(ctx, intent.GetIdentity().GetVmid(), more)
@@ -77,7 +77,7 @@ func (s *intentKeeper) cancelCreate(ctx context.Context, intent *homelabv1.Inten
 // task, the returned error has no kind, to prevent a retry. A retry would only find that VM and
 // hide the real cause.
 func (s *intentKeeper) recordCreateFailure(ctx context.Context, id *homelabv1.Identity, failed error) error {
-	if err := s.intents.Failed(id.GetVmid(), failed); err != nil {
+	if err := s.intents.RecordFailure(id.GetVmid(), failed); err != nil {
 		return errors.Join(failed, err)
 	}
 	seen, err := s.driver.Observe(ctx, false)
@@ -96,7 +96,7 @@ func (s *intentKeeper) recordCreateFailure(ctx context.Context, id *homelabv1.Id
 // withLastFailure adds the cause of the last failed create to the error that refuses a half-built
 // VM.
 func (s *intentKeeper) withLastFailure(id *homelabv1.Identity, refused error) error {
-	if i := s.intents.Of(id.GetVmid()); i.GetFailure() != "" && step.SameVM(i.GetIdentity(), id) {
+	if i := s.intents.Get(id.GetVmid()); i.GetFailure() != "" && step.SameVM(i.GetIdentity(), id) {
 		return fmt.Errorf("%w; the last attempt failed: %s", refused, i.GetFailure())
 	}
 	return refused
@@ -109,7 +109,7 @@ const rollingBack = "rollback"
 // an intent, rollback changes nothing.
 func (s *intentKeeper) rollback(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
-	intent := s.intents.Of(id.GetVmid())
+	intent := s.intents.Get(id.GetVmid())
 	switch {
 	case intent == nil:
 		now, err := s.driver.Inspect(ctx, id.GetVmid())
@@ -187,7 +187,7 @@ func (s *intentKeeper) wasRemovedByHand(ctx context.Context, intent *homelabv1.I
 
 // closeIntentOf closes the intent of a VM that turned out to be complete.
 func (s *intentKeeper) closeIntentOf(id *homelabv1.Identity) error {
-	if i := s.intents.Of(id.GetVmid()); i != nil && step.SameVM(i.GetIdentity(), id) {
+	if i := s.intents.Get(id.GetVmid()); i != nil && step.SameVM(i.GetIdentity(), id) {
 		return s.intents.Close(id.GetVmid())
 	}
 	return nil
@@ -198,7 +198,7 @@ func (s *intentKeeper) closeIntentOf(id *homelabv1.Identity) error {
 // VMs with a running Proxmox task.
 func MarkHalfBuilt(intents *step.Intents, seen *driverv1.ObserveResponse) {
 	for _, vm := range seen.GetVms() {
-		i := intents.Of(vm.GetVmid())
+		i := intents.Get(vm.GetVmid())
 		if i == nil || i.GetDestroying() || len(vm.GetTasks()) > 0 || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
 			continue
 		}

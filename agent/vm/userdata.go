@@ -174,7 +174,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 // writeRetainedDiskMetaData writes the meta-data for a retained system disk that a VM gets back. It restores the
 // disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
 // node, it also keeps k3s from starting. It skips a VM without our meta-data.
-func (s *site) writeRetainedDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, keeper *homelabv1.Identity, e step.Emit) error {
+func (s *site) writeRetainedDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, placeholder *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err
@@ -189,17 +189,17 @@ func (s *site) writeRetainedDiskMetaData(ctx context.Context, want *homelabv1.Gu
 	if old, err := os.ReadFile(meta.local); err != nil || string(old) == text {
 		return nil //nolint:nilerr // there is no meta-data file to update
 	}
-	if kept, _ := mark.KeptOf(keeper.GetGuest()); kept.Member {
-		if err := disableK3sAtBoot(*snip, keeper.GetUuid(), e); err != nil {
+	if retained, _ := mark.ParseRetainedDisk(placeholder.GetGuest()); retained.WasK3sNode {
+		if err := disableK3sAtBoot(*snip, placeholder.GetUuid(), e); err != nil {
 			return err
 		}
 	}
 	return meta.write([]byte(text), e)
 }
 
-// holdRestoredK3s keeps the k3s server of a restored VM from starting at the next boot. It skips a VM without our meta-data,
+// disableRestoredK3s keeps the k3s server of a restored VM from starting at the next boot. It skips a VM without our meta-data,
 // in which other user-data would make cloud-init run again.
-func (s *site) holdRestoredK3s(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+func (s *site) disableRestoredK3s(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
 	snip, err := s.snippetInUse(ctx, s.observe(), want)
 	if snip == nil || !slices.Contains(vm.GetSnippets(), snip.metaDataFile().volume) {
 		return err
@@ -213,7 +213,7 @@ func disableK3sAtBoot(snip snippet, id string, e step.Emit) error {
 	if err != nil {
 		return err
 	}
-	text, err := guest.HoldK3s(old, id)
+	text, err := guest.DisableK3sAtBoot(old, id)
 	if err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func (cl *Client) LoadContext() (Context, error) {
 	}
 	ctx.Where = path
 	for _, file := range []*string{&ctx.CA, &ctx.Cert, &ctx.Key} {
-		*file = BesideFile(path, *file)
+		*file = ResolvePath(path, *file)
 	}
 	return ctx, nil
 }
@@ -120,9 +120,9 @@ func (c Context) Name() string { return c.name }
 // SiblingPath returns the path of a file in the folder of the configuration.
 func (c Context) SiblingPath(name string) string { return filepath.Join(filepath.Dir(c.Where), name) }
 
-// BesideFile resolves a path that appears in a file. ~ and $HOME are the user's home, and a relative path starts
+// ResolvePath resolves a path that appears in a file. ~ and $HOME are the user's home, and a relative path starts
 // at the file's folder.
-func BesideFile(file, path string) string {
+func ResolvePath(file, path string) string {
 	if _, err := os.Stat(filepath.Join(filepath.Dir(file), path)); err != nil {
 		path = strings.ReplaceAll(path, `\`, "/") // written on Windows
 	}
@@ -184,8 +184,8 @@ func AddController(c Context, address string) (added bool, err error) {
 	})
 }
 
-// DropController removes an address from a context's controllers, but never the last address.
-func DropController(c Context, address string) (dropped bool, err error) {
+// RemoveController removes an address from a context's controllers, but never the last address.
+func RemoveController(c Context, address string) (dropped bool, err error) {
 	return changeControllers(c, func(list *yaml.Node) {
 		if len(list.Content) > 1 {
 			list.Content = slices.DeleteFunc(list.Content, func(n *yaml.Node) bool { return n.Value == address })

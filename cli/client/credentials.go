@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// EndsSoon is how long before its expiry a certificate is shown in yellow. Daemons have renewed theirs by then.
-const EndsSoon = 14 * 24 * time.Hour
+// ExpiryWarningPeriod is how long before its expiry a certificate is shown in yellow. Daemons have renewed theirs by then.
+const ExpiryWarningPeriod = 14 * 24 * time.Hour
 
 // RenewHint ends an error about the user's certificate with both ways to get a new one.
 const RenewHint = "hlctl trust renew (needs the root key), or " + IssueHint
@@ -21,8 +21,8 @@ const RenewHint = "hlctl trust renew (needs the root key), or " + IssueHint
 // IssueHint says how to get a certificate without the root's key.
 const IssueHint = "as root on a controller's host: hl-controller issue-admin --out DIR"
 
-// HandedKey is the name of the key in a folder from hlctl trust add.
-const HandedKey = "access.key"
+// AccessKeyFile is the name of the key in a folder from hlctl trust add.
+const AccessKeyFile = "access.key"
 
 // Credentials returns the context and the user's credentials in it.
 func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
@@ -37,15 +37,15 @@ func (cl *Client) Credentials() (Context, *rpc.Credentials, error) {
 
 	creds.Log = slog.New(slog.DiscardHandler)
 	creds.RenewCommand = c.renewHint(creds.Identity())
-	if err := c.KeepRevocations(creds); err != nil {
+	if err := c.PersistRevocations(creds); err != nil {
 		return c, nil, err
 	}
 	cl.warnOfExpiry(creds)
 	return c, creds, nil
 }
 
-// KeepRevocations makes the credentials load and save their revocation list beside the configuration.
-func (c Context) KeepRevocations(creds *rpc.Credentials) error {
+// PersistRevocations makes the credentials load and save their revocation list beside the configuration.
+func (c Context) PersistRevocations(creds *rpc.Credentials) error {
 	return creds.LoadRevocations(c.RevocationsFile(creds))
 }
 
@@ -56,7 +56,7 @@ func (c Context) RevocationsFile(creds *rpc.Credentials) string {
 
 // renewHint says how the user gets a new certificate. The user of a folder from hlctl trust add has no root key.
 func (c Context) renewHint(id pki.Identity) string {
-	if filepath.Base(c.Key) != HandedKey && id.Role == pki.RoleAdmin {
+	if filepath.Base(c.Key) != AccessKeyFile && id.Role == pki.RoleAdmin {
 		return RenewHint
 	}
 	return fmt.Sprintf("hlctl trust add %s --role %s (run by an admin who has the root key)", id.Name, id.Role)
@@ -66,9 +66,9 @@ func (c Context) renewHint(id pki.Identity) string {
 func (cl *Client) warnOfExpiry(creds *rpc.Credentials) {
 	leaf := creds.Leaf()
 	left := leaf.NotAfter.Sub(creds.Now())
-	if left > 0 && left < EndsSoon && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !cl.warned {
+	if left > 0 && left < ExpiryWarningPeriod && left < leaf.NotAfter.Sub(leaf.NotBefore)/3 && !cl.warned {
 		cl.warned = true
-		fmt.Fprintf(cl.Warnings, "warning: the certificate of %s expires on %s; to renew it: %s\n", creds.Identity(), terminal.Day(leaf.NotAfter, true), creds.RenewCommand)
+		fmt.Fprintf(cl.Warnings, "warning: the certificate of %s expires on %s; to renew it: %s\n", creds.Identity(), terminal.FormatDate(leaf.NotAfter, true), creds.RenewCommand)
 	}
 }
 

@@ -20,8 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
-// reads are the calls that change nothing and may be repeated.
-var reads = []string{
+// readOnlyCalls are the calls that change nothing and may be repeated.
+var readOnlyCalls = []string{
 	controllerv1.ControllerService_Plan_FullMethodName,
 	controllerv1.ControllerService_Status_FullMethodName,
 	controllerv1.ControllerService_InspectK3S_FullMethodName,
@@ -190,7 +190,7 @@ func Cause(err error) string {
 // Probe connects to a controller, and asks for its name and version.
 func Probe(ctx context.Context, creds *rpc.Credentials, address string) (*Controller, error) {
 	conn, err := rpc.Dial(rpc.Target{
-		Address: address, Role: pki.RoleController, Credentials: creds, ReadMethods: reads, Log: slog.New(slog.DiscardHandler),
+		Address: address, Role: pki.RoleController, Credentials: creds, ReadMethods: readOnlyCalls, Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		return nil, err

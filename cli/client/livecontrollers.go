@@ -48,8 +48,8 @@ func (cl *Client) LiveControllers(ctx context.Context) ([]*LiveController, error
 	return answered, ctx.Err()
 }
 
-// At opens a connection to one controller.
-func (cl *Client) At(ctx context.Context, address string) (*Controller, error) {
+// ConnectTo opens a connection to one controller.
+func (cl *Client) ConnectTo(ctx context.Context, address string) (*Controller, error) {
 	_, creds, err := cl.Credentials()
 	if err != nil {
 		return nil, err

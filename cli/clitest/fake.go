@@ -27,7 +27,7 @@ import (
 )
 
 // StartTime is the time of the fake clock at the start of a test.
-var Noon = time.Date(2026, 3, 1, 14, 2, 0, 0, time.UTC)
+var StartTime = time.Date(2026, 3, 1, 14, 2, 0, 0, time.UTC)
 
 // Clock is a fake clock.
 type Clock struct {
@@ -54,37 +54,37 @@ type Fake struct {
 	controllerv1.UnimplementedControllerServiceServer
 	Clock *Clock
 
-	Mu       sync.Mutex
-	Planned  *homelabv1.Plan
-	Drifts   []*homelabv1.Plan // each Apply finds the next of these plans in place of Planned
-	Fails    map[string]string // step -> why it fails
-	Fleet    *controllerv1.StatusResponse
-	Silent   bool                       // the k3s API is unreachable at the end of a run
-	Applied  *controllerv1.ApplyRequest // the last request
-	Rash     bool                       // Apply starts steps that --yes does not confirm
-	OnRevoke func()                     // called before a certificate is revoked; may be nil
-	Kept     []*controllerv1.RunRecord
-	Events   []*homelabv1.Event
+	Mu                sync.Mutex
+	Planned           *homelabv1.Plan
+	ChangedPlans      []*homelabv1.Plan // each Apply finds the next of these plans in place of Planned
+	Fails             map[string]string // step -> why it fails
+	Fleet             *controllerv1.StatusResponse
+	APIUnreachable    bool                       // the k3s API is unreachable at the end of a run
+	Applied           *controllerv1.ApplyRequest // the last request
+	SkipsConfirmation bool                       // Apply starts steps that --yes does not confirm
+	OnRevoke          func()                     // called before a certificate is revoked; may be nil
+	RunRecords        []*controllerv1.RunRecord
+	Events            []*homelabv1.Event
 	// Before are events that are sent before a run starts, such as those of a wait.
-	Before []*homelabv1.Event
-	Asked  []*controllerv1.PlanRequest
-	Tales  map[string]*controllerv1.WhyResponse
-	Paused string
+	Before       []*homelabv1.Event
+	PlanRequests []*controllerv1.PlanRequest
+	WhyResponses map[string]*controllerv1.WhyResponse
+	Paused       string
 	// ResumeFails makes Resume return an error.
-	Stuck bool
+	ResumeFails bool
 	// version is the controller's version, if it is not the default.
 	version string
 	// OrphanList holds the volumes without a VM, and SnapshotList the etcd snapshots.
-	Leftover *controllerv1.OrphansResponse
-	Snaps    *controllerv1.ListSnapshotsResponse
+	OrphanList   *controllerv1.OrphansResponse
+	SnapshotList *controllerv1.ListSnapshotsResponse
 	// Trusted holds the certificates, and Tokens the enrolment tokens.
 	Trusted *controllerv1.TrustResponse
 	Tokens  []*controllerv1.TokenStatus
 	change  *RootChange // the rotation of the root
 	Revoked *pki.Revocations
 	// RevokedSubjects are the users whose certificates were revoked. Rotated counts the rotations of the gossip key.
-	TakenBack []string
-	Rotated   int
+	RevokedSubjects []string
+	Rotated         int
 	// Registry issues certificates for tokens. If it is set, it replaces Trusted and Tokens.
 	Registry *Registry
 	// Hosts are the hosts that the controller finds.
@@ -94,11 +94,11 @@ type Fake struct {
 	// Ran is the last command in a guest.
 	Ran []string
 	// BeforeSend is called before each response of a run is sent.
-	Hold func(ctx context.Context, part *controllerv1.ApplyResponse)
+	BeforeSend func(ctx context.Context, part *controllerv1.ApplyResponse)
 }
 
 // actionTimings holds the simulated duration of each action, and what it waits for meanwhile.
-var takes = map[homelabv1.Action]struct {
+var actionTimings = map[homelabv1.Action]struct {
 	d    time.Duration
 	wait string
 	call []string
@@ -146,7 +146,7 @@ func (f *Fake) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controll
 	}
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	f.Asked = append(f.Asked, req)
+	f.PlanRequests = append(f.PlanRequests, req)
 	return &controllerv1.PlanResponse{Plan: f.Planned, Guests: f.Fleet.GetGuests()}, nil
 }
 
@@ -154,12 +154,12 @@ func (f *Fake) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controll
 func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
 	f.Mu.Lock()
 	f.Applied = req
-	if len(f.Drifts) > 0 {
-		f.Planned = f.Drifts[0]
-		f.Drifts = f.Drifts[1:]
+	if len(f.ChangedPlans) > 0 {
+		f.Planned = f.ChangedPlans[0]
+		f.ChangedPlans = f.ChangedPlans[1:]
 	}
 	p := f.Planned
-	beforeSend := f.Hold
+	beforeSend := f.BeforeSend
 	before := f.Before
 	f.Before = nil
 	f.Mu.Unlock()
@@ -179,7 +179,7 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 		}
 	}
 
-	asksDespiteYes := len(show.Destroyed(p)) > 0 && !f.Rash
+	asksDespiteYes := len(show.DestructiveSteps(p)) > 0 && !f.SkipsConfirmation
 	if p.GetDigest() != req.GetDigest() && (!req.GetYes() || asksDespiteYes) {
 		return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_ChangedPlan{ChangedPlan: p}})
 	}
@@ -193,7 +193,7 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 		return err
 	}
 	began := f.Clock.Now()
-	events, sum := f.Play(p, began)
+	events, sum := f.SimulateRun(p, began)
 	for _, e := range events {
 		if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}}); err != nil {
 			return err
@@ -203,10 +203,10 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 	f.Mu.Lock()
 	f.Events = events
 	f.Planned = planAfterApply(p, sum)
-	f.Kept = append([]*controllerv1.RunRecord{{
-		Run: int64(len(f.Kept) + 1), By: "admin@laptop", State: "done", Summary: sum,
+	f.RunRecords = append([]*controllerv1.RunRecord{{
+		Run: int64(len(f.RunRecords) + 1), By: "admin@laptop", State: "done", Summary: sum,
 		Started: timestamppb.New(began), Ended: timestamppb.New(began.Add(sum.GetTook().AsDuration())),
-	}}, f.Kept...)
+	}}, f.RunRecords...)
 	f.Mu.Unlock()
 	f.Clock.Add(sum.GetTook().AsDuration())
 	return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
@@ -230,9 +230,9 @@ func planAfterApply(p *homelabv1.Plan, sum *homelabv1.Summary) *homelabv1.Plan {
 }
 
 // SimulateRun returns the events and the summary of a run. Each step starts when the steps before it are done.
-func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *homelabv1.Summary) {
+func (f *Fake) SimulateRun(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *homelabv1.Summary) {
 	const run = 7
-	sum := &homelabv1.Summary{ApiSilent: f.Silent}
+	sum := &homelabv1.Summary{ApiSilent: f.APIUnreachable}
 	var events []*homelabv1.Event
 	at := map[string]time.Time{}
 	bad := map[string]bool{}
@@ -267,7 +267,7 @@ func (f *Fake) Play(p *homelabv1.Plan, began time.Time) ([]*homelabv1.Event, *ho
 			continue
 		}
 
-		how := takes[s.GetAction()]
+		how := actionTimings[s.GetAction()]
 		end := start.Add(how.d)
 		at[s.GetId()] = end
 		if end.After(last) {
@@ -348,7 +348,7 @@ func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*cont
 func (f *Fake) Why(_ context.Context, req *controllerv1.WhyRequest) (*controllerv1.WhyResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	resp := f.Tales[req.GetGuest()]
+	resp := f.WhyResponses[req.GetGuest()]
 	if resp == nil {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "nothing is known of a guest %s; hlctl guests lists them", req.GetGuest())
 	}
@@ -374,7 +374,7 @@ func (f *Fake) Resume(_ context.Context, req *controllerv1.ResumeRequest) (*cont
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	switch {
-	case f.Stuck:
+	case f.ResumeFails:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "the store does not answer")
 	case req.GetGuest() != "":
 		return &controllerv1.ResumeResponse{Text: req.GetGuest() + " is no longer parked."}, nil
@@ -389,30 +389,30 @@ func (f *Fake) Resume(_ context.Context, req *controllerv1.ResumeRequest) (*cont
 func (f *Fake) Orphans(context.Context, *controllerv1.OrphansRequest) (*controllerv1.OrphansResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	return proto.CloneOf(f.Leftover), nil
+	return proto.CloneOf(f.OrphanList), nil
 }
 
 // ListSnapshots returns SnapshotList.
 func (f *Fake) ListSnapshots(context.Context, *controllerv1.ListSnapshotsRequest) (*controllerv1.ListSnapshotsResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	return proto.CloneOf(f.Snaps), nil
+	return proto.CloneOf(f.SnapshotList), nil
 }
 
 // ListRuns returns RunRecords.
 func (f *Fake) ListRuns(_ context.Context, req *controllerv1.ListRunsRequest) (*controllerv1.ListRunsResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	return &controllerv1.ListRunsResponse{Runs: f.Kept[:min(len(f.Kept), int(req.GetLimit()))]}, nil
+	return &controllerv1.ListRunsResponse{Runs: f.RunRecords[:min(len(f.RunRecords), int(req.GetLimit()))]}, nil
 }
 
 // FollowRun sends the events of the last run.
 func (f *Fake) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) error {
 	f.Mu.Lock()
 	events := f.Events
-	kept := f.Kept
+	runs := f.RunRecords
 	f.Mu.Unlock()
-	i := slices.IndexFunc(kept, func(r *controllerv1.RunRecord) bool { return req.GetRun() == 0 || r.GetRun() == req.GetRun() })
+	i := slices.IndexFunc(runs, func(r *controllerv1.RunRecord) bool { return req.GetRun() == 0 || r.GetRun() == req.GetRun() })
 	if i < 0 {
 		return errdefs.Errorf(errdefs.ErrNotFound, "there is no run %d; hlctl runs lists them", req.GetRun())
 	}
@@ -421,7 +421,7 @@ func (f *Fake) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1
 			return err
 		}
 	}
-	return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: kept[i]}})
+	return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: runs[i]}})
 }
 
 // Exec simulates a few commands: argv prints its arguments as JSON, cat prints its input, exit returns an exit code, and vanish

@@ -14,17 +14,17 @@ import (
 )
 
 // StartHost starts a host that accepts our SSH key, and that the rig's controller finds. Its host key is not known.
-func (r *Rig) Host(hostname string) *onhosttest.Host {
+func (r *Rig) StartHost(hostname string) *onhosttest.Host {
 	r.T.Helper()
 	h := onhosttest.Start(r.T, hostname)
 	r.T.Setenv("HOME", r.Dir)
 	r.T.Setenv("SSH_AUTH_SOCK", "")
 
 	h.Lock()
-	h.Authorized = r.lets
+	h.Authorized = r.authorizedKeys
 	h.Unlock()
-	if r.lets == nil {
-		key, err := os.ReadFile(h.Identity(r.T, ""))
+	if r.authorizedKeys == nil {
+		key, err := os.ReadFile(h.NewIdentityFile(r.T, ""))
 		if err == nil {
 			err = os.MkdirAll(r.Path(".ssh"), 0o700)
 		}
@@ -32,7 +32,7 @@ func (r *Rig) Host(hostname string) *onhosttest.Host {
 			r.T.Fatal(err)
 		}
 		r.Write(".ssh/id_ed25519", string(key))
-		r.lets = h.Authorized
+		r.authorizedKeys = h.Authorized
 	}
 
 	if r.Registry != nil {
@@ -45,17 +45,17 @@ func (r *Rig) Host(hostname string) *onhosttest.Host {
 }
 
 // StartEnrolledHost starts a host of the fleet that runs the given version of the package.
-func (r *Rig) Member(name, version string) *onhosttest.Host {
+func (r *Rig) StartEnrolledHost(name, version string) *onhosttest.Host {
 	r.T.Helper()
-	h := r.Host(name)
-	h.Know(r.T, r.Dir)
-	h.Have(version)
+	h := r.StartHost(name)
+	h.AddToKnownHosts(r.T, r.Dir)
+	h.InstallAgent(version)
 	r.Fleet.Hosts = append(r.Fleet.Hosts, &homelabv1.HostStatus{Name: name, Address: "192.0.2.9:8400"})
 	return h
 }
 
 // SSHFlagValue returns the value of --ssh for a host.
-func SSHTo(h *onhosttest.Host) string { return h.Hostname + "=" + h.Target() }
+func SSHFlagValue(h *onhosttest.Host) string { return h.Hostname + "=" + h.Target() }
 
 // knownHosts returns the known hosts, as their agents report them now. The caller holds the lock.
 func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
@@ -106,8 +106,8 @@ func (f *Fake) controllerVersion(name string) string {
 	return ""
 }
 
-// GuestsOn puts guests on a host, as Status shows them.
-func (r *Rig) GuestsOn(host string, names ...string) {
+// AddGuests puts guests on a host, as Status shows them.
+func (r *Rig) AddGuests(host string, names ...string) {
 	for i, name := range names {
 		r.Fleet.Guests = append(r.Fleet.Guests, &controllerv1.GuestStatus{
 			Name: name, Host: host, Vmid: int32(201 + i), Uuid: "u", Power: homelabv1.Power_POWER_RUNNING,
@@ -116,14 +116,14 @@ func (r *Rig) GuestsOn(host string, names ...string) {
 }
 
 // ChangesOn returns the changes that were made on each of the hosts.
-func ChangedOn(hosts []*onhosttest.Host) (all []string) {
+func ChangesOn(hosts []*onhosttest.Host) (all []string) {
 	for _, h := range hosts {
-		all = append(all, h.Done())
+		all = append(all, h.TakePackageChanges())
 	}
 	return all
 }
 
 // MaskAddress replaces the host's address in a text.
-func Masked(h *onhosttest.Host, text string) string {
-	return strings.NewReplacer(h.At(), "HOST", strings.Replace(h.At(), "127.0.0.1:", "[127.0.0.1]:", 1), "[HOST]").Replace(text)
+func MaskAddress(h *onhosttest.Host, text string) string {
+	return strings.NewReplacer(h.Address(), "HOST", strings.Replace(h.Address(), "127.0.0.1:", "[127.0.0.1]:", 1), "[HOST]").Replace(text)
 }

@@ -21,13 +21,13 @@ import (
 // Registry is the part of a fake controller that issues certificates. Like the real controller, it accepts each token once, and
 // allows one user for each name.
 type Registry struct {
-	mu     sync.Mutex
-	ca     *pki.CA
-	root   string // the hash of the root certificate
-	Made   []*issuedToken
-	Issued []*controllerv1.CertificateStatus
+	mu            sync.Mutex
+	ca            *pki.CA
+	root          string // the hash of the root certificate
+	CreatedTokens []*issuedToken
+	Issued        []*controllerv1.CertificateStatus
 	// HasOwnStore means that the controller does not share its store with other controllers.
-	Alone bool
+	HasOwnStore bool
 }
 
 // issuedToken is an enrolment token with its status.
@@ -47,7 +47,7 @@ func NewRegistry(t *testing.T, ca *pki.CA) *Registry {
 }
 
 // ValidCertificates returns the valid certificates of a name.
-func (r *Registry) Held(role, name string) (list []*controllerv1.CertificateStatus) {
+func (r *Registry) ValidCertificates(role, name string) (list []*controllerv1.CertificateStatus) {
 	for _, c := range r.Issued {
 		if c.GetRole() == role && c.GetName() == name && c.GetRevoked() == nil {
 			list = append(list, c)
@@ -64,10 +64,10 @@ func (r *Registry) createToken(req *controllerv1.CreateTokenRequest) (*controlle
 	if role == "" {
 		role = pki.RoleAgent
 	}
-	if role == pki.RoleController && r.Alone {
+	if role == pki.RoleController && r.HasOwnStore {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "this controller keeps what it knows in an etcd of its own")
 	}
-	if len(r.Held(role, req.GetName())) > 0 && !req.GetReplace() {
+	if len(r.ValidCertificates(role, req.GetName())) > 0 && !req.GetReplace() {
 		return nil, errdefs.Errorf(errdefs.ErrExists, "%s@%s has a certificate", role, req.GetName())
 	}
 
@@ -80,7 +80,7 @@ func (r *Registry) createToken(req *controllerv1.CreateTokenRequest) (*controlle
 		Id: pki.TokenID(pki.SecretHash(token.Secret)), Name: req.GetName(), Role: role, Addresses: req.GetAddresses(), Replace: req.GetReplace(),
 		Created: timestamppb.New(now), Expires: timestamppb.New(now.Add(req.GetTtl().AsDuration())),
 	}
-	r.Made = append(r.Made, &issuedToken{s, token})
+	r.CreatedTokens = append(r.CreatedTokens, &issuedToken{s, token})
 	return &controllerv1.CreateTokenResponse{Token: token.Text(), Status: s, Enrol: "192.0.2.10:8402"}, nil
 }
 
@@ -93,12 +93,12 @@ func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, 
 	if err != nil {
 		return nil, asked, err
 	}
-	i := slices.IndexFunc(r.Made, func(g *issuedToken) bool { return g.token.Text() == asked.Text() })
-	if i < 0 || r.Made[i].status.GetUsed() != nil {
+	i := slices.IndexFunc(r.CreatedTokens, func(g *issuedToken) bool { return g.token.Text() == asked.Text() })
+	if i < 0 || r.CreatedTokens[i].status.GetUsed() != nil {
 		return nil, asked, errdefs.Errorf(errdefs.ErrDenied, "the token is not good here")
 	}
 
-	s := r.Made[i].status
+	s := r.CreatedTokens[i].status
 	var ips []netip.Addr
 	for _, a := range s.GetAddresses() {
 		ips = append(ips, netip.MustParseAddr(a))
@@ -110,7 +110,7 @@ func (r *Registry) enrol(text string, key crypto.PublicKey) ([]byte, pki.Token, 
 	}
 
 	if s.GetReplace() {
-		for _, old := range r.Held(asked.Role, asked.Name) {
+		for _, old := range r.ValidCertificates(asked.Role, asked.Name) {
 			old.Revoked = timestamppb.New(now)
 		}
 	}
@@ -138,17 +138,17 @@ func (r *Registry) listTokens() *controllerv1.ListTokensResponse {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	resp := new(controllerv1.ListTokensResponse)
-	for _, g := range r.Made {
+	for _, g := range r.CreatedTokens {
 		resp.Tokens = append(resp.Tokens, g.status)
 	}
 	return resp
 }
 
 // TokenTexts returns all tokens that were ever created.
-func (r *Registry) Texts() (list []string) {
+func (r *Registry) TokenTexts() (list []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, g := range r.Made {
+	for _, g := range r.CreatedTokens {
 		list = append(list, g.token.Text())
 	}
 	return list
@@ -158,5 +158,5 @@ func (r *Registry) Texts() (list []string) {
 func (r *Registry) hasAgentCertificate(agent onhosttest.Daemon) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.Held(pki.RoleAgent, agent.Name), func(c *controllerv1.CertificateStatus) bool { return c.GetSerial() == agent.Serial })
+	return slices.ContainsFunc(r.ValidCertificates(pki.RoleAgent, agent.Name), func(c *controllerv1.CertificateStatus) bool { return c.GetSerial() == agent.Serial })
 }

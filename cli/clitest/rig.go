@@ -30,13 +30,13 @@ import (
 // Rig is a listening fake controller, and a folder with the files that hlctl needs to connect to it.
 type Rig struct {
 	*Fake
-	T       *testing.T
-	Dir     string
-	Address string
-	CA      *pki.CA
-	lets    []ssh.PublicKey // the SSH keys that all hosts accept; nil before the first host starts
-	root    func(*command.Env) *cobra.Command
-	GoesBy  *rpc.Credentials // of the controller that was started last
+	T                     *testing.T
+	Dir                   string
+	Address               string
+	CA                    *pki.CA
+	authorizedKeys        []ssh.PublicKey // the SSH keys that all hosts accept; nil before the first host starts
+	root                  func(*command.Env) *cobra.Command
+	ControllerCredentials *rpc.Credentials // of the controller that was started last
 }
 
 var allow = rpc.AllowOf(controllerv1.ControllerService_ServiceDesc.ServiceName)
@@ -50,7 +50,7 @@ func NewRig(t *testing.T, root func(*command.Env) *cobra.Command) *Rig {
 		t.Fatal(err)
 	}
 
-	r := &Rig{Fake: &Fake{Clock: &Clock{t: Noon}, Planned: new(homelabv1.Plan), Fleet: new(controllerv1.StatusResponse)}, T: t, Dir: t.TempDir(), CA: ca, root: root}
+	r := &Rig{Fake: &Fake{Clock: &Clock{t: StartTime}, Planned: new(homelabv1.Plan), Fleet: new(controllerv1.StatusResponse)}, T: t, Dir: t.TempDir(), CA: ca, root: root}
 	r.Write("ca.pem", string(ca.Cert()))
 	r.Issue("controller", pki.Identity{Role: pki.RoleController, Name: "controller-1"}, time.Hour)
 	r.Issue("admin", pki.Identity{Role: pki.RoleAdmin, Name: "laptop"}, time.Hour)
@@ -80,7 +80,7 @@ func (r *Rig) Serve(file string, is controllerv1.ControllerServiceServer) (addre
 		t.Fatal(err)
 	}
 	creds.Log = quiet
-	r.GoesBy = creds
+	r.ControllerCredentials = creds
 
 	server, err := rpc.Listen(t.Context(), rpc.ServerConfig{Address: "127.0.0.1:0", Credentials: creds, Allow: allow, Log: quiet, Grace: time.Millisecond},
 		func(s grpc.ServiceRegistrar) { controllerv1.RegisterControllerServiceServer(s, is) })
@@ -170,9 +170,9 @@ func (r *Rig) Mask(text string) string {
 
 // Buffer is written by one goroutine and read by another.
 type Buffer struct {
-	mu   sync.Mutex
-	text strings.Builder
-	Tell func(all string)
+	mu      sync.Mutex
+	text    strings.Builder
+	OnWrite func(all string)
 }
 
 // Write appends p, and calls OnWrite with the whole content.
@@ -181,8 +181,8 @@ func (b *Buffer) Write(p []byte) (int, error) {
 	b.text.Write(p)
 	all := b.text.String()
 	b.mu.Unlock()
-	if b.Tell != nil {
-		b.Tell(all)
+	if b.OnWrite != nil {
+		b.OnWrite(all)
 	}
 	return len(p), nil
 }

@@ -20,18 +20,18 @@ import (
 
 // RootChange is the state of a root rotation in the fake controller.
 type RootChange struct {
-	r       *Rig
-	Key     []byte // for the proofs
-	Issuing *pki.CA
-	Offered *x509.Certificate // the root that was offered
-	Vouched bool
-	Fail    error // the error that the next AddRoot returns
-	Waits   []*controllerv1.TrustHolder
-	Forced  bool
+	r            *Rig
+	Key          []byte // for the proofs
+	Issuing      *pki.CA
+	Offered      *x509.Certificate // the root that was offered
+	Vouched      bool
+	Fail         error // the error that the next AddRoot returns
+	PendingUsers []*controllerv1.TrustHolder
+	Forced       bool
 }
 
 // SetUpRotation writes a root and a fleet key beside hlctl's configuration, so that a test can rotate the root.
-func (r *Rig) Rotating(passphrase string) *RootChange {
+func (r *Rig) SetUpRotation(passphrase string) *RootChange {
 	r.T.Helper()
 	fleet := NewFleetKey()
 	r.Write("fleet.key", fleet)
@@ -41,23 +41,23 @@ func (r *Rig) Rotating(passphrase string) *RootChange {
 	}
 
 	c := &RootChange{r: r, Key: key.Derive("introduction of a root")}
-	if c.Issuing, err = r.CA.NewIssuing("controller-1", time.Hour, time.Now()); err != nil {
+	if c.Issuing, err = r.CA.NewIssuingCA("controller-1", time.Hour, time.Now()); err != nil {
 		r.T.Fatal(err)
 	}
 	if err := r.CA.Write(r.Path("root-ca.pem"), r.Path("root-ca.key")); err != nil {
 		r.T.Fatal(err)
 	}
 	if passphrase != "" {
-		rpctest.Seal(r.T, r.Path("root-ca.key"), []byte(passphrase))
+		rpctest.EncryptKeyFile(r.T, r.Path("root-ca.key"), []byte(passphrase))
 	}
 
 	r.change = c
-	c.Tell(r.CA.Certificate())
+	c.ReportRoots(r.CA.Certificate())
 	return c
 }
 
 // ReportRoots makes hlctl trust show these roots.
-func (c *RootChange) Tell(roots ...*x509.Certificate) {
+func (c *RootChange) ReportRoots(roots ...*x509.Certificate) {
 	c.r.Trusted = new(controllerv1.TrustResponse)
 	for _, root := range roots {
 		c.r.Trusted.Authorities = append(c.r.Trusted.Authorities, &controllerv1.CertificateStatus{Role: "root", Name: root.Subject.CommonName, Sha256: pki.RootHash(root)})
@@ -65,7 +65,7 @@ func (c *RootChange) Tell(roots ...*x509.Certificate) {
 }
 
 // installRoots gives the controller a certificate under the roots, and makes it trust them.
-func (c *RootChange) show(number int64, roots ...*x509.Certificate) []byte {
+func (c *RootChange) installRoots(number int64, roots ...*x509.Certificate) []byte {
 	pair, err := c.Issuing.ChainingTo(roots).Issue(pki.Identity{Role: pki.RoleController, Name: "controller-1"}, time.Hour, time.Now())
 	if err == nil {
 		err = pair.Write(c.r.Path("controller.pem"), c.r.Path("controller.key"))
@@ -77,7 +77,7 @@ func (c *RootChange) show(number int64, roots ...*x509.Certificate) []byte {
 	if err != nil {
 		c.r.T.Error(err)
 	}
-	c.Tell(roots...)
+	c.ReportRoots(roots...)
 	return bundle
 }
 
@@ -93,7 +93,7 @@ func (f *Fake) OfferRoot(_ context.Context, req *controllerv1.OfferRootRequest) 
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "not with the fleet key")
 	}
 
-	c.Vouched = pki.Endorsed(c.r.CA.Certificate(), c.Offered, req.GetVoucher())
+	c.Vouched = pki.IsEndorsed(c.r.CA.Certificate(), c.Offered, req.GetVoucher())
 	cert := pki.EncodeCertificates(c.Issuing.Certificates()[:1])
 	return &controllerv1.OfferRootResponse{
 		Issuing: []*controllerv1.IssuingCertificate{{Controller: "controller-1", Certificate: cert}},
@@ -118,7 +118,7 @@ func (f *Fake) AddRoot(_ context.Context, req *controllerv1.AddRootRequest) (*co
 		return nil, err
 	}
 
-	return &controllerv1.AddRootResponse{Roots: c.show(1, c.r.CA.Certificate(), c.Offered), Holders: []*controllerv1.TrustHolder{
+	return &controllerv1.AddRootResponse{Roots: c.installRoots(1, c.r.CA.Certificate(), c.Offered), Holders: []*controllerv1.TrustHolder{
 		{Holder: "admin@laptop", State: controllerv1.TrustState_TRUST_STATE_PERSON},
 		{Holder: "agent@pve1", State: controllerv1.TrustState_TRUST_STATE_RENEWED},
 		{Holder: "agent@pve2", State: controllerv1.TrustState_TRUST_STATE_OFF},
@@ -132,10 +132,10 @@ func (f *Fake) DropRoots(_ context.Context, req *controllerv1.DropRootsRequest) 
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "the root that is to stay is not trusted")
 	}
 	c.Forced = req.GetForce()
-	if len(c.Waits) > 0 && !c.Forced {
-		return &controllerv1.DropRootsResponse{Holders: c.Waits}, nil
+	if len(c.PendingUsers) > 0 && !c.Forced {
+		return &controllerv1.DropRootsResponse{Holders: c.PendingUsers}, nil
 	}
-	return &controllerv1.DropRootsResponse{Dropped: true, Roots: c.show(2, c.Offered), Holders: c.Waits}, nil
+	return &controllerv1.DropRootsResponse{Dropped: true, Roots: c.installRoots(2, c.Offered), Holders: c.PendingUsers}, nil
 }
 
 // NewFleetKey generates a fleet key, and returns its text.
@@ -152,7 +152,7 @@ func (r *Rig) Certificate(name string) *x509.Certificate {
 	if err != nil {
 		r.T.Fatal(err)
 	}
-	cert, _ := onhost.CertificateIn(string(text))
+	cert, _ := onhost.ParseCertificate(string(text))
 	if cert == nil {
 		r.T.Fatalf("%s has no certificate", name)
 	}

@@ -36,7 +36,7 @@ func (f *Fake) CreateToken(_ context.Context, req *controllerv1.CreateTokenReque
 	}
 	return &controllerv1.CreateTokenResponse{
 		Token: "hl1_abc", Enrol: "192.0.2.10:8402",
-		Status: &controllerv1.TokenStatus{Id: "0123456789ac", Name: req.GetName(), Role: req.GetRole(), Expires: timestamppb.New(Noon.Add(req.GetTtl().AsDuration()))},
+		Status: &controllerv1.TokenStatus{Id: "0123456789ac", Name: req.GetName(), Role: req.GetRole(), Expires: timestamppb.New(StartTime.Add(req.GetTtl().AsDuration()))},
 	}, nil
 }
 
@@ -52,12 +52,12 @@ func (f *Fake) RevokeToken(_ context.Context, req *controllerv1.RevokeTokenReque
 func (f *Fake) RevokeCertificate(_ context.Context, req *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	f.TakenBack = append(f.TakenBack, req.GetHolder())
+	f.RevokedSubjects = append(f.RevokedSubjects, req.GetHolder())
 	if f.OnRevoke != nil {
 		f.OnRevoke()
 	}
 
-	if serials := f.revokes(req.GetHolder()); len(serials) > 0 {
+	if serials := f.revokeSubject(req.GetHolder()); len(serials) > 0 {
 		return &controllerv1.RevokeCertificateResponse{Serials: serials, Number: 4}, nil
 	}
 	if req.GetHolder() == "admin@anna" {
@@ -82,7 +82,7 @@ func (f *Fake) RotateGossip(context.Context, *controllerv1.RotateGossipRequest) 
 }
 
 // revokeSubject revokes the valid certificates of a subject, and returns their serial numbers.
-func (f *Fake) revokes(subject string) []string {
+func (f *Fake) revokeSubject(subject string) []string {
 	var serials []string
 	for _, c := range f.Trusted.GetCertificates() {
 		if c.GetRole()+"@"+c.GetName() == subject && c.GetRevoked() == nil {
@@ -97,8 +97,8 @@ func (f *Fake) revokes(subject string) []string {
 func (f *Fake) ListAudit(_ context.Context, req *controllerv1.ListAuditRequest) (*controllerv1.ListAuditResponse, error) {
 	return &controllerv1.ListAuditResponse{Entries: []*controllerv1.AuditEntry{
 		{
-			Time: timestamppb.New(Noon), Who: "admin@laptop", Method: "apply", What: "delete guest k3s-1, destroying k3s-1 and more", On: []string{"guest k3s-1", "host pve1", "host pve2", "image noble"},
-			Result: "refused", Text: "it is the only server", Count: 1, Ended: timestamppb.New(Noon.Add(time.Second)), Controller: "controller-1",
+			Time: timestamppb.New(StartTime), Who: "admin@laptop", Method: "apply", What: "delete guest k3s-1, destroying k3s-1 and more", On: []string{"guest k3s-1", "host pve1", "host pve2", "image noble"},
+			Result: "refused", Text: "it is the only server", Count: 1, Ended: timestamppb.New(StartTime.Add(time.Second)), Controller: "controller-1",
 		},
 		{Time: req.GetSince(), Who: "viewer@" + req.GetBy(), Method: "createtoken", What: "token for agent@pve9", Result: "denied", Count: req.GetLimit(), Controller: "controller-1"},
 	}}, nil

@@ -30,10 +30,10 @@ type Env struct {
 	show.Printer
 	*client.Client
 	// Groups are the overview in the help of hlctl itself.
-	Groups  []Group
-	Guesses Suggestions
-	started bool // the command has begun to run, so an error is not a usage error
-	span    tracing.Span
+	Groups      []Group
+	Suggestions Suggestions
+	started     bool // the command has begun to run, so an error is not a usage error
+	span        tracing.Span
 }
 
 // New returns the environment for a terminal.
@@ -62,8 +62,8 @@ func (env *Env) Prepare(root *cobra.Command) {
 		switch env.Format {
 		case "table", "json", "yaml":
 			env.started = true
-			env.span = tracing.Root(cmd.CommandPath())
-			cmd.SetContext(rpc.WithSpec(env.span.In(cmd.Context()), env.Spec))
+			env.span = tracing.StartRoot(cmd.CommandPath())
+			cmd.SetContext(rpc.WithSpec(env.span.AddToContext(cmd.Context()), env.Spec))
 			return nil
 		}
 		return fmt.Errorf("-o %s: choose table, json or yaml", env.Format)
@@ -107,10 +107,10 @@ func (env *Env) errorMessage(cmd *cobra.Command, err error) string {
 	case text == "":
 		return ""
 	case conflict != nil:
-		return env.Guesses.usageErrorMessage(cmd, "--"+conflict[1]+" and --"+conflict[2]+" cannot be used together")
+		return env.Suggestions.usageErrorMessage(cmd, "--"+conflict[1]+" and --"+conflict[2]+" cannot be used together")
 	// cobra checks required flags after PersistentPreRunE.
 	case !env.started, strings.HasPrefix(text, "required flag(s)"):
-		return env.Guesses.usageErrorMessage(cmd, text)
+		return env.Suggestions.usageErrorMessage(cmd, text)
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
 	}
@@ -156,11 +156,11 @@ func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, c
 
 // Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
 // probe, it also probes the guests.
-func (env *Env) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
-	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: looks})
+func (env *Env) Status(ctx context.Context, fresh, probe bool) (*controllerv1.StatusResponse, error) {
+	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: probe})
 }
 
-// Line returns what to type for another command that is about the same Spec as this one.
-func (env *Env) Line(c remediation.Command, args ...string) string {
+// CommandLine returns what to type for another command that is about the same Spec as this one.
+func (env *Env) CommandLine(c remediation.Command, args ...string) string {
 	return c.To("", args...).ForSpec(env.Spec).Line()
 }

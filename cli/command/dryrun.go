@@ -9,21 +9,21 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 )
 
-// DryRunFlag adds --dry-run. Every command that has --yes needs it.
-func DryRunFlag(cmd *cobra.Command, dryRun *bool) {
+// AddDryRunFlag adds --dry-run. Every command that has --yes needs it.
+func AddDryRunFlag(cmd *cobra.Command, dryRun *bool) {
 	cmd.Flags().BoolVar(dryRun, "dry-run", false, "only show the plan, with the exit codes of hlctl plan")
 }
 
-// OwnPlan is the plan of a command that hlctl plans without the controller. In JSON, it has those fields of hlctl plan
+// ClientPlan is the plan of a command that hlctl plans without the controller. In JSON, it has those fields of hlctl plan
 // that are not about VMs.
-type OwnPlan struct {
-	Digest string    `json:"digest"`
-	Steps  []ownStep `json:"steps"`
-	Notes  []ownNote `json:"notes"`
-	ByName []string  `json:"byName"`
+type ClientPlan struct {
+	Digest string       `json:"digest"`
+	Steps  []clientStep `json:"steps"`
+	Notes  []clientNote `json:"notes"`
+	ByName []string     `json:"byName"`
 }
 
-type ownStep struct {
+type clientStep struct {
 	ID       string `json:"id"`
 	Action   string `json:"action"`
 	Host     string `json:"host"`
@@ -31,7 +31,7 @@ type ownStep struct {
 	Destroys bool   `json:"destroys"`
 }
 
-type ownNote struct {
+type clientNote struct {
 	Kind string `json:"kind"`
 	Host string `json:"host"`
 	Text string `json:"text"`
@@ -44,24 +44,24 @@ type Step struct {
 }
 
 // Add adds a step.
-func (p *OwnPlan) Add(s Step) {
-	p.Steps = append(p.Steps, ownStep{path.Join(s.Action, s.Host, s.Object), s.Action, s.Host, s.Reason, s.Destroys})
+func (p *ClientPlan) Add(s Step) {
+	p.Steps = append(p.Steps, clientStep{path.Join(s.Action, s.Host, s.Object), s.Action, s.Host, s.Reason, s.Destroys})
 }
 
 // Skip notes what is skipped, and why. host may be empty.
-func (p *OwnPlan) Skip(host, text string) {
-	p.Notes = append(p.Notes, ownNote{"skipped", host, text})
+func (p *ClientPlan) Skip(host, text string) {
+	p.Notes = append(p.Notes, clientNote{"skipped", host, text})
 }
 
 // Warn adds a warning.
-func (p *OwnPlan) Warn(text string) {
-	p.Notes = append(p.Notes, ownNote{Kind: "warning", Text: text})
+func (p *ClientPlan) Warn(text string) {
+	p.Notes = append(p.Notes, clientNote{Kind: "warning", Text: text})
 }
 
 // EndDryRun ends a command in place of its question. p has steps, which the command has already shown to people.
-func (env *Env) EndDryRun(p OwnPlan) error {
-	p.Notes = terminal.List(p.Notes)
-	p.ByName = terminal.List(p.ByName)
+func (env *Env) EndDryRun(p ClientPlan) error {
+	p.Notes = terminal.EmptyIfNil(p.Notes)
+	p.ByName = terminal.EmptyIfNil(p.ByName)
 	if err := env.Print(p, env.ShowDryRunEnd); err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 type Suggestions struct {
 	// Reading commands change nothing. Changing commands change something, but are not for deleting.
 	Reading, Changing []string
-	// OtherWords has, for a command line to suggest, what users of other tools type instead.
-	OtherWords map[string][]string
+	// Synonyms has, for a command line to suggest, what users of other tools type instead.
+	Synonyms map[string][]string
 }
 
 var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
@@ -63,7 +63,7 @@ func (s Suggestions) forUnknownWord(cmd *cobra.Command, word string) []string {
 }
 
 func (s Suggestions) synonymMatches(typed string) (lines []string) {
-	for line, words := range s.OtherWords {
+	for line, words := range s.Synonyms {
 		if slices.Contains(words, typed) {
 			lines = append(lines, line)
 		}

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// leastRoom is the narrowest column for the text of a row. With less, the text goes below its label.
-	leastRoom = 30
-	// belowLabel is the indentation of such a text. It is deeper than that of a flag.
-	belowLabel = 10
+	// minTextWidth is the narrowest column for the text of a row. With less, the text goes below its label.
+	minTextWidth = 30
+	// belowLabelIndent is the indentation of such a text. It is deeper than that of a flag.
+	belowLabelIndent = 10
 )
 
 // layout breaks the parts of a help page at a width. It never breaks a command to type.
@@ -38,19 +38,19 @@ func (l layout) formatTable(rows []row) string {
 
 // labelWithText returns a padded label with its text.
 func (l layout) labelWithText(label, text string) string {
-	if l.Columns-len(label) < leastRoom && strings.TrimSpace(label) != "" {
-		return strings.TrimRight(label, " ") + "\n" + strings.Repeat(" ", belowLabel) + l.Wrap(text, belowLabel)
+	if l.Columns-len(label) < minTextWidth && strings.TrimSpace(label) != "" {
+		return strings.TrimRight(label, " ") + "\n" + strings.Repeat(" ", belowLabelIndent) + l.Wrap(text, belowLabelIndent)
 	}
 	return label + l.Wrap(text, len(label))
 }
 
-// labelled splits an indented line after its last gap of two spaces, or else after its number or its indentation.
-var labelled = regexp.MustCompile(`^( +\S.*  +| +\d\. | +)(\S.*)$`)
+// labelledLine splits an indented line after its last gap of two spaces, or else after its number or its indentation.
+var labelledLine = regexp.MustCompile(`^( +\S.*  +| +\d\. | +)(\S.*)$`)
 
 func (l layout) formatFlags(flags *pflag.FlagSet) string {
 	var lines []string
 	for line := range strings.SplitSeq(flags.FlagUsages(), "\n") {
-		if m := labelled.FindStringSubmatch(line); m != nil {
+		if m := labelledLine.FindStringSubmatch(line); m != nil {
 			lines = append(lines, l.labelWithText(m[1], m[2]))
 		}
 	}
@@ -63,7 +63,7 @@ func (l layout) wrapProse(text string) string {
 	var rows []row
 	for line := range strings.SplitSeq(strings.Trim(text, "\n"), "\n") {
 		next := row{text: line}
-		if m := labelled.FindStringSubmatch(line); m != nil {
+		if m := labelledLine.FindStringSubmatch(line); m != nil {
 			next = row{m[1], m[2]}
 		}
 		if n := len(rows); n > 0 && next.continues(rows[n-1]) {
@@ -75,7 +75,7 @@ func (l layout) wrapProse(text string) string {
 
 	var lines []string
 	for _, r := range rows {
-		if r.isTyped() {
+		if r.isCopyable() {
 			lines = append(lines, r.label+r.text)
 		} else {
 			lines = append(lines, l.labelWithText(r.label, r.text))
@@ -94,10 +94,10 @@ func (r row) continues(above row) bool {
 	return len(r.label) > 2 && strings.TrimSpace(r.label) == ""
 }
 
-// typed matches what people copy from a row without a label: a command, or a comment for a file.
-var typed = regexp.MustCompile(`^(#|echo |source |hlctl )`)
+// copyableLine matches what people copy from a row without a label: a command, or a comment for a file.
+var copyableLine = regexp.MustCompile(`^(#|echo |source |hlctl )`)
 
-func (r row) isTyped() bool { return r.label == "  " && typed.MatchString(r.text) }
+func (r row) isCopyable() bool { return r.label == "  " && copyableLine.MatchString(r.text) }
 
 // formatExamples returns the commands as they are. If a comment does not fit beside its command, all comments go above.
 func (l layout) formatExamples(text string) string {

@@ -98,7 +98,7 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	if err != nil {
 		return fmt.Errorf("%w\n  choose another port with --port", err)
 	}
-	door := newDoor(listener.Addr().String(), web.New(ctx, pages))
+	door := newSessionGuard(listener.Addr().String(), web.New(ctx, pages))
 	server := &http.Server{Handler: door, ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 

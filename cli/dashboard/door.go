@@ -20,7 +20,7 @@ type sessionGuard struct {
 	session     string // the cookie's value
 }
 
-func newDoor(host string, next http.Handler) *sessionGuard {
+func newSessionGuard(host string, next http.Handler) *sessionGuard {
 	return &sessionGuard{host: host, next: next, token: rand.Text(), once: rand.Text(), session: rand.Text()}
 }
 

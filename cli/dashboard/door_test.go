@@ -9,7 +9,7 @@ import (
 
 func TestDashboardAdmitsOnlyItsOwnSession(t *testing.T) {
 	const host = "127.0.0.1:8480"
-	d := newDoor(host, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("pages")) }))
+	d := newSessionGuard(host, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("pages")) }))
 	ask := func(url string, headers ...string) *httptest.ResponseRecorder {
 		r := httptest.NewRequest(http.MethodGet, url, nil)
 		for i := 0; i < len(headers); i += 2 {

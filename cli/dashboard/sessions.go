@@ -47,7 +47,7 @@ func printInvitation(ctx context.Context, env *command.Env, role, name string) e
 			fmt.Fprint(env.Out, qrCode(resp.GetUrl()))
 		}
 		env.Printf("%s\nThis link works once and expires on %s.\nIt gives the browser access as %s.\nTo revoke the access: hlctl dashboard revoke %s\n",
-			resp.GetUrl(), terminal.Day(terminal.Time(resp.GetStatus().GetExpires()), true), role, resp.GetStatus().GetId())
+			resp.GetUrl(), terminal.FormatDate(terminal.Time(resp.GetStatus().GetExpires()), true), role, resp.GetStatus().GetId())
 	})
 }
 
@@ -86,10 +86,10 @@ func showSessions(env *command.Env, sessions []*controllerv1.SessionStatus) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(s.GetId()), terminal.Plain(s.GetName()), terminal.Plain(s.GetRole()), state,
-			terminal.Plain(terminal.Day(terminal.Time(s.GetExpires()), true)), terminal.Plain(s.GetBy()),
+			terminal.Plain(terminal.FormatDate(terminal.Time(s.GetExpires()), true)), terminal.Plain(s.GetBy()),
 		})
 	}
-	env.Table([]string{"ID", "NAME", "ROLE", "STATE", "EXPIRES", "BY"}, rows)
+	env.PrintTable([]string{"ID", "NAME", "ROLE", "STATE", "EXPIRES", "BY"}, rows)
 }
 
 func revokeCommand(env *command.Env) *cobra.Command {

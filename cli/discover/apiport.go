@@ -31,9 +31,9 @@ const (
 // dialer is the type of net.Dialer.DialContext.
 type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Listening returns the addresses that answer on port 6443, in their order. It only connects and starts a TLS
+// ProbeAPIPort returns the addresses that answer on port 6443, in their order. It only connects and starts a TLS
 // handshake, and does not trust the certificate that it gets.
-func Listening(ctx context.Context, addresses []netip.Addr) []Answer {
+func ProbeAPIPort(ctx context.Context, addresses []netip.Addr) []Answer {
 	return probeAddresses(ctx, (&net.Dialer{}).DialContext, addresses)
 }
 

@@ -149,7 +149,7 @@ func TestInspectParsesRecordedProxmoxOutput(t *testing.T) {
 }
 
 // Every configuration that a real qm wrote has CPUs and memory. One has an impossible number of cores, which must not go into a Spec.
-func TestConfigurationsOfTheRealProgramAreRead(t *testing.T) {
+func TestRecordedVMConfigsAreParsed(t *testing.T) {
 	seen := 0
 	for name, r := range records(t) {
 		if r.After.Conf == "" || !strings.Contains(r.After.Conf, "smbios1") {
@@ -259,24 +259,24 @@ func guestAPI(organization string) func(net.Conn) {
 }
 
 // recordingConn records the bytes that the server receives.
-type heard struct {
+type recordingConn struct {
 	net.Conn
-	said *bytes.Buffer
+	received *bytes.Buffer
 }
 
-func (h heard) Read(p []byte) (int, error) {
+func (h recordingConn) Read(p []byte) (int, error) {
 	n, err := h.Conn.Read(p)
-	h.said.Write(p[:n])
+	h.received.Write(p[:n])
 	return n, err
 }
 
 // The probe finds out that something answers in a guest, and sends nothing but the TLS hello.
 func TestAPIProbeSendsOnlyATLSHello(t *testing.T) {
 	at := func(s string) netip.Addr { return netip.MustParseAddr(s) }
-	silent := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
+	unresponsive := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }
 	synctest.Test(t, func(t *testing.T) {
 		servers := map[string]func(net.Conn){
-			"192.0.2.1:6443": guestAPI("k3s"), "192.0.2.2:6443": guestAPI("someone"), "192.0.2.3:6443": silent,
+			"192.0.2.1:6443": guestAPI("k3s"), "192.0.2.2:6443": guestAPI("someone"), "192.0.2.3:6443": unresponsive,
 			"192.0.2.4:6443": func(c net.Conn) { _, _ = io.WriteString(c, "SSH-2.0-x\r\n"); _ = c.Close() },
 		}
 		said := map[string]*bytes.Buffer{}
@@ -293,7 +293,7 @@ func TestAPIProbeSendsOnlyATLSHello(t *testing.T) {
 			said[address] = all
 			go func() {
 				defer func() { _ = theirs.Close() }()
-				serve(heard{theirs, all})
+				serve(recordingConn{theirs, all})
 			}()
 			return ours, nil
 		}
@@ -346,7 +346,7 @@ func TestOpenVSwitchAndVNetsAreBridges(t *testing.T) {
 	}
 }
 
-func TestWithoutTheKernelOnlyActiveBridgesCountAndDHCPIsNamed(t *testing.T) {
+func TestNetworksFromConfigAloneSkipInactiveBridgesAndNameDHCP(t *testing.T) {
 	out := outputs{vnets: []byte(`[]`), network: []byte(`[{"iface":"vmbr0","type":"bridge","active":1,"method":"dhcp"},{"iface":"vmbr1","type":"bridge","cidr":"192.0.2.5/24"}]`)}
 	h := Host{Observation: &homelabv1.Observation{}}
 	want := []string{"bridge vmbr0 gets its address by DHCP, which only --from-hosts can read", "bridge vmbr1 is configured, but not active"}

@@ -38,7 +38,7 @@ func describeVM(r resource, c *parse.Config, seen map[string]netip.Addr) *homela
 
 	vm := &homelabv1.VirtualMachine{
 		Vmid: int32(r.VMID), Name: Sanitize(cmp.Or(c.Name(), r.Name)), Uuid: c.UUID(), Mark: replaceUnprintable(c.Mark()),
-		Template: c.Template(), HalfBuilt: c.HalfBuilt() || c.CloneBegun(), Onboot: c.OnBoot(),
+		Template: c.IsTemplate(), HalfBuilt: c.HalfBuilt() || c.CloneBegun(), Onboot: c.OnBoot(),
 		Cpus: int32(number(c.CPUs()).inRangeOrZero(4096)), MemoryBytes: number(c.MemoryBytes()).inRangeOrZero(maxBytes),
 		Hardware: hardware.Of(int32(r.VMID), c), Readable: fact.Yes(""),
 	}

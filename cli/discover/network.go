@@ -162,7 +162,7 @@ func isReachableAddress(a netip.Addr) bool {
 // appendNets appends a host's addresses in the IPv4 networks that are usable for guests.
 func appendNets(all []*homelabv1.HostNetwork, vlan int, addresses []netip.Prefix, gateway netip.Addr) []*homelabv1.HostNetwork {
 	for _, p := range addresses {
-		if !bridge.TakesGuests(p) {
+		if !bridge.IsGuestSubnet(p) {
 			continue
 		}
 		n := &homelabv1.HostNetwork{Address: p.String(), Vlan: int32(vlan)}

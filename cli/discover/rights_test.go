@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// answers is an API that knows some paths.
-type answers map[topic]any
+// fakeAPI is an API that knows some paths.
+type fakeAPI map[topic]any
 
-func (a answers) Get(_ context.Context, path string) ([]byte, error) {
+func (a fakeAPI) Get(_ context.Context, path string) ([]byte, error) {
 	return json.Marshal(a[topic(path)])
 }
 
@@ -37,7 +37,7 @@ func TestListIsCompleteOnlyIfNoPathHidesAnything(t *testing.T) {
 	} {
 		granted := rights{"/": auditor, "/access": auditor, "/vms": auditor, "/storage": auditor, "/sdn": auditor}
 		maps.Copy(granted, c.changed)
-		got, err := checkRights(t.Context(), apiSource{answers{permissions: granted, acl: []map[string]string{{"path": c.acl}}}})
+		got, err := checkRights(t.Context(), apiSource{fakeAPI{permissions: granted, acl: []map[string]string{{"path": c.acl}}}})
 		if err != nil {
 			t.Fatalf("%s: checkRights: %v", c.what, err)
 		}
@@ -46,7 +46,7 @@ func TestListIsCompleteOnlyIfNoPathHidesAnything(t *testing.T) {
 		}
 	}
 
-	if _, err := ClusterByAPI(t.Context(), answers{permissions: rights{"/vms": auditor}}); !errors.Is(err, ErrNoRights) {
+	if _, err := ClusterByAPI(t.Context(), fakeAPI{permissions: rights{"/vms": auditor}}); !errors.Is(err, ErrNoRights) {
 		t.Errorf("without Sys.Audit: %v", err)
 	}
 }

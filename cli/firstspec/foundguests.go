@@ -34,11 +34,11 @@ func (w *specText) putFoundGuests(f *Found, before string) {
 		}
 	}
 
-	entries, left, err := f.guestEntries(before)
+	entries, skipped, err := f.guestEntries(before)
 	if err != nil {
-		left = append(left, "all VMs: "+discover.Sanitize(err.Error()))
+		skipped = append(skipped, "all VMs: "+discover.Sanitize(err.Error()))
 	}
-	for _, one := range left {
+	for _, one := range skipped {
 		w.putNested(1, "skipped: "+one)
 	}
 	for line := range strings.Lines(entries) {
@@ -47,22 +47,22 @@ func (w *specText) putFoundGuests(f *Found, before string) {
 }
 
 // guestEntries returns the VMs that were found as guests for a Spec. skipped names the other VMs, with the reasons. f may be nil.
-func (f *Found) guestEntries(text string) (entries string, left []string, err error) {
+func (f *Found) guestEntries(text string) (entries string, skipped []string, err error) {
 	var cluster discover.Cluster
 	for _, h := range f.List() {
 		cluster.Hosts = append(cluster.Hosts, h.Host)
 	}
-	from := importer.OfCluster(&cluster)
+	from := importer.ClusterInventory(&cluster)
 	file := importer.File{Name: "this file", Text: []byte(text)}
-	vms, left, err := importer.Choose(from, nil, 0, "")
+	vms, skipped, err := importer.ChooseVMs(from, nil, 0, "")
 	if err != nil || len(vms) == 0 {
-		return "", left, err
+		return "", skipped, err
 	}
 
 	file.Spec, _ = spec.Parse(file.Name, file.Text) // hlctl validate reports its faults
 	im, err := importer.Make(file, from, vms)
 	if err != nil {
-		return "", left, err
+		return "", skipped, err
 	}
 
 	for _, g := range im.Guests {
@@ -77,7 +77,7 @@ func (f *Found) guestEntries(text string) (entries string, left []string, err er
 	}
 
 	entries, err = im.Entries()
-	return entries, left, err
+	return entries, skipped, err
 }
 
 // GuestAddresses returns the addresses of guests that may be probed on the port of the Kubernetes API. The hosts'
@@ -119,8 +119,8 @@ func (f *Found) ownerSuffix(a netip.Addr) string {
 	return ""
 }
 
-// Answering describes an answer on port 6443.
-func (f *Found) Answering(a discover.Answer) string {
+// DescribeAnswer describes an answer on port 6443.
+func (f *Found) DescribeAnswer(a discover.Answer) string {
 	what := "an unknown service responds on"
 	if a.K3s {
 		what = "a k3s API responds on"

@@ -146,7 +146,7 @@ func (f *Found) hasSingleDefaultRoute() bool {
 }
 
 // markExplicitNetworks marks the networks that the Spec needs, and counts them. nics is how many the .env file gives a guest.
-func (f *Found) markExplicitNetworks(nics int) (stated int) {
+func (f *Found) markExplicitNetworks(nics int) (explicit int) {
 	for _, h := range f.Hosts {
 		for _, vm := range h.GetVms() {
 			for _, nic := range vm.GetHardware().GetNics() {
@@ -161,10 +161,10 @@ func (f *Found) markExplicitNetworks(nics int) (stated int) {
 		n := &f.networks[i]
 		if forNewGuests := n.subnet.IsValid() && i < nics; n.explicit || forNewGuests {
 			n.explicit = true
-			stated++
+			explicit++
 		}
 	}
-	return stated
+	return explicit
 }
 
 // unclearBridges returns the bridges of a host that its addresses do not make clear.
@@ -253,7 +253,7 @@ func networkNameForNIC(nic int) string {
 }
 
 // putNetworks writes the networks, and returns how many of them are not comments.
-func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (stated int) {
+func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (explicit int) {
 	nics := 1
 	for _, h := range hosts {
 		nics = max(nics, len(h.bridges))
@@ -266,13 +266,13 @@ func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (stated int
 	d.recordUse("CLOUD_IP_CONFIG", isDHCP || fullyRead)
 	if f != nil {
 		f.arrangeNetworks(d, hosts)
-		stated = f.markExplicitNetworks(nics)
+		explicit = f.markExplicitNetworks(nics)
 	}
 
 	w.put(0, true, "networks:", "")
 	var others []foundNetwork
 	switch {
-	case stated > 0:
+	case explicit > 0:
 		lan := f.networks[0]
 		lan.note = cmp.Or(lan.note, lan.bridgesText())
 		others = f.networks[1:]
@@ -294,7 +294,7 @@ func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (stated int
 		w.put(1, false, networkNameForNIC(i)+": {subnet: 198.51.100.0/24}", fmt.Sprintf("fill in: the network of a guest's NIC %d", i+1))
 	}
 	w.endSection()
-	return max(stated, 1)
+	return max(explicit, 1)
 }
 
 // staticSubnet parses the subnet and gateway of a Proxmox ipconfig0. Both are zero for DHCP.

@@ -47,7 +47,7 @@ func clusterFor(hosts []*Host) newCluster {
 		places += int(guests)
 		able++
 		c.cpus = min(c.cpus, cmp.Or(int(h.GetCpus()), c.cpus))
-		if disks := storagerule.Roomiest(storagerule.ForDisks(h.Observation)); disks != nil {
+		if disks := storagerule.WithMostFreeSpace(storagerule.ForDisks(h.Observation)); disks != nil {
 			c.disk = min(c.disk, max(disks.GetFreeBytes()/guests/spec.SmallDisk, 1)*spec.SmallDisk)
 			if disks.GetFreeBytes()/guests >= ampleSpace {
 				ample++
@@ -84,16 +84,16 @@ func (h *Host) freeMemory() int64 {
 	}
 
 	const leastOfProxmox = spec.GiB // the rest of the used memory may be that of containers
-	return h.GetMemoryBytes() - space.Reserve(h.GetMemoryBytes(), &use) - max(vms, h.GetMemoryUsedBytes()-leastOfProxmox)
+	return h.GetMemoryBytes() - space.ReservedMemory(h.GetMemoryBytes(), &use) - max(vms, h.GetMemoryUsedBytes()-leastOfProxmox)
 }
 
 // cannotReassignDisks reports whether a data disk would prevent the recreation of a guest on the host.
 func (h *Host) cannotReassignDisks() bool {
-	disks := storagerule.Roomiest(storagerule.ForDisks(h.Observation))
-	return disks != nil && !parse.StorageConfig{Type: disks.GetType()}.Renames()
+	disks := storagerule.WithMostFreeSpace(storagerule.ForDisks(h.Observation))
+	return disks != nil && !parse.StorageConfig{Type: disks.GetType()}.SupportsRename()
 }
 
-func (w *specText) newCluster(d *Dotenv, hosts []*Host) {
+func (w *specText) putNewCluster(d *Dotenv, hosts []*Host) {
 	c := clusterFor(hosts)
 	serverDisk := c.disk
 	if c.cpus == spec.DefaultCPUs && c.memory == spec.DefaultMemory && c.disk >= spec.DefaultDisk {

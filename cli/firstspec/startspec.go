@@ -24,7 +24,7 @@ import (
 const SchemaFile = "homelab.schema.json"
 
 // pythonToolNameTemplate is the default template for the names of VMs in the earlier Python tool.
-const predecessorNames = "k3s-vm-{node}"
+const pythonToolNameTemplate = "k3s-vm-{node}"
 
 // Only these keys and forms of a .env file go into the Spec. Nothing else is shown, not even in an error, because
 // it may be a secret on the wrong line.
@@ -46,8 +46,8 @@ var (
 
 func isKnown(key string) bool { return EnvIndexed.MatchString(key) || slices.Contains(EnvSingle, key) }
 
-// Unknown returns the number of unknown keys. Their names are not shown.
-func (d *Dotenv) Unknown() int {
+// CountUnknownKeys returns the number of unknown keys. Their names are not shown.
+func (d *Dotenv) CountUnknownKeys() int {
 	n := 0
 	for key := range d.Values {
 		if !isKnown(key) {
@@ -57,8 +57,8 @@ func (d *Dotenv) Unknown() int {
 	return n
 }
 
-// Dropped returns the known keys whose values Make did not use, or used only in part.
-func (d *Dotenv) Dropped() []string {
+// UnusedKeys returns the known keys whose values Make did not use, or used only in part.
+func (d *Dotenv) UnusedKeys() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.Values)), func(key string) bool {
 		return d.used[key] || d.Values[key] == "" || !isKnown(key)
 	})
@@ -71,8 +71,8 @@ func (d *Dotenv) recordUse(key string, used bool) {
 	}
 }
 
-// Understood reports whether the file has a value for any known key.
-func (d *Dotenv) Understood() bool {
+// HasKnownKey reports whether the file has a value for any known key.
+func (d *Dotenv) HasKnownKey() bool {
 	for key, value := range d.Values {
 		if value != "" && isKnown(key) {
 			return true
@@ -343,7 +343,7 @@ func (w *specText) putGuests(d *Dotenv, hosts []EnvHost, f *Found) {
 	w.put(0, true, "guests:", "")
 	seen := w.putEnvGuests(d, hosts, f)
 	if len(hosts) == 0 {
-		w.newCluster(d, f.List())
+		w.putNewCluster(d, f.List())
 		seen["server"] = true
 		seen["worker"] = true
 	}
@@ -372,7 +372,7 @@ func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string
 	names := d.Values["VM_NAME_TEMPLATE"]
 	from := "VM_NAME_TEMPLATE"
 	if names == "" {
-		names = predecessorNames
+		names = pythonToolNameTemplate
 		from = "the default of the earlier Python tool"
 	}
 
@@ -381,7 +381,7 @@ func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string
 		name := strings.ReplaceAll(names, "{node}", h.Name)
 		note := from
 		if !spec.IsName(name) || seen[name] {
-			name = strings.ReplaceAll(predecessorNames, "{node}", h.Name)
+			name = strings.ReplaceAll(pythonToolNameTemplate, "{node}", h.Name)
 			note = "VM_NAME_TEMPLATE has an unexpected form; fill in: a name"
 		}
 		d.recordUse("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
@@ -474,7 +474,7 @@ func (w *specText) putExistingCluster(d *Dotenv, user string, f *Found) {
 	w.commented = true
 	w.put(0, true, "k3s:", "")
 	for _, a := range answers {
-		w.putNested(1, f.Answering(a))
+		w.putNested(1, f.DescribeAnswer(a))
 	}
 
 	server, err := netip.ParseAddr(text)

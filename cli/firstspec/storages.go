@@ -20,7 +20,7 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 		{name: "disks", env: "IMG_STORAGE", suitable: storagerule.AllowsDisks, candidates: storagerule.ForDisks(h.Observation)},
 		{name: "images", env: "STORAGE", suitable: storagerule.IsFolder, candidates: storagerule.ForImages(h.Observation)},
 	} {
-		chosen := storagerule.Roomiest(kind.candidates)
+		chosen := storagerule.WithMostFreeSpace(kind.candidates)
 		from := ""
 		for _, s := range h.GetStorages() {
 			named := e != nil && d.Values[e.key(kind.env)] == s.GetName()
@@ -47,10 +47,10 @@ func (h *Host) storageRemarks() (remarks []string) {
 	switch disks := storagerule.ForDisks(h.Observation); {
 	case len(disks) == 0:
 		remarks = append(remarks, "the host has no active storage for VM disks (content type images)")
-	case storagerule.Roomiest(disks) == nil:
+	case storagerule.WithMostFreeSpace(disks) == nil:
 		remarks = append(remarks, "the storage for VM disks is not active; activate it, or set storage: {disks: NAME}")
 	}
-	if storagerule.Roomiest(storagerule.ForImages(h.Observation)) == nil {
+	if storagerule.WithMostFreeSpace(storagerule.ForImages(h.Observation)) == nil {
 		remarks = append(remarks, "the host has no active directory storage")
 	}
 	return remarks

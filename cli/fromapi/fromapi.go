@@ -78,8 +78,8 @@ type Result struct {
 	IP   netip.Addr
 }
 
-// Partial reports whether a node was skipped, or the token cannot see everything.
-func (r *Result) Partial() bool { return len(r.Skipped) > 0 || r.Hidden != discover.Hidden{} }
+// IsPartial reports whether a node was skipped, or the token cannot see everything.
+func (r *Result) IsPartial() bool { return len(r.Skipped) > 0 || r.Hidden != discover.Hidden{} }
 
 // Read reads the cluster, and prints what it could not read. login is for the fallback.
 func (f *Flags) Read(ctx context.Context, env *command.Env, login remote.Options) (*Result, error) {

@@ -195,7 +195,7 @@ func (o *hostsAdd) checkArgs(targets []string) (err error) {
 	if err := o.etcd.check(o.wantController); err != nil {
 		return err
 	}
-	o.wanted, err = onhost.Want(o.from, o.checksum)
+	o.wanted, err = onhost.SelectPackage(o.from, o.checksum)
 	return err
 }
 
@@ -305,7 +305,7 @@ func (h *addedHost) finishStep(word, text string, changed bool, took time.Durati
 		return
 	}
 	if changed || word == "looked" {
-		h.env.Printf("%s  %-10s  %6s  %s\n", h.name, word, show.Brief(took), text)
+		h.env.Printf("%s  %-10s  %6s  %s\n", h.name, word, show.ShortDuration(took), text)
 	}
 	for _, w := range h.pendingWarnings {
 		h.env.Printf("%s %s: %s\n", h.env.Paint(terminal.Yellow, "!"), h.name, w)
@@ -339,9 +339,9 @@ func (h *addedHost) reportResult(err error) {
 		d.Error = err.Error()
 	case h.env.Format != "table":
 	case d.Result == "unchanged":
-		h.env.Printf("%s is already installed, enrolled and online, nothing to do.  (%s)\n", h.name, show.Brief(took))
+		h.env.Printf("%s is already installed, enrolled and online, nothing to do.  (%s)\n", h.name, show.ShortDuration(took))
 	default:
-		h.env.Printf("%s is online.  (%s)\n", h.name, show.Brief(took))
+		h.env.Printf("%s is online.  (%s)\n", h.name, show.ShortDuration(took))
 	}
 }
 

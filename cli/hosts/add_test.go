@@ -20,12 +20,12 @@ import (
 )
 
 // addRig has hlctl, a package, and a fleet whose controller answers.
-type adder struct {
+type addRig struct {
 	*hostsRig
 	sum string // of the package
 }
 
-func newAdder(t *testing.T) *adder {
+func newAddRig(t *testing.T) *addRig {
 	r := newHostsRig(t)
 	r.Registry = clitest.NewRegistry(t, r.CA)
 	if err := os.Mkdir(r.Path("dist"), 0o700); err != nil {
@@ -33,34 +33,34 @@ func newAdder(t *testing.T) *adder {
 	}
 	r.Write("dist/homelab_1.2.3_amd64.deb", onhosttest.Deb("1.2.3"))
 	r.Write("dist/homelab_1.2.3_arm64.deb", "!<arch>\nanother")
-	return &adder{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
+	return &addRig{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
 }
 
 // newAddRigWithHost returns an addRig, and an empty host whose host key is known.
-func newAdderWithHost(t *testing.T) (*adder, *onhosttest.Host) {
-	a := newAdder(t)
-	h := a.Host("pve1")
-	h.Know(t, a.Dir)
+func newAddRigWithHost(t *testing.T) (*addRig, *onhosttest.Host) {
+	a := newAddRig(t)
+	h := a.StartHost("pve1")
+	h.AddToKnownHosts(t, a.Dir)
 	return a, h
 }
 
 // add runs hosts add for a host, with more arguments.
-func (a *adder) add(h *onhosttest.Host, args ...string) clitest.Result {
+func (a *addRig) add(h *onhosttest.Host, args ...string) clitest.Result {
 	a.T.Helper()
 	got := a.Run(append([]string{"hosts", "add", "--from", "dist", "--checksum", a.sum, "--ssh-config", "none", "--identity", a.Path(".ssh/id_ed25519"), h.Target()}, args...)...)
-	return clitest.Result{Code: got.Code, Out: clitest.Masked(h, got.Out), Err: clitest.Masked(h, got.Err)}
+	return clitest.Result{Code: got.Code, Out: clitest.MaskAddress(h, got.Out), Err: clitest.MaskAddress(h, got.Err)}
 }
 
 var firstTime = []string{
 	"mkdir -p -m 755 /var/cache/homelab",
 	"put /var/cache/homelab/homelab_1.2.3_amd64.deb 0644",
-	"dpkg --install " + onhost.KeptAt("1.2.3"),
+	"dpkg --install " + onhost.PackagePath("1.2.3"),
 	"/usr/sbin/hl-agent enrol --controller 192.0.2.10:8402 --token -",
 	"systemctl enable --now hl-agent.service",
 }
 
 func TestAddIsIdempotent(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	got := a.add(h)
 	want := `pve1  looked       0.0 s  Proxmox VE 9.2.11, homelab is not installed
 pve1  installed    0.0 s  homelab 1.2.3
@@ -72,7 +72,7 @@ pve1 is online.  (0.0 s)
 	if diff := cmp.Diff(clitest.Result{Out: want}, got); diff != "" {
 		t.Fatalf("first add (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff(firstTime, h.Ran()); diff != "" {
+	if diff := cmp.Diff(firstTime, h.TakeMutatingCalls()); diff != "" {
 		t.Errorf("commands (-want +got):\n%s", diff)
 	}
 
@@ -85,8 +85,8 @@ pve1 is already installed, enrolled and online, nothing to do.  (0.0 s)
 		t.Errorf("second add (-want +got):\n%s", diff)
 	}
 	wantUnchanged(t, h, before)
-	if len(a.Registry.Made) != 1 {
-		t.Errorf("tokens = %v, want 1", len(a.Registry.Made))
+	if len(a.Registry.CreatedTokens) != 1 {
+		t.Errorf("tokens = %v, want 1", len(a.Registry.CreatedTokens))
 	}
 
 	var docs []addedDoc
@@ -108,44 +108,44 @@ pve1 is already installed, enrolled and online, nothing to do.  (0.0 s)
 }
 
 func TestAddRunsNothingWithAnUnverifiedHostKey(t *testing.T) {
-	a := newAdder(t)
-	h := a.Host("pve1")
+	a := newAddRig(t)
+	h := a.StartHost("pve1")
 	clitest.Fails(t, a.add(h), "and hlctl cannot prompt without a terminal", "--host-key SHA256:")
 
 	known := a.Path(".ssh/known_hosts")
-	h.Know(t, a.Dir)
+	h.AddToKnownHosts(t, a.Dir)
 	data, err := os.ReadFile(known)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, key, _ := strings.Cut(string(data), " ")
-	otherKey := remotetest.Line(remotetest.NewKey(t).PublicKey())
+	otherKey := remotetest.AuthorizedKeyLine(remotetest.NewKey(t).PublicKey())
 	changed := strings.Replace(string(data), strings.TrimSpace(key), strings.TrimSpace(otherKey), 1)
 	if err := os.WriteFile(known, []byte(changed), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	clitest.Fails(t, a.add(h, "--host-key", remotetest.Print(h.HostKey()), "--replace"), "has CHANGED", "ssh-keygen -f")
-	if len(h.Calls)+len(h.Logins)+len(a.Registry.Made) > 0 {
-		t.Errorf("got calls %v, logins %v and %d tokens, want none", h.Calls, h.Logins, len(a.Registry.Made))
+	clitest.Fails(t, a.add(h, "--host-key", remotetest.Fingerprint(h.HostKey()), "--replace"), "has CHANGED", "ssh-keygen -f")
+	if len(h.Calls)+len(h.Logins)+len(a.Registry.CreatedTokens) > 0 {
+		t.Errorf("got calls %v, logins %v and %d tokens, want none", h.Calls, h.Logins, len(a.Registry.CreatedTokens))
 	}
 
 	// Once the host key is no longer in known_hosts, its fingerprint is enough.
 	if err := os.Remove(known); err != nil {
 		t.Fatal(err)
 	}
-	clitest.Succeeds(t, a.add(h, "--host-key", remotetest.Print(h.HostKey())))
+	clitest.Succeeds(t, a.add(h, "--host-key", remotetest.Fingerprint(h.HostKey())))
 }
 
-func TestOnATerminalAnUnknownHostKeyIsAskedAbout(t *testing.T) {
-	a := newAdder(t)
-	h := a.Host("pve1")
+func TestAddAsksAboutAnUnknownHostKeyOnATerminal(t *testing.T) {
+	a := newAddRig(t)
+	h := a.StartHost("pve1")
 	terminal := func(env *command.Env) { env.InIsTerm = true }
 	args := []string{"hosts", "add", "--from", "dist", "--checksum", a.sum, "--ssh-config", "none", "--identity", a.Path(".ssh/id_ed25519"), h.Target()}
 
 	for _, answer := range []string{"\n", "n\n", "yep\n"} {
 		got := a.RunWith(t.Context(), strings.NewReader(answer), terminal, args...)
-		clitest.Fails(t, got, remotetest.Print(h.HostKey()), "nothing was sent to it")
+		clitest.Fails(t, got, remotetest.Fingerprint(h.HostKey()), "nothing was sent to it")
 		if len(h.Calls)+len(h.Logins) > 0 {
 			t.Errorf("answer %q: got calls %v and logins %v, want none", answer, h.Calls, h.Logins)
 		}
@@ -179,11 +179,11 @@ func TestAddRefusesAnUnsuitableHost(t *testing.T) {
 		"no name":         {func(h *onhosttest.Host) { h.Hostname = "PVE_1" }, nil, "--name NAME"},
 		"not its address": {func(*onhosttest.Host) {}, []string{"--address", "192.0.2.7"}, "192.0.2.7 is not an address of the host, which has 127.0.0.1, 10.9.9.9"},
 		"another fleet's": {func(h *onhosttest.Host) {
-			ca, err := pki.NewCA("elsewhere", 1e12, clitest.Noon)
+			ca, err := pki.NewCA("elsewhere", 1e12, clitest.StartTime)
 			if err != nil {
 				panic(err)
 			}
-			pair, err := ca.Issue(pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, 1e12, clitest.Noon)
+			pair, err := ca.Issue(pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, 1e12, clitest.StartTime)
 			if err != nil {
 				panic(err)
 			}
@@ -193,20 +193,20 @@ func TestAddRefusesAnUnsuitableHost(t *testing.T) {
 		"another name": {func(h *onhosttest.Host) { h.Files[onhost.AgentConfig] = "name: old\n" }, []string{"--name", "new"}, "the name cannot change"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, h := newAdderWithHost(t)
+			a, h := newAddRigWithHost(t)
 			c.change(h)
 			before := maps.Clone(h.Files)
 			clitest.Fails(t, a.add(h, c.args...), c.says)
 			wantUnchanged(t, h, before)
-			if len(a.Registry.Made) != 0 {
-				t.Errorf("tokens = %v, want 0", len(a.Registry.Made))
+			if len(a.Registry.CreatedTokens) != 0 {
+				t.Errorf("tokens = %v, want 0", len(a.Registry.CreatedTokens))
 			}
 		})
 	}
 }
 
 func TestAddRefusesAPackageWithAWrongChecksum(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	a.Write("dist/homelab_1.2.3_amd64.deb", "!<arch>\nsomething else")
 	clitest.Fails(t, a.add(h), "no package in dist has the checksum "+a.sum)
 	if len(h.Calls) > 0 {
@@ -215,7 +215,7 @@ func TestAddRefusesAPackageWithAWrongChecksum(t *testing.T) {
 }
 
 func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	h.Fails["/usr/sbin/hl-agent enrol"] = "hl-agent: enrol at 192.0.2.10:8402: connection refused"
 	got := a.add(h)
 	clitest.Fails(t, got, "connection refused", "hlctl hosts add root@HOST")
@@ -224,12 +224,12 @@ func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
 	again := a.add(h)
 	clitest.Succeeds(t, again)
 
-	texts := a.Registry.Texts()
+	texts := a.Registry.TokenTexts()
 	if len(texts) != 2 {
 		t.Fatalf("tokens = %d, want 2", len(texts))
 	}
 	for _, text := range texts {
-		for what, is := range map[string]string{"the host's arguments and files": h.Everything(), "what is shown": got.Out + got.Err + again.Out + again.Err} {
+		for what, is := range map[string]string{"the host's arguments and files": h.DumpCallsAndFiles(), "what is shown": got.Out + got.Err + again.Out + again.Err} {
 			if strings.Contains(is, strings.TrimPrefix(text, "hl1_")) {
 				t.Errorf("a token is in %s", what)
 			}
@@ -243,26 +243,26 @@ func TestAddResumesAfterAnInterruption(t *testing.T) {
 		"hostname", "put /var/cache/homelab/homelab_1.2.3_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
 	} {
 		t.Run(strings.SplitN(at, "\n", 2)[0], func(t *testing.T) {
-			a, h := newAdderWithHost(t)
-			h.CutAt = at
+			a, h := newAddRigWithHost(t)
+			h.DisconnectAt = at
 			clitest.Fails(t, a.add(h))
 
 			h.Lock()
-			h.CutAt = ""
+			h.DisconnectAt = ""
 			key := h.Files["/var/lib/hl-agent/agent.key"]
 			h.Unlock()
 			clitest.Succeeds(t, a.add(h), "pve1  looked")
 			if h.Daemon(onhost.AgentService).Version == "" {
 				t.Error("the agent does not run, want it online")
 			}
-			if n := len(a.Registry.Held(pki.RoleAgent, "pve1")); n != 1 {
+			if n := len(a.Registry.ValidCertificates(pki.RoleAgent, "pve1")); n != 1 {
 				t.Errorf("valid certificates = %v, want 1", n)
 			}
 			if key != "" && h.Files["/var/lib/hl-agent/agent.key"] != key {
 				t.Error("the key is another one")
 			}
 
-			h.Ran()
+			h.TakeMutatingCalls()
 			clitest.Succeeds(t, a.add(h))
 			wantNothingRan(t, h)
 		})
@@ -270,22 +270,22 @@ func TestAddResumesAfterAnInterruption(t *testing.T) {
 }
 
 func TestAddNeedsReplaceForANameInUse(t *testing.T) {
-	a := newAdder(t)
-	old := a.Host("pve1")
-	old.Know(t, a.Dir)
+	a := newAddRig(t)
+	old := a.StartHost("pve1")
+	old.AddToKnownHosts(t, a.Dir)
 	clitest.Succeeds(t, a.add(old))
 
 	// This is another machine with the same hostname and address, or the same machine reinstalled. A host whose enrolment was
 	// interrupted would have a key.
-	h := a.Host("pve1")
-	h.Know(t, a.Dir)
+	h := a.StartHost("pve1")
+	h.AddToKnownHosts(t, a.Dir)
 	clitest.Fails(t, a.add(h), "hlctl hosts add root@HOST --replace")
 
 	// A key is not enough while the old host answers.
 	h.Files[onhost.AgentKey] = old.Files[onhost.AgentKey]
 	clitest.Fails(t, a.add(h), "--replace")
 	clitest.Succeeds(t, a.add(h, "--replace"), "its old certificate is revoked")
-	if n := len(a.Registry.Held(pki.RoleAgent, "pve1")); n != 1 {
+	if n := len(a.Registry.ValidCertificates(pki.RoleAgent, "pve1")); n != 1 {
 		t.Errorf("valid certificates = %v, want 1", n)
 	}
 
@@ -293,19 +293,19 @@ func TestAddNeedsReplaceForANameInUse(t *testing.T) {
 	clitest.Fails(t, a.add(old, "--name", "pve1"), "--replace")
 
 	// --replace also works on a healthy host, which gets a new certificate and restarts its agent.
-	h.Ran()
+	h.TakeMutatingCalls()
 	clitest.Succeeds(t, a.add(h, "--replace"))
-	if ran := h.Ran(); !slices.Contains(ran, "systemctl restart hl-agent.service") {
+	if ran := h.TakeMutatingCalls(); !slices.Contains(ran, "systemctl restart hl-agent.service") {
 		t.Errorf("ran %q, want a restart of the agent", ran)
 	}
 }
 
 func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	clitest.Succeeds(t, a.add(h))
 
 	h.Installed = "1.2.2"
-	h.Ran()
+	h.TakeMutatingCalls()
 	clitest.Succeeds(t, a.add(h), "! pve1: the host runs homelab 1.2.2, but this hlctl installs 1.2.3; to upgrade: hlctl hosts upgrade pve1")
 	wantNothingRan(t, h)
 
@@ -318,17 +318,17 @@ func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
 }
 
 func TestAddShowsTheJournalOfAFailedAgent(t *testing.T) {
-	a, h := newAdderWithHost(t)
-	h.Sick["1.2.3"] = true
+	a, h := newAddRigWithHost(t)
+	h.BrokenVersions["1.2.3"] = true
 	clitest.Fails(t, a.add(h), "Job for hl-agent.service failed", "it went ?[31mwrong", "journalctl -u hl-agent")
-	delete(h.Sick, "1.2.3")
+	delete(h.BrokenVersions, "1.2.3")
 	got := a.add(h)
 	clitest.Succeeds(t, got)
 	clitest.Lacks(t, got.Out, "enrolled")
 }
 
 func TestAddReportsAnUnreachableAgent(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	a.Hosts = nil
 	clitest.Fails(t, a.addExtraController(h, func(o *hostsAdd) {
 		o.wantController = false
@@ -338,13 +338,13 @@ func TestAddReportsAnUnreachableAgent(t *testing.T) {
 }
 
 func TestAddReportsAFirewallThatBlocksTheAgent(t *testing.T) {
-	a, h := newAdderWithHost(t)
+	a, h := newAddRigWithHost(t)
 	h.PortsClosed = "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8400"
 	clitest.Succeeds(t, a.add(h), "! pve1: Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8400\n", "pve1 is online.")
 }
 
 func TestAddReportsAFirewallThatBlocksTheController(t *testing.T) {
-	a, h := newBeginning(t)
+	a, h := newFirstControllerRig(t)
 	h.Before = nil
 	h.PortsClosed = "Proxmox's firewall closes ports: add\n  IN ACCEPT -p tcp -dport 8401"
 	clitest.Fails(t, a.addExtraController(h, func(o *hostsAdd) {
@@ -356,12 +356,12 @@ func TestAddReportsAFirewallThatBlocksTheController(t *testing.T) {
 }
 
 func TestAddContinuesAfterOneHostFails(t *testing.T) {
-	a := newAdder(t)
-	one := a.Host("pve1")
-	two := a.Host("pve2")
-	three := a.Host("pve3")
+	a := newAddRig(t)
+	one := a.StartHost("pve1")
+	two := a.StartHost("pve2")
+	three := a.StartHost("pve3")
 	for _, h := range []*onhosttest.Host{one, two, three} {
-		h.Know(t, a.Dir)
+		h.AddToKnownHosts(t, a.Dir)
 	}
 	two.Arch = "arm64"
 

@@ -26,14 +26,14 @@ import (
 
 // newFirstControllerRig returns a fleet that init has created, whose controller is not set up yet. The controller answers as soon as
 // the host starts its service.
-func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
-	a, h := newAdderWithHost(t)
+func newFirstControllerRig(t *testing.T) (*addRig, *onhosttest.Host) {
+	a, h := newAddRigWithHost(t)
 	// The context's address is the real one; until the service runs nobody answers there.
 	at := a.Address
-	silent := loopbacktest.Address(t)
+	unreachable := loopbacktest.Address(t)
 	a.initFleet()
 	// The folder's controller would listen on 8401, but a test cannot use a fixed port.
-	a.Configure(silent, "127.0.0.1:8401")
+	a.Configure(unreachable, "127.0.0.1:8401")
 	h.Before = func(argv []string) {
 		if strings.Join(argv, " ") == "systemctl enable --now "+onhost.ControllerService {
 			a.Configure(at, "127.0.0.1:8401")
@@ -43,7 +43,7 @@ func newBeginning(t *testing.T) (*adder, *onhosttest.Host) {
 }
 
 func TestFirstHostGetsTheControllerToo(t *testing.T) {
-	a, h := newBeginning(t)
+	a, h := newFirstControllerRig(t)
 	got := a.add(h)
 	clitest.Succeeds(t, got, "pve1  controller   0.0 s  c1, listening on 127.0.0.1:8401",
 		"! pve1: the controller's keys are now on the host: delete DIR/controller-c1", "pve1 is online.")
@@ -67,7 +67,7 @@ func TestFirstHostGetsTheControllerToo(t *testing.T) {
 	}
 
 	before := maps.Clone(h.Files)
-	h.Ran()
+	h.TakeMutatingCalls()
 	clitest.Succeeds(t, a.add(h), "nothing to do")
 	wantUnchanged(t, h, before)
 }
@@ -75,11 +75,11 @@ func TestFirstHostGetsTheControllerToo(t *testing.T) {
 func TestFirstControllerSetupResumesAndKeepsItsFiles(t *testing.T) {
 	for _, at := range []string{"put /var/lib/hl-controller/issuing-ca.key", "put /etc/homelab/controller.yaml", "systemctl enable --now hl-controller"} {
 		t.Run(filepath.Base(at), func(t *testing.T) {
-			a, h := newBeginning(t)
-			h.CutAt = at
+			a, h := newFirstControllerRig(t)
+			h.DisconnectAt = at
 			clitest.Fails(t, a.add(h))
 			h.Lock()
-			h.CutAt = ""
+			h.DisconnectAt = ""
 			// A controller that ran already has renewed its certificate.
 			const cert = "/var/lib/hl-controller/controller.crt"
 			if h.Files[cert] != "" {
@@ -101,7 +101,7 @@ func TestAddDoesNotOverwriteAControllerOfAnotherFleet(t *testing.T) {
 		"its configuration": {onhost.ControllerConfig: "name: other\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, h := newBeginning(t)
+			a, h := newFirstControllerRig(t)
 			maps.Copy(h.Files, files)
 			got := a.add(h)
 			clitest.Fails(t, got)
@@ -114,7 +114,7 @@ func TestAddDoesNotOverwriteAControllerOfAnotherFleet(t *testing.T) {
 					t.Errorf("%s = %q, want %q", file, h.Files[file], text)
 				}
 			}
-			if slices.ContainsFunc(h.Ran(), func(c string) bool { return strings.Contains(c, "hl-controller.service") }) {
+			if slices.ContainsFunc(h.TakeMutatingCalls(), func(c string) bool { return strings.Contains(c, "hl-controller.service") }) {
 				t.Error("it was started")
 			}
 		})
@@ -122,7 +122,7 @@ func TestAddDoesNotOverwriteAControllerOfAnotherFleet(t *testing.T) {
 }
 
 func TestNotInstalledErrorEndsWithTheFirstHost(t *testing.T) {
-	a, h := newBeginning(t)
+	a, h := newFirstControllerRig(t)
 	cl := &client.Client{Config: filepath.Join(a.Dir, "hlctl.yaml")}
 	c, err := cl.LoadContext()
 	if err != nil {
@@ -132,24 +132,24 @@ func TestNotInstalledErrorEndsWithTheFirstHost(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	silent := loopbacktest.Address(t)
-	a.Configure(silent)
+	unreachable := loopbacktest.Address(t)
+	a.Configure(unreachable)
 	_, err = cl.Connect(t.Context())
 	if !errors.Is(err, client.ErrNotInstalled) {
 		t.Fatalf("Connect before the first host = %v, want ErrNotInstalled", err)
 	}
 	clitest.Contains(t, err.Error(), "hlctl hosts add root@127.")
 
-	a.Configure(silent, "127.0.0.1:8401")
+	a.Configure(unreachable, "127.0.0.1:8401")
 	clitest.Succeeds(t, a.add(h))
-	a.Configure(silent)
+	a.Configure(unreachable)
 	if _, err := cl.Connect(t.Context()); err == nil || !strings.Contains(err.Error(), "no controller responds") {
 		t.Errorf("Connect after the first host = %v, want an unreachable controller", err)
 	}
 }
 
-func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
-	a, h := newBeginning(t)
+func TestAddWithoutAControllerAcceptsOnlyTheControllersHost(t *testing.T) {
+	a, h := newFirstControllerRig(t)
 	// The folder is for a host of another address.
 	file := filepath.Join(a.Dir, "controller-c1", "controller.yaml")
 	data, err := os.ReadFile(file)
@@ -181,7 +181,7 @@ func TestWithoutAControllerOnlyItsOwnHostCanBeAdded(t *testing.T) {
 }
 
 // addExtraController runs hosts add --controller for a host. The rig's controller stands in for the new controller.
-func (a *adder) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) clitest.Result {
+func (a *addRig) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) clitest.Result {
 	a.T.Helper()
 	a.T.Chdir(a.Dir)
 	var out, errw clitest.Buffer
@@ -205,10 +205,10 @@ func (a *adder) addExtraController(h *onhosttest.Host, change func(*hostsAdd)) c
 }
 
 // newExtraControllerRig returns a fleet with a controller, and a host for a second controller.
-func newSecond(t *testing.T) (*adder, *onhosttest.Host) {
-	a := newAdder(t)
-	h := a.Host("pve2")
-	h.Know(t, a.Dir)
+func newExtraControllerRig(t *testing.T) (*addRig, *onhosttest.Host) {
+	a := newAddRig(t)
+	h := a.StartHost("pve2")
+	h.AddToKnownHosts(t, a.Dir)
 	for _, name := range []string{"e-ca", "e-cert", "e-key"} {
 		a.Write(name, name)
 	}
@@ -224,7 +224,7 @@ func newSecond(t *testing.T) (*adder, *onhosttest.Host) {
 }
 
 func TestExtraControllerGetsItsOwnIssuingCA(t *testing.T) {
-	a, h := newSecond(t)
+	a, h := newExtraControllerRig(t)
 	clitest.Succeeds(t, a.addExtraController(h, nil), "pve2  controller   0.0 s  pve2, listening on 127.0.0.1:8401, listed in DIR/hlctl.yaml", "pve2 is online.")
 
 	const state = "/var/lib/hl-controller/"
@@ -261,7 +261,7 @@ func TestExtraControllerGetsItsOwnIssuingCA(t *testing.T) {
 		t.Errorf("local folders = %q, want none", left)
 	}
 
-	h.Ran()
+	h.TakeMutatingCalls()
 	before := maps.Clone(h.Files)
 	clitest.Succeeds(t, a.addExtraController(h, nil), "nothing to do")
 	wantUnchanged(t, h, before)
@@ -270,18 +270,18 @@ func TestExtraControllerGetsItsOwnIssuingCA(t *testing.T) {
 func TestExtraControllerSetupResumes(t *testing.T) {
 	for _, at := range []string{"put /var/lib/hl-controller/issuing-ca.key", "/usr/sbin/hl-controller enrol", "systemctl enable --now hl-controller", onhosttest.PowerFails} {
 		t.Run(filepath.Base(at), func(t *testing.T) {
-			a, h := newSecond(t)
-			h.CutAt = at
+			a, h := newExtraControllerRig(t)
+			h.DisconnectAt = at
 			clitest.Fails(t, a.addExtraController(h, nil))
 
 			h.Lock()
-			h.CutAt = ""
+			h.DisconnectAt = ""
 			h.Unlock()
 			clitest.Succeeds(t, a.addExtraController(h, nil))
 			if !h.Units[onhost.ControllerService].Active {
 				t.Error("the controller is stopped, want it running")
 			}
-			if n := len(a.Registry.Held(pki.RoleController, "pve2")); n != 1 {
+			if n := len(a.Registry.ValidCertificates(pki.RoleController, "pve2")); n != 1 {
 				t.Errorf("valid certificates = %v, want 1", n)
 			}
 		})
@@ -290,7 +290,7 @@ func TestExtraControllerSetupResumes(t *testing.T) {
 
 // The files that a removed controller leaves on its host are useless, except for the fleet key.
 func TestRemovedControllerComesBackWithAnotherIssuingCA(t *testing.T) {
-	a, h := newSecond(t)
+	a, h := newExtraControllerRig(t)
 	clitest.Succeeds(t, a.addExtraController(h, nil))
 
 	const state = "/var/lib/hl-controller/"
@@ -313,25 +313,25 @@ func TestRemovedControllerComesBackWithAnotherIssuingCA(t *testing.T) {
 	if want := before[state+trust.FleetKeyFile]; h.Files[state+trust.FleetKeyFile] != want {
 		t.Errorf("fleet key = %v, want %v", h.Files[state+trust.FleetKeyFile], want)
 	}
-	if n := len(a.Registry.Held(pki.RoleController, "pve2")); n != 1 {
+	if n := len(a.Registry.ValidCertificates(pki.RoleController, "pve2")); n != 1 {
 		t.Errorf("valid certificates = %v, want 1", n)
 	}
 }
 
 func TestExtraControllerIsRefusedBeforeAnyUpload(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*adder, *hostsAdd)
+		change func(*addRig, *hostsAdd)
 		says   string
 	}{
-		"no etcd":           {func(_ *adder, o *hostsAdd) { o.etcd = etcdFlags{} }, "name it with --etcd-endpoints"},
-		"half an etcd":      {func(_ *adder, o *hostsAdd) { o.etcd.key = "" }, "another controller needs"},
-		"no such etcd":      {func(_ *adder, o *hostsAdd) { o.etcd.endpoints = []string{"http://192.0.2.1:2379"} }, "is not https://IP:PORT"},
-		"without a message": {func(_ *adder, o *hostsAdd) { o.wantController = false }, "need --controller"},
-		"embedded store":    {func(a *adder, _ *hostsAdd) { a.Registry.Alone = true }, "an etcd of its own"},
-		"no root":           {func(a *adder, _ *hostsAdd) { _ = os.Remove(a.Path(trust.RootKeyFile)) }, "the root key is required to sign the controller's issuing CA"},
+		"no etcd":           {func(_ *addRig, o *hostsAdd) { o.etcd = etcdFlags{} }, "name it with --etcd-endpoints"},
+		"half an etcd":      {func(_ *addRig, o *hostsAdd) { o.etcd.key = "" }, "another controller needs"},
+		"no such etcd":      {func(_ *addRig, o *hostsAdd) { o.etcd.endpoints = []string{"http://192.0.2.1:2379"} }, "is not https://IP:PORT"},
+		"without a message": {func(_ *addRig, o *hostsAdd) { o.wantController = false }, "need --controller"},
+		"embedded store":    {func(a *addRig, _ *hostsAdd) { a.Registry.HasOwnStore = true }, "an etcd of its own"},
+		"no root":           {func(a *addRig, _ *hostsAdd) { _ = os.Remove(a.Path(trust.RootKeyFile)) }, "the root key is required to sign the controller's issuing CA"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, h := newSecond(t)
+			a, h := newExtraControllerRig(t)
 			got := a.addExtraController(h, func(o *hostsAdd) { c.change(a, o) })
 			clitest.Fails(t, got, c.says)
 			for file := range h.Files {

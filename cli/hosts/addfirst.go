@@ -40,7 +40,7 @@ type controllerFolder struct {
 
 // restoredFiles returns the names of the files that the settings from a backup need.
 func (f *controllerFolder) restoredFiles() (names []string) {
-	for _, section := range f.sections.On() {
+	for _, section := range f.sections.Enabled() {
 		for name := range f.sections.Paths(section) {
 			names = append(names, backup.RestoredPrefix+name)
 		}
@@ -263,7 +263,7 @@ func (h *addedHost) awaitController(ctx context.Context) error {
 		return nil
 	}
 
-	if why := h.on.PortsClosed(ctx, h.address); why != "" {
+	if why := h.on.WhyPortsClosed(ctx, h.address); why != "" {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "hl-controller was started, but is unreachable. %s\n  then try again: hlctl hosts add %s", why, h.target)
 	}
 	return fmt.Errorf("hl-controller was started, but is not ready after %.0f s: %w%s", h.timeout.Seconds(), h.connectErr, h.on.Journal(ctx, onhost.ControllerService))

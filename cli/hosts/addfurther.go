@@ -122,7 +122,7 @@ func (h *addedHost) isControllerRevoked(ctx context.Context, there []string) (bo
 	if err != nil {
 		return false, err
 	}
-	cert, _ := onhost.CertificateIn(text)
+	cert, _ := onhost.ParseCertificate(text)
 	if cert == nil {
 		return false, nil // the controller reports an invalid certificate itself
 	}
@@ -135,7 +135,7 @@ func (h *addedHost) enrolExtraController(ctx context.Context, there []string) er
 	}
 
 	cut := slices.Contains(there, "controller.key") && !slices.Contains(there, "controller.crt")
-	resp, err := h.createToken(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace},
+	resp, err := h.createToken(ctx, &controllerv1.CreateTokenRequest{Name: h.name, Role: pki.RoleController, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLifetime), Replace: h.replace},
 		func() (bool, error) { return cut, nil })
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (h *addedHost) extraControllerFiles(ctx context.Context) (map[string][]byte
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not the root certificate of fleet %s; name the right files with --root-cert and --root-key", rootCert, h.fleet)
 	}
 
-	issuing, err := root.NewIssuing(h.name, trust.IssuingLife, time.Now())
+	issuing, err := root.NewIssuingCA(h.name, trust.IssuingLifetime, time.Now())
 	if err != nil {
 		return nil, err
 	}

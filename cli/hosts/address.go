@@ -31,7 +31,7 @@ func (h *addedHost) moveController(ctx context.Context) (string, bool, error) {
 	if _, err := client.AddController(h.context, now); err != nil {
 		return "", false, err
 	}
-	if _, err := client.DropController(h.context, old); err != nil {
+	if _, err := client.RemoveController(h.context, old); err != nil {
 		return "", false, err
 	}
 

@@ -25,8 +25,8 @@ import (
 const (
 	// degradedTimeout is how long a newly started agent may report that Proxmox does not work.
 	degradedTimeout = 15 * time.Second
-	// tokenLife is the lifetime of the tokens that hosts add creates.
-	tokenLife = 5 * time.Minute
+	// tokenLifetime is the lifetime of the tokens that hosts add creates.
+	tokenLifetime = 5 * time.Minute
 )
 
 // installPackage installs the package. If an agent or controller of another version is running, it only warns: hosts
@@ -48,11 +48,11 @@ func (h *addedHost) installPackage(ctx context.Context) (string, bool, error) {
 	if err := h.on.PutPackage(ctx, pkg); err != nil {
 		return "", false, err
 	}
-	if _, err := h.on.Dpkg(ctx, "--install", onhost.KeptAt(pkg.Version)); err != nil {
+	if _, err := h.on.Dpkg(ctx, "--install", onhost.PackagePath(pkg.Version)); err != nil {
 		return "", false, fmt.Errorf("install homelab %s: %w\n  fix the problem on the host, then try again: hlctl hosts add %s", pkg.Version, err, h.target)
 	}
 
-	if s.Installed, s.Broken, err = h.on.Package(ctx); err != nil {
+	if s.Installed, s.Broken, err = h.on.InstalledPackage(ctx); err != nil {
 		return "", false, err
 	}
 	if s.Installed != pkg.Version || s.Broken {
@@ -90,7 +90,7 @@ func (h *addedHost) enrolAgent(ctx context.Context) (string, bool, error) {
 	}
 
 	resp, err := h.createToken(ctx, &controllerv1.CreateTokenRequest{
-		Name: h.name, Role: pki.RoleAgent, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLife), Replace: h.replace,
+		Name: h.name, Role: pki.RoleAgent, Addresses: []string{h.address}, Ttl: durationpb.New(tokenLifetime), Replace: h.replace,
 	}, func() (bool, error) { return h.wasAgentEnrolmentInterrupted(ctx) })
 	if err != nil {
 		return "", false, err
@@ -116,13 +116,13 @@ func (h *addedHost) isRevoked(ctx context.Context, serial string) (bool, error) 
 
 // createToken creates an enrolment token. A name that has a certificate gets a token only with --replace, or to finish an
 // interrupted enrolment. wasInterrupted reports whether the host's enrolment seems to have been interrupted.
-func (h *addedHost) createToken(ctx context.Context, req *controllerv1.CreateTokenRequest, cut func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
+func (h *addedHost) createToken(ctx context.Context, req *controllerv1.CreateTokenRequest, wasInterrupted func() (bool, error)) (*controllerv1.CreateTokenResponse, error) {
 	resp, err := client.Ask(ctx, h.conn.CreateToken, req)
 	if !errors.Is(err, errdefs.ErrExists) {
 		return resp, err
 	}
 
-	was, cerr := cut()
+	was, cerr := wasInterrupted()
 	if was && cerr == nil {
 		was, cerr = h.wasIssuedForThisAddress(ctx, req)
 	}
@@ -148,7 +148,7 @@ func (h *addedHost) wasAgentEnrolmentInterrupted(ctx context.Context) (bool, err
 		return false, err
 	}
 	status, err := client.Ask(ctx, h.conn.Status, &controllerv1.StatusRequest{Fresh: true})
-	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool { return is.GetName() == h.name && problem.Answers(is) })
+	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool { return is.GetName() == h.name && problem.IsReachable(is) })
 	return err == nil && !there, err
 }
 
@@ -192,7 +192,7 @@ func (h *addedHost) startAgent(ctx context.Context) (string, bool, error) {
 	if err := h.startService(ctx, onhost.AgentService, s.Active); err != nil {
 		return "", false, err
 	}
-	if why := h.on.PortsClosed(ctx, h.address); why != "" {
+	if why := h.on.WhyPortsClosed(ctx, h.address); why != "" {
 		h.warn("%s", why) // warn before the wait, which a closed port makes long
 	}
 	return "hl-agent, enabled at boot", true, nil
@@ -200,7 +200,7 @@ func (h *addedHost) startAgent(ctx context.Context) (string, bool, error) {
 
 // startService enables and starts a service, or restarts an active one.
 func (h *addedHost) startService(ctx context.Context, service string, active bool) error {
-	if err := h.on.Begin(ctx, service, active); err != nil {
+	if err := h.on.StartService(ctx, service, active); err != nil {
 		return fmt.Errorf("%w\n  on the host: journalctl -u %s\n  then try again: hlctl hosts add %s", err, service, h.target)
 	}
 	return nil

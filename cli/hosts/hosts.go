@@ -53,14 +53,14 @@ func Docs(hosts []*homelabv1.HostStatus) []Doc {
 	docs := []Doc{}
 	for _, h := range hosts {
 		doc := Doc{
-			Name: h.GetName(), State: State(h), Since: terminal.TimeOrNull(TroubledSince(h)), Address: h.GetAddress(),
+			Name: h.GetName(), State: State(h), Since: terminal.TimeOrNull(UnhealthySince(h)), Address: h.GetAddress(),
 			Version: h.GetVersion(), Reason: h.GetReason(), Proxmox: h.GetObservation().GetPveVersion(),
 			Packages: show.PackagesJSON(h.GetObservation().GetPackages()),
 		}
 		if open := h.GetObservation().GetPortsOpen(); fact.IsNo(open) {
 			doc.Firewall = open.GetReason()
 		}
-		if problem.Answers(h) {
+		if problem.IsReachable(h) {
 			ms := h.GetClockOffsetMs()
 			doc.Clock = &ms
 		}
@@ -80,9 +80,9 @@ func State(h *homelabv1.HostStatus) string {
 	return human.Word(h.GetState(), "HOST_STATE_")
 }
 
-// TroubledSince returns since when a host is unreachable, agent-gone or degraded. It returns zero for all other states,
+// UnhealthySince returns since when a host is unreachable, agent-gone or degraded. It returns zero for all other states,
 // as the JSON contract requires.
-func TroubledSince(h *homelabv1.HostStatus) time.Time {
+func UnhealthySince(h *homelabv1.HostStatus) time.Time {
 	switch h.GetState() {
 	case homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_AGENT_GONE, homelabv1.HostState_HOST_STATE_DEGRADED:
 		return terminal.Time(h.GetSince())
@@ -130,9 +130,9 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 	problems, _ := problem.Of(resp, env.Now()).Index()
 	for _, h := range resp.GetHosts() {
 		state := State(h)
-		since := terminal.Ago(TroubledSince(h), env.Now())
+		since := terminal.FormatPast(UnhealthySince(h), env.Now())
 		if state == "online" && h.GetOnlineSince() != nil {
-			since = terminal.Short(env.Now().Sub(h.GetOnlineSince().AsTime()))
+			since = terminal.FormatCompactDuration(env.Now().Sub(h.GetOnlineSince().AsTime()))
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(h.GetName()), {Text: words.HostState(state), Colour: Colours[state]}, terminal.Plain(since), terminal.Plain(h.GetAddress()), terminal.Plain(h.GetVersion()),
@@ -144,15 +144,15 @@ func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
 		env.Println("No host has joined yet.  hlctl hosts add root@ADDRESS")
 		return
 	}
-	env.Table([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
+	env.PrintTable([]string{"HOST", "STATE", "SINCE", "ADDRESS", "AGENT", "PROXMOX", "CLOCK", ""}, rows)
 }
 
 // hostProblemsText returns a host's problems, each with its fix.
 func hostProblemsText(problems problem.List) string {
 	var lines []string
 	for _, p := range problems {
-		if p.Kind == problem.HostSilent && p.Fix.Host == "" {
-			p.Fix = remediation.Way{} // the fix is this very command
+		if p.Kind == problem.HostUnreachable && p.Fix.Host == "" {
+			p.Fix = remediation.Fix{} // the fix is this very command
 		}
 		lines = append(append(lines, p.Text()), p.Advice()...)
 	}
@@ -163,7 +163,7 @@ func hostProblemsText(problems problem.List) string {
 func clockOffsetText(h *homelabv1.HostStatus) string {
 	const worthSaying = 100 // ms; the measurement itself is off by half a round trip
 	switch ms := h.GetClockOffsetMs(); {
-	case !problem.Answers(h):
+	case !problem.IsReachable(h):
 		return ""
 	case ms > -worthSaying && ms < worthSaying:
 		return "ok"

@@ -58,11 +58,11 @@ type removal struct {
 type removalDoc struct {
 	Name string `json:"name"`
 	// Package is removed, purged, absent, or kept if the host could not be reached.
-	Package string    `json:"package"`
-	Silent  string    `json:"silent"`
-	Revoked []string  `json:"revoked"`
-	Late    []string  `json:"late"`
-	Left    []leftDoc `json:"left"`
+	Package           string           `json:"package"`
+	UnreachableReason string           `json:"silent"`
+	Revoked           []string         `json:"revoked"`
+	Late              []string         `json:"late"`
+	Left              []remainingVMDoc `json:"left"`
 	// Kept are the files that the purge moved away instead of deleting them.
 	Kept []string `json:"kept"`
 	// Replaced has the host on which the next apply creates each guest that has no host in the Spec.
@@ -73,8 +73,8 @@ type removalDoc struct {
 	Needed string `json:"needed"`
 }
 
-// leftDoc is a VM of ours that is left on the host.
-type leftDoc struct {
+// remainingVMDoc is a VM of ours that is left on the host.
+type remainingVMDoc struct {
 	Guest string  `json:"guest"`
 	VMID  int32   `json:"vmid"`
 	Power *string `json:"power"`
@@ -114,7 +114,7 @@ last. If remove is interrupted, run it again. To add the host again: hlctl hosts
 	f.BoolVar(&r.noSSH, "no-ssh", false, "only revoke the host's certificates and rotate the gossip key")
 	f.BoolVar(&r.purge, "purge", false, "also delete homelab's data, except keys, snapshots and saved configurations")
 	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
-	command.DryRunFlag(cmd, &r.dryRun)
+	command.AddDryRunFlag(cmd, &r.dryRun)
 	r.ssh.Add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("ssh", "no-ssh")
 	cmd.MarkFlagsMutuallyExclusive("purge", "no-ssh")
@@ -144,14 +144,14 @@ func (r *removal) run(ctx context.Context) (err error) {
 		return err
 	}
 	// Ctrl-C must not leave a host half removed.
-	away := context.WithoutCancel(ctx)
+	uncancelled := context.WithoutCancel(ctx)
 	if r.last {
 		// End the pause first. It would stay in the controller's store, and return if the fleet is installed again.
 		if err = pause.end(ctx, nil); err == nil {
-			err = r.removeLast(away)
+			err = r.removeLast(uncancelled)
 		}
 	} else {
-		err = pause.end(ctx, r.removeHost(away))
+		err = pause.end(ctx, r.removeHost(uncancelled))
 	}
 	if err != nil {
 		return err
@@ -203,11 +203,11 @@ func (r *removal) inspectHostAndFleet(ctx context.Context) error {
 	if err := r.openShell(ctx); err != nil {
 		return err
 	}
-	r.doc = removalDoc{Name: r.name, Package: "kept", Silent: r.unreachableReason, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
+	r.doc = removalDoc{Name: r.name, Package: "kept", UnreachableReason: r.unreachableReason, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
 	if r.controller, err = r.controllerOn(ctx, valid); err != nil {
 		return err
 	}
-	if !r.last && problem.Answers(r.was) {
+	if !r.last && problem.IsReachable(r.was) {
 		r.snapshots = describeSnapshots(ctx, c, r.name)
 	}
 
@@ -358,8 +358,8 @@ func (r *removal) isAt(ip netip.Addr) bool {
 
 // remainingVMs returns the VMs with our mark that were last seen on the host, and the Spec's guests that are
 // recorded there.
-func (r *removal) remainingVMs() []leftDoc {
-	list := []leftDoc{}
+func (r *removal) remainingVMs() []remainingVMDoc {
+	list := []remainingVMDoc{}
 	seen := make(map[int32]bool)
 	for _, vm := range r.was.GetObservation().GetVms() {
 		m, err := mark.Parse(vm.GetMark())
@@ -371,17 +371,17 @@ func (r *removal) remainingVMs() []leftDoc {
 		if strings.Contains(name, "@") {
 			name = cmp.Or(vm.GetName(), name)
 		}
-		list = append(list, leftDoc{m.Guest, vm.GetVmid(), show.PowerWord(vm.GetPower()), name})
+		list = append(list, remainingVMDoc{m.Guest, vm.GetVmid(), show.PowerWord(vm.GetPower()), name})
 	}
 
 	for _, g := range problem.AllGuests(r.status) {
 		hasVM := g.GetVmid() != 0 && g.GetUuid() != "" && g.GetPower() != homelabv1.Power_POWER_ABSENT
 		if g.GetHost() == r.name && hasVM && !seen[g.GetVmid()] {
-			list = append(list, leftDoc{g.GetName(), g.GetVmid(), show.PowerWord(g.GetPower()), g.GetName()})
+			list = append(list, remainingVMDoc{g.GetName(), g.GetVmid(), show.PowerWord(g.GetPower()), g.GetName()})
 		}
 	}
 
-	slices.SortFunc(list, func(a, b leftDoc) int { return strings.Compare(a.Guest, b.Guest) })
+	slices.SortFunc(list, func(a, b remainingVMDoc) int { return strings.Compare(a.Guest, b.Guest) })
 	return list
 }
 
@@ -402,7 +402,7 @@ func (r *removal) confirm(ctx context.Context) error {
 }
 
 // plan returns what showPlan prints, for scripts.
-func (r *removal) plan() (p command.OwnPlan) {
+func (r *removal) plan() (p command.ClientPlan) {
 	switch {
 	case r.on == nil:
 		p.Skip(r.name, "everything on the host keeps running: "+r.unreachableReason)
@@ -447,12 +447,12 @@ func (r *removal) showPlan() {
 		r.printLine("  revoke the certificates of %s", human.Enumerate(r.subjects))
 	}
 	if r.snapshots != "" {
-		r.printLine("%s", r.env.After("  ", r.snapshots))
+		r.printLine("%s", r.env.WrapAfter("  ", r.snapshots))
 	}
 
 	if len(r.doc.Left) > 0 {
 		seen := ""
-		if !problem.Answers(r.was) {
+		if !problem.IsReachable(r.was) {
 			seen = " (last known state)"
 		}
 		r.printLine("  these guests are not changed, but will no longer be managed%s:", seen)
@@ -473,7 +473,7 @@ func (r *removal) removeHost(ctx context.Context) error {
 		}
 	}
 
-	c, err := r.env.At(ctx, r.otherController.Address)
+	c, err := r.env.ConnectTo(ctx, r.otherController.Address)
 	if err != nil {
 		return r.notRevokedError(fmt.Errorf("controller %s: %s", r.otherController.Address, client.Cause(err)))
 	}
@@ -586,7 +586,7 @@ func (r *removal) removeControllerFromConfig() {
 	if err != nil || r.address == "" {
 		return
 	}
-	if dropped, err := client.DropController(c, r.address); dropped && err == nil {
+	if dropped, err := client.RemoveController(c, r.address); dropped && err == nil {
 		r.dropped = c.Where
 	}
 }

@@ -23,12 +23,12 @@ import (
 func newRemovalRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
-	hosts := []*onhosttest.Host{r.Member("pve1", "1.2.0"), r.Member("pve2", "1.2.0")}
+	hosts := []*onhosttest.Host{r.StartEnrolledHost("pve1", "1.2.0"), r.StartEnrolledHost("pve2", "1.2.0")}
 	r.Trusted = &controllerv1.TrustResponse{Certificates: []*controllerv1.CertificateStatus{
 		{Role: "admin", Name: "laptop", Serial: "1a"}, {Role: "agent", Name: "pve1", Serial: "1b"},
 		{Role: "agent", Name: "pve2", Serial: "1c"}, {Role: "controller", Name: "controller-1", Serial: "1d"},
 	}}
-	r.GuestsOn("pve2", "k3s-1", "k3s-2")
+	r.AddGuests("pve2", "k3s-1", "k3s-2")
 	r.Fleet.Hosts[1].Observation = &homelabv1.Observation{Vms: []*homelabv1.VirtualMachine{
 		{Vmid: 201, Mark: "hl1:homelab:k3s-1:1:00112233445566778899aabbccddeeff", Power: homelabv1.Power_POWER_RUNNING},
 		{Vmid: 205, Mark: "hl1:homelab:old:3:00112233445566778899aabbccddeeff", Power: homelabv1.Power_POWER_STOPPED},
@@ -45,7 +45,7 @@ func (r *hostsRig) remove(m *onhosttest.Host, args ...string) clitest.Result {
 // wantFleetUntouched fails the test unless nothing was done to the fleet.
 func (r *hostsRig) wantFleetUntouched(m *onhosttest.Host) {
 	r.T.Helper()
-	if did := m.Done(); did != "" {
+	if did := m.TakePackageChanges(); did != "" {
 		r.T.Errorf("changes on the host = %q, want none", did)
 	}
 	r.wantLockedOut(0)
@@ -76,7 +76,7 @@ The Spec still has k3s-1 and k3s-2 on the removed host. Set another host or
 	if diff := cmp.Diff(clitest.Result{Out: want}, got); diff != "" {
 		t.Errorf("result (-want +got):\n%s", diff)
 	}
-	if got, want := hosts[1].Done(), "disable, remove homelab"; got != want {
+	if got, want := hosts[1].TakePackageChanges(), "disable, remove homelab"; got != want {
 		t.Errorf("changes on the host = %q, want %q", got, want)
 	}
 	r.wantLockedOut(1, "agent@pve2")
@@ -97,7 +97,7 @@ The Spec still has k3s-1 and k3s-2 on the removed host. Set another host or
 	if len(doc.Kept) != 1 {
 		t.Errorf("kept folders = %v, want 1", len(doc.Kept))
 	}
-	if got, want := hosts[1].Done(), "purge homelab"; got != want {
+	if got, want := hosts[1].TakePackageChanges(), "purge homelab"; got != want {
 		t.Errorf("changes on the host = %q, want %q", got, want)
 	}
 	if r.Rotated != 2 {
@@ -127,14 +127,14 @@ func TestUnreachableHostIsOnlyLockedOut(t *testing.T) {
 	if r.Rotated != 2 {
 		t.Errorf("rotations = %v, want 2", r.Rotated)
 	}
-	if !slices.Contains(r.TakenBack, "agent@pve1") {
-		t.Errorf("revoked = %q, want agent@pve1 among them", r.TakenBack)
+	if !slices.Contains(r.RevokedSubjects, "agent@pve1") {
+		t.Errorf("revoked = %q, want agent@pve1 among them", r.RevokedSubjects)
 	}
 }
 
 func TestLastControllerIsNotRemoved(t *testing.T) {
 	r, hosts := newRemovalRig(t)
-	hosts[0].HaveController("controller-1")
+	hosts[0].InstallController("controller-1")
 	clitest.Fails(t, r.remove(hosts[0], "--yes"), "nothing was done: pve1 has the last reachable controller (controller-1)", "hlctl hosts add --controller")
 	r.wantFleetUntouched(hosts[0])
 	// An unreachable host is known by its address, or by its name.
@@ -146,7 +146,7 @@ func TestLastControllerIsNotRemoved(t *testing.T) {
 
 func TestLastHostIsRemovedWithItsController(t *testing.T) {
 	r, hosts := newRemovalRig(t)
-	hosts[1].HaveController("controller-1")
+	hosts[1].InstallController("controller-1")
 	r.Trusted.Certificates = slices.Delete(r.Trusted.Certificates, 1, 2) // pve1 was removed before
 	address, _, _ := strings.Cut(r.Address, ":")
 	r.Fleet.Hosts[1].Address = address + ":8400"
@@ -174,38 +174,38 @@ homelab is removed from all hosts. What is left:
 	if diff := cmp.Diff(clitest.Result{Out: want}, got); diff != "" {
 		t.Errorf("result (-want +got):\n%s", diff)
 	}
-	if got, want := hosts[1].Done(), "disable, remove homelab"; got != want {
+	if got, want := hosts[1].TakePackageChanges(), "disable, remove homelab"; got != want {
 		t.Errorf("changes on the host = %q, want %q", got, want)
 	}
 	r.wantLockedOut(0)
 }
 
-// second is another controller of the same fleet.
-type second struct{ *clitest.Fake }
+// secondController is another controller of the same fleet.
+type secondController struct{ *clitest.Fake }
 
-func (second) Version(context.Context, *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
+func (secondController) Version(context.Context, *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
 	return &controllerv1.VersionResponse{Version: "v0.1.0", Name: "controller-2"}, nil
 }
 
-func (second) RevokeCertificate(context.Context, *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
+func (secondController) RevokeCertificate(context.Context, *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {
 	return nil, errdefs.Errorf(errdefs.ErrRefused, "it is asked to take back its own")
 }
 
 func TestOneOfTwoControllersIsRemovedByTheOther(t *testing.T) {
 	r, hosts := newRemovalRig(t)
-	hosts[0].HaveController("controller-2")
+	hosts[0].InstallController("controller-2")
 	r.Issue("second", pki.Identity{Role: pki.RoleController, Name: "controller-2"}, time.Hour)
 	r.Trusted.Certificates = append(r.Trusted.Certificates, &controllerv1.CertificateStatus{Role: "controller", Name: "controller-2", Serial: "1e"})
 	issuing := pki.IssuingName("controller-2", "homelab")
 	r.Trusted.Authorities = append(r.Trusted.Authorities, &controllerv1.CertificateStatus{Role: "issuing", Name: issuing, Serial: "1f"})
 	r.Trusted.Certificates = append(r.Trusted.Certificates, &controllerv1.CertificateStatus{Role: "agent", Name: "pve2", Serial: "20", Issuer: issuing})
-	other := r.Serve("second", second{r.Fake})
+	other := r.Serve("second", secondController{r.Fake})
 	r.Configure(other, r.Address)
 
 	got := r.remove(hosts[0], "--yes")
 	clitest.Succeeds(t, got, "The controller's issuing CA stays valid, because it signed the certificates of agent@pve2",
 		"Controller controller-2 is removed: "+other+" is removed from DIR/hlctl.yaml")
-	if diff := cmp.Diff([]string{"agent@pve1", "controller@controller-2"}, r.TakenBack); diff != "" {
+	if diff := cmp.Diff([]string{"agent@pve1", "controller@controller-2"}, r.RevokedSubjects); diff != "" {
 		t.Errorf("revoked (-want +got):\n%s", diff)
 	}
 
@@ -262,23 +262,23 @@ func TestRemoveNamesTheNextStepIfItLosesTheController(t *testing.T) {
 	}
 
 	clitest.Fails(t, r.remove(hosts[1], "--yes"), "agent and controller are stopped, and not all certificates are revoked yet\n  to try again: hlctl hosts remove pve2")
-	if got, want := hosts[1].Done(), "disable, remove homelab"; got != want {
+	if got, want := hosts[1].TakePackageChanges(), "disable, remove homelab"; got != want {
 		t.Errorf("changes on the host = %q, want %q", got, want)
 	}
-	if len(r.TakenBack) != 0 {
-		t.Errorf("revoked = %q, want none", r.TakenBack)
+	if len(r.RevokedSubjects) != 0 {
+		t.Errorf("revoked = %q, want none", r.RevokedSubjects)
 	}
 }
 
 func TestCtrlCAtTheQuestionRemovesNothing(t *testing.T) {
 	r, hosts := newRemovalRig(t)
 	ctx, stop := context.WithCancel(t.Context())
-	question := &clitest.Buffer{Tell: func(all string) {
+	question := &clitest.Buffer{OnWrite: func(all string) {
 		if strings.Contains(all, "Remove pve2 from the fleet?") {
 			stop()
 		}
 	}}
-	clitest.Fails(t, r.RunWith(ctx, forever{}, func(env *command.Env) {
+	clitest.Fails(t, r.RunWith(ctx, blockingReader{}, func(env *command.Env) {
 		env.InIsTerm = true
 		env.ErrOut = question
 	}, "hosts", "remove", "pve2", "--ssh", hosts[1].Target()))
@@ -291,12 +291,12 @@ func TestCtrlCAtTheQuestionRemovesNothing(t *testing.T) {
 	}
 }
 
-// forever is standard input of a terminal at which nobody types.
-type forever struct{}
+// blockingReader is standard input of a terminal at which nobody types.
+type blockingReader struct{}
 
-func (forever) Read([]byte) (int, error) { select {} }
+func (blockingReader) Read([]byte) (int, error) { select {} }
 
-func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
+func TestRemoveRefusesAHostWithAnotherName(t *testing.T) {
 	r, hosts := newRemovalRig(t)
 	for _, purge := range [][]string{nil, {"--purge"}} {
 		got := r.Run(append([]string{"hosts", "remove", "pve1", "--ssh", hosts[1].Target(), "--yes"}, purge...)...)
@@ -304,15 +304,15 @@ func TestAnotherHostIsNotRemovedInItsPlace(t *testing.T) {
 		r.wantFleetUntouched(hosts[1])
 		// The data belongs to the other host too, even after its package is removed.
 		clitest.Succeeds(t, r.remove(hosts[1], "--yes"))
-		hosts[1].Done()
+		hosts[1].TakePackageChanges()
 		r.Rotated = 0
-		r.TakenBack = nil
+		r.RevokedSubjects = nil
 	}
 }
 
 func TestRemoveWarnsOfTheSnapshotsOnTheHost(t *testing.T) {
 	r, hosts := newRemovalRig(t)
-	r.Snaps = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{
+	r.SnapshotList = &controllerv1.ListSnapshotsResponse{Snapshots: []*homelabv1.Snapshot{
 		{Name: "new", Host: "pve1"}, {Name: "new", Host: "pve2"}, {Name: "old", Host: "pve2"},
 	}}
 

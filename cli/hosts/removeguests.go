@@ -27,7 +27,7 @@ func (r *removal) plannedGuestHosts(ctx context.Context) map[string]string {
 		return nil
 	}
 
-	c, err := r.env.At(ctx, r.otherController.Address)
+	c, err := r.env.ConnectTo(ctx, r.otherController.Address)
 	if err != nil {
 		return nil
 	}

@@ -26,11 +26,11 @@ type hostsRig struct {
 }
 
 // longTimeouts allows for a busy test machine.
-var patient = readiness{timeout: 30 * time.Second, poll: time.Millisecond, probes: 2, release: 5 * time.Second}
+var longTimeouts = readiness{timeout: 30 * time.Second, poll: time.Millisecond, probes: 2, release: 5 * time.Second}
 
 func newHostsRig(t *testing.T) *hostsRig {
 	t.Helper()
-	r := &hostsRig{ready: patient}
+	r := &hostsRig{ready: longTimeouts}
 	r.Rig = clitest.NewRig(t, func(env *command.Env) *cobra.Command { return clitest.Root(env, newHostsCommand(env, r.ready)) })
 	return r
 }
@@ -57,8 +57,8 @@ func (r *hostsRig) wantLockedOut(rotations int, revoked ...string) {
 	if r.Rotated != rotations {
 		r.T.Errorf("rotations = %d, want %d", r.Rotated, rotations)
 	}
-	if !slices.Equal(r.TakenBack, revoked) {
-		r.T.Errorf("revoked = %q, want %q", r.TakenBack, revoked)
+	if !slices.Equal(r.RevokedSubjects, revoked) {
+		r.T.Errorf("revoked = %q, want %q", r.RevokedSubjects, revoked)
 	}
 }
 
@@ -72,7 +72,7 @@ func (r *hostsRig) wantNoPause() {
 // wantNothingRan checks that no command has changed the host since the last call of TakeMutatingCalls.
 func wantNothingRan(t *testing.T, h *onhosttest.Host) {
 	t.Helper()
-	if ran := h.Ran(); len(ran) > 0 {
+	if ran := h.TakeMutatingCalls(); len(ran) > 0 {
 		t.Errorf("%s ran %q, want nothing", h.Hostname, ran)
 	}
 }
@@ -89,7 +89,7 @@ func wantUnchanged(t *testing.T, h *onhosttest.Host, before map[string]string) {
 // wantChanges checks what was done on each host since the last check.
 func wantChanges(t *testing.T, hosts []*onhosttest.Host, want ...string) {
 	t.Helper()
-	if got := clitest.ChangedOn(hosts); !slices.Equal(got, want) {
+	if got := clitest.ChangesOn(hosts); !slices.Equal(got, want) {
 		t.Errorf("changes on the hosts = %q, want %q", got, want)
 	}
 }

@@ -15,26 +15,26 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// Successor installs the controller that takes the place of a lost one, with the steps of hosts add.
-type Successor struct{ host *addedHost }
+// ReplacementController installs the controller that takes the place of a lost one, with the steps of hosts add.
+type ReplacementController struct{ host *addedHost }
 
 // NewReplacementController returns a ReplacementController, and adds its flags for SSH and for the package to a command.
-func NewSuccessor(env *command.Env, cmd *cobra.Command) *Successor {
+func NewReplacementController(env *command.Env, cmd *cobra.Command) *ReplacementController {
 	o := &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
 	cmd.Flags().StringVar(&o.from, "package", "", "folder with the package (default that of hlctl, then "+onhost.SharedPackages+")")
 	cmd.Flags().StringVar(&o.checksum, "checksum", "", "SHA-256 of the package, if it is not the one that belongs to this hlctl")
 	o.ssh.Add(cmd)
 	_ = cmd.MarkFlagDirname("package")
-	return &Successor{&addedHost{hostsAdd: o, replacesController: true}}
+	return &ReplacementController{&addedHost{hostsAdd: o, replacesController: true}}
 }
 
 // Open logs in to the host, and checks that the controller can run there at an address. It changes nothing. The caller
 // must call Close.
-func (s *Successor) Open(ctx context.Context, target, fleet string, address netip.Addr) (err error) {
+func (s *ReplacementController) Open(ctx context.Context, target, fleet string, address netip.Addr) (err error) {
 	h := s.host
 	h.target = target
 	h.fleet = fleet
-	if h.wanted, err = onhost.Want(h.from, h.checksum); err != nil {
+	if h.wanted, err = onhost.SelectPackage(h.from, h.checksum); err != nil {
 		return err
 	}
 
@@ -60,10 +60,12 @@ func (s *Successor) Open(ctx context.Context, target, fleet string, address neti
 }
 
 // Host returns the name of the host, and whether it has an agent of the fleet.
-func (s *Successor) Host() (name string, enrolled bool) { return s.host.name, s.host.seen.Cert != nil }
+func (s *ReplacementController) Host() (name string, enrolled bool) {
+	return s.host.name, s.host.seen.Cert != nil
+}
 
 // UsableSections returns the settings of an earlier controller on the host that the new one can keep.
-func (s *Successor) UsableSections(ctx context.Context) ([]backup.Section, error) {
+func (s *ReplacementController) UsableSections(ctx context.Context) ([]backup.Section, error) {
 	if s.host.seen.ControllerName == "" {
 		return nil, nil
 	}
@@ -72,7 +74,7 @@ func (s *Successor) UsableSections(ctx context.Context) ([]backup.Section, error
 
 // Install uploads the controller's folder, starts the controller, and adds the host if it has no agent. The client
 // configuration must name the new controller. With replaceAgent, the host's old certificate is revoked.
-func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) (err error) {
+func (s *ReplacementController) Install(ctx context.Context, dir string, replaceAgent bool) (err error) {
 	h := s.host
 	if h.context, err = h.env.LoadContext(); err != nil {
 		return err
@@ -87,7 +89,7 @@ func (s *Successor) Install(ctx context.Context, dir string, replaceAgent bool) 
 }
 
 // Close closes the connections.
-func (s *Successor) Close() {
+func (s *ReplacementController) Close() {
 	if s.host.conn != nil {
 		s.host.conn.Close()
 	}

@@ -146,7 +146,7 @@ func targetsByHost(said, hosts []string) (map[string]string, error) {
 }
 
 func (u *upgrade) run(ctx context.Context) error {
-	wanted, err := onhost.Want(u.from, u.checksum)
+	wanted, err := onhost.SelectPackage(u.from, u.checksum)
 	if err != nil {
 		return err
 	}
@@ -319,7 +319,7 @@ func (u *upgrade) planHost(ctx context.Context, h *hostUpgrade, controllers []*c
 
 // checkReplacement checks that the package can replace a host's other version, and finds a way to roll back.
 func (u *upgrade) checkReplacement(ctx context.Context, h *hostUpgrade) error {
-	unfit, err := h.on.WrongArchitecture(ctx)
+	unfit, err := h.on.WhyWrongArchitecture(ctx)
 	if err != nil {
 		return err
 	}
@@ -341,7 +341,7 @@ func (u *upgrade) checkReplacement(ctx context.Context, h *hostUpgrade) error {
 	if ok, err := h.on.HasPackage(ctx, h.on.Installed); err != nil || !ok {
 		return err
 	}
-	h.old = onhost.KeptAt(h.on.Installed)
+	h.old = onhost.PackagePath(h.on.Installed)
 	return nil
 }
 

@@ -25,8 +25,8 @@ const installNew = "install homelab_1.3.0_amd64.deb"
 func newUpgradeRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
-	hosts := []*onhosttest.Host{r.Member("pve1", "1.2.0"), r.Member("pve2", "1.2.0"), r.Member("pve3", "1.2.0")}
-	hosts[0].HaveController("controller-1")
+	hosts := []*onhosttest.Host{r.StartEnrolledHost("pve1", "1.2.0"), r.StartEnrolledHost("pve2", "1.2.0"), r.StartEnrolledHost("pve3", "1.2.0")}
+	hosts[0].InstallController("controller-1")
 	if err := os.Mkdir(r.Path("packages"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func newUpgradeRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 func (r *hostsRig) upgrade(ctx context.Context, hosts []*onhosttest.Host, args ...string) clitest.Result {
 	args = append([]string{"hosts", "upgrade", "--from", r.Path("packages"), "--checksum", onhost.SHA256([]byte(onhosttest.Deb("1.3.0")))}, args...)
 	for _, m := range hosts {
-		args = append(args, "--ssh", clitest.SSHTo(m))
+		args = append(args, "--ssh", clitest.SSHFlagValue(m))
 	}
 	return r.RunWith(ctx, strings.NewReader(""), nil, args...)
 }
@@ -47,7 +47,7 @@ func (r *hostsRig) upgrade(ctx context.Context, hosts []*onhosttest.Host, args .
 func (r *hostsRig) makeUnhealthyAfterUpgrade(hosts ...*onhosttest.Host) {
 	r.ready.timeout = time.Second
 	for _, m := range hosts {
-		m.Sick["1.3.0"] = true
+		m.BrokenVersions["1.3.0"] = true
 	}
 }
 
@@ -113,7 +113,7 @@ func TestUpgradeRollsBackAControllerThatDoesNotComeBack(t *testing.T) {
 
 func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
-	hosts[1].Fails["dpkg --install "+onhost.KeptAt("1.3.0")] = "dpkg: error: the archive is damaged"
+	hosts[1].Fails["dpkg --install "+onhost.PackagePath("1.3.0")] = "dpkg: error: the archive is damaged"
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "the host still has 1.2.0: ", "the archive is damaged", "not upgraded: pve3, pve1")
 	wantChanges(t, hosts, "", "", "")
 	r.wantNoPause()
@@ -121,8 +121,8 @@ func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {
 
 func TestUpgradeAsksIfItCannotRollBack(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
-	delete(hosts[2].Files, onhost.KeptAt("1.2.0"))
-	hosts[1].Files[onhost.KeptAt("1.2.0")] = onhosttest.Deb("1.1.0") // not the version in the file's name
+	delete(hosts[2].Files, onhost.PackagePath("1.2.0"))
+	hosts[1].Files[onhost.PackagePath("1.2.0")] = onhosttest.Deb("1.1.0") // not the version in the file's name
 	clitest.Fails(t, r.upgrade(t.Context(), hosts), "on pve2 and pve3, the installed package is not in /var/cache/homelab", "--no-way-back")
 	wantChanges(t, hosts, "", "", "")
 	r.wantNoPause()
@@ -176,7 +176,7 @@ func TestUpgradeStopsWhenSomebodyEndsItsPause(t *testing.T) {
 	wantChanges(t, hosts, "", installNew, "")
 }
 
-func TestCtrlCEndsAnUpgradeAfterTheHostThatItIsAt(t *testing.T) {
+func TestCtrlCStopsAnUpgradeAfterTheCurrentHost(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	ctx, stop := context.WithCancel(t.Context())
 	hosts[1].Before = func(argv []string) {
@@ -198,7 +198,7 @@ func TestUpgradeReconnectsDuringDpkg(t *testing.T) {
 	hosts[1].Before = func(argv []string) {
 		if slices.Contains(argv, "--install") && !cut {
 			cut = true
-			hosts[1].Cut()
+			hosts[1].CloseConnections()
 		}
 	}
 	clitest.Succeeds(t, r.upgrade(t.Context(), hosts[1:2], "pve2"), "connecting again")
@@ -223,9 +223,9 @@ func TestHostOfAnotherArchitectureIsSkippedUntouched(t *testing.T) {
 	wantChanges(t, hosts[1:2], "")
 }
 
-func TestEarlierPackageIsInstalledOnRequestOnly(t *testing.T) {
+func TestUpgradeDowngradesOnlyOnRequest(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
-	hosts[2].Have("1.4.0")
+	hosts[2].InstallAgent("1.4.0")
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Fails(t, got, "host pve3: the installed package 1.4.0 is newer than package 1.3.0")
 	wantChanges(t, hosts, "", "", "")
@@ -236,7 +236,7 @@ func TestEarlierPackageIsInstalledOnRequestOnly(t *testing.T) {
 
 func TestPauseReportsAFailedResume(t *testing.T) {
 	r, _ := newUpgradeRig(t)
-	r.Stuck = true
+	r.ResumeFails = true
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	env := r.Env(strings.NewReader(""), io.Discard, io.Discard)
@@ -255,10 +255,10 @@ func TestPauseReportsAFailedResume(t *testing.T) {
 	clitest.Contains(t, err.Error(), "all changes are still PAUSED", "hlctl resume")
 }
 
-func TestAnotherHostIsNotUpgradedInItsPlace(t *testing.T) {
+func TestUpgradeRefusesAHostWithAnotherName(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	clitest.Fails(t, r.upgrade(t.Context(), nil, "pve2", "--ssh", hosts[2].Target()), "is not pve2: its /etc/homelab/agent.yaml has the name pve3")
-	if did := clitest.ChangedOn(hosts); strings.Join(did, "") != "" {
+	if did := clitest.ChangesOn(hosts); strings.Join(did, "") != "" {
 		t.Errorf("done: %v", did)
 	}
 }

@@ -31,9 +31,9 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
 	}
 
 	began := u.env.Now()
-	if err := u.installPackage(ctx, h, onhost.KeptAt(u.pkg.Version)); err != nil {
-		now, broken, lookErr := h.on.Root.Package(ctx)
-		intact := lookErr == nil && !broken
+	if err := u.installPackage(ctx, h, onhost.PackagePath(u.pkg.Version)); err != nil {
+		now, broken, probeErr := h.on.Root.InstalledPackage(ctx)
+		intact := probeErr == nil && !broken
 		if intact && now == h.on.Installed && now != u.pkg.Version {
 			h.result = resultFailed
 			h.reason = err.Error()
@@ -46,8 +46,8 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
 	}
 
 	h.result = resultUpgraded
-	u.printLine("  online with the new version after %s", terminal.Short(u.env.Now().Sub(began)))
-	if err := h.on.DropPackages(ctx, u.pkg.Version, h.on.Installed); err != nil {
+	u.printLine("  online with the new version after %s", terminal.FormatCompactDuration(u.env.Now().Sub(began)))
+	if err := h.on.PrunePackages(ctx, u.pkg.Version, h.on.Installed); err != nil {
 		u.printLine("  old packages could not be removed from %s: %v", onhost.PackageFolder, err)
 	}
 	return nil
@@ -83,8 +83,8 @@ func (u *upgrade) awaitReady(ctx context.Context, h *hostUpgrade) string {
 	well := 0
 	ready := wait.Until(ctx, u.wait.poll, u.wait.timeout, func() bool {
 		// Each check has its own timeout, because a check that is cut off reports only that.
-		look, cancel := context.WithTimeout(ctx, onhost.QueryTimeout)
-		why = u.whyNotReady(look, h, program)
+		probeCtx, cancel := context.WithTimeout(ctx, onhost.QueryTimeout)
+		why = u.whyNotReady(probeCtx, h, program)
 		cancel()
 
 		well++
@@ -122,7 +122,7 @@ func (u *upgrade) whyNotReady(ctx context.Context, h *hostUpgrade, program strin
 func whyAgentNotReady(was, now *homelabv1.HostStatus, program string) string {
 	const degraded = homelabv1.HostState_HOST_STATE_DEGRADED
 	switch {
-	case !problem.Answers(now), now.GetState() == degraded && was.GetState() != degraded:
+	case !problem.IsReachable(now), now.GetState() == degraded && was.GetState() != degraded:
 		return words.HostState(State(now)) + ": " + now.GetReason()
 	case now.GetVersion() != program:
 		return fmt.Sprintf("the host agent has version %s, not %s", now.GetVersion(), program)
@@ -137,13 +137,13 @@ func (u *upgrade) whyControllerNotReady(ctx context.Context, h *hostUpgrade, pro
 	case h.on.Controller == "":
 		return ""
 	case h.at == "":
-		if err := h.on.Ready(ctx, onhost.ControllerService); err != nil {
+		if err := h.on.CheckActive(ctx, onhost.ControllerService); err != nil {
 			return err.Error()
 		}
 		return ""
 	}
 
-	c, err := u.env.At(ctx, h.at)
+	c, err := u.env.ConnectTo(ctx, h.at)
 	if err != nil {
 		return fmt.Sprintf("controller %s does not respond at %s: %s", h.on.Controller, h.at, client.Cause(err))
 	}

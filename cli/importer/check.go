@@ -31,8 +31,8 @@ func (im *Import) validateEntries() {
 			}
 		}
 
-		im.open = len(faults) > 0 || im.lacksSubnet
-		if !im.open {
+		im.hasFaults = len(faults) > 0 || im.lacksSubnet
+		if !im.hasFaults {
 			for _, g := range im.Guests {
 				changed = g.matchVM(sp) || changed
 			}
@@ -40,8 +40,8 @@ func (im *Import) validateEntries() {
 	}
 }
 
-// optional matches the paths of the settings that a guest can do without.
-var optional = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s|user|sshKeys|cloudInit)\b|\.(ip|mac|mount|options\.[^.]+)$`)
+// optionalSettingPath matches the paths of the settings that a guest can do without.
+var optionalSettingPath = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s|user|sshKeys|cloudInit)\b|\.(ip|mac|mount|options\.[^.]+)$`)
 
 // otherLine matches a reference to a line of the trial Spec, which the user never sees.
 var otherLine = regexp.MustCompile(strings.Replace(regexp.QuoteMeta(spec.LineReference), "%d", `\d+`, 1))
@@ -53,7 +53,7 @@ func (g *Guest) dropRefusedSetting(path, why string) bool {
 		g.note("to do: %s", why)
 		return false
 	}
-	if !optional.MatchString(path) {
+	if !optionalSettingPath.MatchString(path) {
 		g.note("to do: %s: %s", path, why)
 		return false
 	}

@@ -22,14 +22,14 @@ type Inventory struct {
 	Hint string
 }
 
-// OfFleet returns the inventory in a controller's status.
-func OfFleet(status *controllerv1.StatusResponse) Inventory {
+// FleetInventory returns the inventory in a controller's status.
+func FleetInventory(status *controllerv1.StatusResponse) Inventory {
 	return Inventory{status, "; see: hlctl hosts"}
 }
 
 // ChooseVMs returns the VMs to import: the VM with vmid, or for 0 all VMs that are not in the Spec. If host is set,
 // only that host counts. skipped says what was skipped, and why.
-func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, left []string, err error) {
+func ChooseVMs(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, skipped []string, err error) {
 	known := false
 	var unseen []string
 	for _, h := range resp.GetHosts() {
@@ -62,7 +62,7 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 			case why != "" && vmid != 0:
 				return nil, nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s %s", vmid, h.GetName(), why)
 			case why != "" && !ours:
-				left = append(left, fmt.Sprintf("VM %d on %s: it %s", vm.GetVmid(), h.GetName(), why))
+				skipped = append(skipped, fmt.Sprintf("VM %d on %s: it %s", vm.GetVmid(), h.GetName(), why))
 			case why == "":
 				vms = append(vms, withRole(vm, h, resp.statusOfSpec(sp)))
 			}
@@ -73,20 +73,20 @@ func Choose(resp Inventory, sp *spec.Spec, vmid int32, host string) (vms []VM, l
 		return cmp.Or(cmp.Compare(a.Host.GetName(), b.Host.GetName()), cmp.Compare(a.GetVmid(), b.GetVmid()))
 	})
 	if len(unseen) > 0 && (vmid == 0 || len(vms) == 0) {
-		left = append(left, fmt.Sprintf("the VMs on %s cannot be listed right now%s", strings.Join(unseen, ", "), resp.Hint))
+		skipped = append(skipped, fmt.Sprintf("the VMs on %s cannot be listed right now%s", strings.Join(unseen, ", "), resp.Hint))
 	}
 
 	switch {
 	case !known && host != "":
 		return nil, nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no host %s%s", host, resp.Hint)
-	case vmid != 0 && len(vms) == 0 && len(left) > 0:
-		return nil, nil, errdefs.Errorf(errdefs.ErrNotFound, "VM %d was not found\n  not checked: %s", vmid, left[0])
+	case vmid != 0 && len(vms) == 0 && len(skipped) > 0:
+		return nil, nil, errdefs.Errorf(errdefs.ErrNotFound, "VM %d was not found\n  not checked: %s", vmid, skipped[0])
 	case vmid != 0 && len(vms) == 0:
 		return nil, nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no VM %d; to see all, use --all in place of the VMID", vmid)
 	case vmid != 0 && len(vms) > 1:
 		return nil, nil, errdefs.Errorf(errdefs.ErrInvalid, "there is a VM %d on %s and on %s: choose one with --host", vmid, vms[0].Host.GetName(), vms[1].Host.GetName())
 	}
-	return vms, left, nil
+	return vms, skipped, nil
 }
 
 // specStatuses returns the status of each Spec.
@@ -163,8 +163,8 @@ func withRole(vm *homelabv1.VirtualMachine, host *homelabv1.HostStatus, resp *co
 	return one
 }
 
-// OfCluster returns the inventory of hosts without agents.
-func OfCluster(c *discover.Cluster) Inventory {
+// ClusterInventory returns the inventory of hosts without agents.
+func ClusterInventory(c *discover.Cluster) Inventory {
 	status := &controllerv1.StatusResponse{}
 	for _, h := range c.Hosts {
 		host := &homelabv1.HostStatus{Name: h.Name, State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: h.Observation}

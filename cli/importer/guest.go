@@ -105,12 +105,12 @@ func (g *Guest) putLifecycle() {
 }
 
 func (g *Guest) putRole(role homelabv1.Role, node string) {
-	member := withFlowStyle(mappingNode())
-	setKey(member, "role", stringNode(human.Word(role, "ROLE_")))
+	k3sEntry := withFlowStyle(mappingNode())
+	setKey(k3sEntry, "role", stringNode(human.Word(role, "ROLE_")))
 	if node != "" && node != g.Name {
-		setKey(member, "name", stringNode(node))
+		setKey(k3sEntry, "name", stringNode(node))
 	}
-	g.put("k3s", member)
+	g.put("k3s", k3sEntry)
 }
 
 // putDisks writes the system disk and the data disks. A Spec allows only SCSI slots.

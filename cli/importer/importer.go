@@ -42,8 +42,8 @@ type Import struct {
 	Findings []string
 	file     File
 	// adds holds all keys that the file lacks, including the guests.
-	adds *yaml.Node
-	open bool
+	adds      *yaml.Node
+	hasFaults bool
 	// lacksSubnet is true if a new network has no subnet, and its hosts have no address in it.
 	lacksSubnet bool
 }
@@ -114,8 +114,8 @@ func Make(file File, from Inventory, vms []VM) (*Import, error) {
 	}
 	im.writeDNS(names)
 
-	members := slices.ContainsFunc(vms, func(vm VM) bool { return vm.Role != homelabv1.Role_ROLE_UNSPECIFIED })
-	if version := from.GetCluster().GetVersion(); members && version != "" && names.spec.K3s == nil {
+	hasNodes := slices.ContainsFunc(vms, func(vm VM) bool { return vm.Role != homelabv1.Role_ROLE_UNSPECIFIED })
+	if version := from.GetCluster().GetVersion(); hasNodes && version != "" && names.spec.K3s == nil {
 		setKey(ensureMapping(im.adds, "k3s"), "version", stringNode(version))
 	}
 	im.describeCluster(from.statusOfSpec(file.Spec).GetCluster())

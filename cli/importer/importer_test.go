@@ -105,7 +105,7 @@ func importVMs(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Im
 		}
 	}
 
-	chosen, left, err := Choose(OfFleet(status(vms...)), file.Spec, 0, "")
+	chosen, left, err := ChooseVMs(FleetInventory(status(vms...)), file.Spec, 0, "")
 	if err != nil {
 		t.Fatalf("Choose: %v", err)
 	}
@@ -116,7 +116,7 @@ func importVMs(t *testing.T, text string, vms ...*homelabv1.VirtualMachine) (*Im
 		t.Fatalf("chosen VMs = %v, want %v", got, want)
 	}
 
-	im, err := Make(file, OfFleet(status(vms...)), chosen)
+	im, err := Make(file, FleetInventory(status(vms...)), chosen)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,7 +149,7 @@ func TestImportedSpecDoesNotChangeTheVM(t *testing.T) {
 	for name, file := range map[string]string{"into a Spec": home, "a new Spec": "", "with defaults": withDefaults, "no backups": noBackups, "closed": "---\n" + closed + "---\n"} {
 		for _, vm := range []*homelabv1.VirtualMachine{mediaVM(), boxVM(), odd} {
 			im, text, sp := importVMs(t, file, vm)
-			if im.Open() {
+			if im.HasFaults() {
 				t.Errorf("%s: a valid Spec is said to have faults", name)
 			}
 			g := sp.Guests[im.Guests[0].Name]
@@ -171,8 +171,8 @@ func TestImportedSpecDoesNotChangeTheVM(t *testing.T) {
 				}
 			}
 
-			if stopped := vm.GetPower() == homelabv1.Power_POWER_STOPPED; g.Standby() != stopped {
-				t.Errorf("%s: standby of %s = %v, want %v\n%s", name, vm.GetName(), g.Standby(), stopped, text)
+			if stopped := vm.GetPower() == homelabv1.Power_POWER_STOPPED; g.IsStandby() != stopped {
+				t.Errorf("%s: standby of %s = %v, want %v\n%s", name, vm.GetName(), g.IsStandby(), stopped, text)
 			}
 			if len(g.Verify) > 0 {
 				t.Errorf("%s: verify of %s = %v, want none", name, vm.GetName(), g.Verify)
@@ -237,7 +237,7 @@ func TestImportExplainsUnsupportedSettingsInComments(t *testing.T) {
 			t.Errorf("%q is not said", part)
 		}
 	}
-	if im.Open() || t.Failed() {
+	if im.HasFaults() || t.Failed() {
 		t.Log(text)
 	}
 }
@@ -249,11 +249,11 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	vm.Hardware.Nics[1].Vlan = 40
 	vm.Hardware.Nics[1].Address = ""
 
-	vms, _, err := Choose(OfFleet(status(vm)), file.Spec, 117, "")
+	vms, _, err := ChooseVMs(FleetInventory(status(vm)), file.Spec, 117, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	im, err := Make(file, OfFleet(status(vm)), vms)
+	im, err := Make(file, FleetInventory(status(vm)), vms)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Text: %v", err)
 	}
-	if !im.Open() {
+	if !im.HasFaults() {
 		t.Error("Open = false, want true")
 	}
 
@@ -293,7 +293,7 @@ func TestImportSelectsVMs(t *testing.T) {
 	resp.Hosts[0].Observation.Vms[0].Addresses = []string{"192.0.2.17"}
 	resp.Cluster = &controllerv1.ClusterStatus{Nodes: []*homelabv1.Node{{Name: "n1", Address: "192.0.2.16"}, {Name: "n2", Address: "192.0.2.17"}}}
 
-	vms, left, err := Choose(OfFleet(resp), sp, 0, "pve1")
+	vms, left, err := ChooseVMs(FleetInventory(resp), sp, 0, "pve1")
 	if err != nil {
 		t.Fatalf("Choose: %v", err)
 	}
@@ -314,7 +314,7 @@ func TestImportSelectsVMs(t *testing.T) {
 	}{
 		{117, "", "choose one with --host"}, {201, "pve1", "guests.k3s-1"}, {9000, "pve1", "is a template"}, {7000, "", "not checked: the VMs on pve3"}, {117, "pve9", "hlctl hosts"},
 	} {
-		if _, _, err := Choose(OfFleet(resp), sp, c.vmid, c.host); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, _, err := ChooseVMs(FleetInventory(resp), sp, c.vmid, c.host); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("Choose(%d, %q) = %v, want %q", c.vmid, c.host, err, c.want)
 		}
 	}
@@ -325,7 +325,7 @@ func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 	host := &discover.Host{Name: "pve1", ClusterAddress: netip.MustParseAddr("192.0.2.11"), Observation: status(mediaVM(), unknown).GetHosts()[0].GetObservation()}
 	cluster := &discover.Cluster{Hosts: []*discover.Host{host}, Skipped: []discover.Skipped{{Node: "pve2"}}}
 
-	vms, left, err := Choose(OfCluster(cluster), nil, 0, "")
+	vms, left, err := ChooseVMs(ClusterInventory(cluster), nil, 0, "")
 	if err != nil {
 		t.Fatalf("Choose: %v", err)
 	}
@@ -339,7 +339,7 @@ func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 		t.Errorf("skipped host = %q, want %q", left[1], want)
 	}
 
-	im, err := Make(File{Name: "homelab.yaml"}, OfCluster(cluster), vms)
+	im, err := Make(File{Name: "homelab.yaml"}, ClusterInventory(cluster), vms)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -353,7 +353,7 @@ func TestVMsOfHostsWithoutAgentsAreImportedAsFarAsTheyAreKnown(t *testing.T) {
 	host.VmsKnown = fact.Unknown("hidden")
 	cluster.Skipped = nil
 	const want = "VM 119 was not found\n  not checked: the VMs on pve1"
-	if _, _, err := Choose(OfCluster(cluster), nil, 119, ""); err == nil || !strings.Contains(err.Error(), want) {
+	if _, _, err := ChooseVMs(ClusterInventory(cluster), nil, 119, ""); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("Choose of a VM that may be hidden = %v, want %q", err, want)
 	}
 }
@@ -370,7 +370,7 @@ func TestVMIsImportedIntoAShortSpec(t *testing.T) {
 		if g == nil {
 			t.Fatalf("want the guest vm-117 in:\n%s", text)
 		}
-		if im.Open() {
+		if im.HasFaults() {
 			t.Errorf("Open = true, want a valid Spec:\n%s", text)
 		}
 
@@ -400,7 +400,7 @@ func TestHostsSectionForABridgeNamesAllHosts(t *testing.T) {
 	const short = "apiVersion: homelab/v1\nname: home\n"
 	vm := boxVM()
 	vm.Hardware.Nics[0].Bridge = "vmbr9"
-	fleet := OfFleet(status(vm))
+	fleet := FleetInventory(status(vm))
 	fleet.Hosts = append(fleet.Hosts, &homelabv1.HostStatus{Name: "pve2"})
 	file := File{Name: "homelab.yaml", Text: []byte(short + "guests:\n  web: {}\n")}
 	file.Spec, _ = spec.Parse(file.Name, file.Text)

@@ -34,7 +34,7 @@ func sharedSettings(nodes []*Guest, listed map[string]*homelabv1.Node) *spec.K3s
 		}
 
 		for key, value := range g.settings().SpecConfig(g.role()) {
-			if k3s.Shared(key) && k.Config[key] == nil {
+			if k3s.IsSharedSetting(key) && k.Config[key] == nil {
 				k.Config[key] = value
 			}
 		}
@@ -78,7 +78,7 @@ func commonConfig(nodes []*Guest, role k3s.Role) (common map[string]any) {
 			common = own
 		}
 		maps.DeleteFunc(common, func(key string, value any) bool {
-			return k3s.Shared(key) || k3s.IsPerNode(key) || fmt.Sprint(own[key]) != fmt.Sprint(value)
+			return k3s.IsSharedSetting(key) || k3s.IsPerNode(key) || fmt.Sprint(own[key]) != fmt.Sprint(value)
 		})
 	}
 	return common
@@ -115,29 +115,29 @@ func putMapping[V any](into *yaml.Node, key string, values map[string]V) {
 // writeNode writes the guest's role, and the settings that the section k3s does not give it. node may be nil.
 func (g *Guest) writeNode(shared *spec.K3s, node *homelabv1.Node) {
 	g.putRole(g.installation().GetRole(), g.installation().GetNodeName())
-	member := valueOfKey(g.entry, "k3s")
+	k3sEntry := valueOfKey(g.entry, "k3s")
 
 	ofRole := shared.Servers
 	if g.role() == k3s.Agent {
 		ofRole = shared.Agents
 	}
-	inherited := k3s.Comparable(shared.ConfigOf(&spec.Member{NodeSettings: ofRole}))
+	inherited := k3s.Comparable(shared.ConfigOf(&spec.K3sNode{NodeSettings: ofRole}))
 	own := g.settings().SpecConfig(g.role())
 	for key, value := range own {
 		if k3s.SameValue(key, fmt.Sprint(value), inherited[key]) {
 			delete(own, key)
-		} else if k3s.Shared(key) {
+		} else if k3s.IsSharedSetting(key) {
 			g.noteUnwritten("%s: %s differs from k3s.config, and all servers must agree on it", key, k3s.FlowYAML(value))
 			delete(own, key)
 		}
 	}
 
 	labels, taints := g.settings().OnNode(node)
-	putMapping(member, "labels", k3s.LabelMap(labels))
+	putMapping(k3sEntry, "labels", k3s.LabelMap(labels))
 	if len(taints) > 0 {
-		setKey(member, "taints", stringListNode(taints))
+		setKey(k3sEntry, "taints", stringListNode(taints))
 	}
-	putMapping(member, "config", own)
+	putMapping(k3sEntry, "config", own)
 }
 
 // noteUnwritten notes a setting that the Spec does not reproduce, and the consequence.

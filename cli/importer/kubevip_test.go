@@ -8,9 +8,9 @@ import (
 
 func TestKubeVIPBecomesTheEndpointOnlyIfTheCertificateHasItsAddress(t *testing.T) {
 	for address, want := range map[string]string{"192.0.2.50": "192.0.2.50", "192.0.2.51": "", "": ""} {
-		look := &homelabv1.K3SLook{Nodes: &homelabv1.NodesView{KubeVips: map[string]string{"kube-system/kube-vip-ds": address}}}
+		probe := &homelabv1.K3SLook{Nodes: &homelabv1.NodesView{KubeVips: map[string]string{"kube-system/kube-vip-ds": address}}}
 		var im Import
-		got := im.describeKubeVIPs([]*Guest{{VM: VM{K3s: look}}}, []string{"192.0.2.50"})
+		got := im.describeKubeVIPs([]*Guest{{VM: VM{K3s: probe}}}, []string{"192.0.2.50"})
 		if got != want {
 			t.Errorf("%q: endpoint = %q, want %q", address, got, want)
 		}

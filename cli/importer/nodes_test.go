@@ -36,7 +36,7 @@ func TestImportDescribesTheLargestCluster(t *testing.T) {
 	unread := vmWithK3s(103, homelabv1.Role_ROLE_AGENT, "", "")
 	unread.K3s = &homelabv1.K3SLook{Looked: fact.Unknown("no guest agent")}
 
-	im, err := Make(File{Name: "homelab.yaml"}, OfFleet(status()), []VM{unrelated, server, worker, unread})
+	im, err := Make(File{Name: "homelab.yaml"}, FleetInventory(status()), []VM{unrelated, server, worker, unread})
 	if err != nil {
 		t.Fatalf("Make: %v", err)
 	}
@@ -71,7 +71,7 @@ func TestImportSaysWhenTheClusterSettingsAreOnlyAComment(t *testing.T) {
 	withoutSection, _, _ := strings.Cut(home, "# The cluster.")
 	for text, want := range map[string]bool{home: true, withoutSection: false} {
 		server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "disable: traefik")
-		im, err := Make(File{Name: "homelab.yaml", Text: []byte(text)}, OfFleet(status()), []VM{server})
+		im, err := Make(File{Name: "homelab.yaml", Text: []byte(text)}, FleetInventory(status()), []VM{server})
 		if err != nil {
 			t.Fatalf("Make: %v", err)
 		}
@@ -88,7 +88,7 @@ func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {
 	fleet := status(vm)
 	fleet.OtherSpecs = []*controllerv1.StatusResponse{{Spec: "staging", Guests: []*controllerv1.GuestStatus{{Uuid: vm.GetUuid()}}}}
 
-	vms, left, err := Choose(OfFleet(fleet), nil, 0, "")
+	vms, left, err := ChooseVMs(FleetInventory(fleet), nil, 0, "")
 	if err != nil {
 		t.Fatalf("Choose: %v", err)
 	}
@@ -100,7 +100,7 @@ func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {
 // importInto adds VMs to a file, and returns the new file.
 func importInto(t *testing.T, file File, vms ...VM) File {
 	t.Helper()
-	im, err := Make(file, OfFleet(status()), vms)
+	im, err := Make(file, FleetInventory(status()), vms)
 	if err != nil {
 		t.Fatalf("Make: %v", err)
 	}
@@ -152,7 +152,7 @@ func TestImportCompletesTheEntryOfAVMThatWasOff(t *testing.T) {
 	off.Power = homelabv1.Power_POWER_STOPPED
 	off.K3s = &homelabv1.K3SLook{Looked: fact.Unknown("the VM is not running")}
 	file := importInto(t, File{}, off, vmWithK3s(102, homelabv1.Role_ROLE_SERVER, "a", "{}"))
-	expect.DeepEqual(t, "the guests that are not imported again", len(file.Imported().Guests), 1)
+	expect.DeepEqual(t, "the guests that are not imported again", len(file.SpecWithoutUnchecked().Guests), 1)
 
 	edits := strings.NewReplacer(
 		"  vm101:\n", "  # has the photos\n  vm101:\n",
@@ -163,7 +163,7 @@ func TestImportCompletesTheEntryOfAVMThatWasOff(t *testing.T) {
 	again := importInto(t, file, running)
 
 	g := again.Spec.Guests["vm101"]
-	got := []any{len(again.Imported().Guests), g.IsK3sNode(), g.Image, g.DataDisks[0].Mount, g.Packages.Names}
+	got := []any{len(again.SpecWithoutUnchecked().Guests), g.IsK3sNode(), g.Image, g.DataDisks[0].Mount, g.Packages.Names}
 	expect.DeepEqual(t, "the Spec", fmt.Sprint(got), "[2 true debian-12 /srv/a [htop]]")
 	expect.Contains(t, string(again.Text), "size: 9GiB", "# has the photos", "# fixed", "# for debugging")
 }
@@ -178,8 +178,8 @@ func TestImportComparesANewNodeWithServersThatHaveAssignedVMIDs(t *testing.T) {
 		server.K3s.Installation.CaHash = serverCA
 
 		vms := []VM{vmWithK3s(102, homelabv1.Role_ROLE_AGENT, "a", "{}")}
-		looks := map[int32]*homelabv1.K3SLook{101: server.K3s, 102: vms[0].K3s}
-		ReadK3s(vms, &file, OfFleet(fleet), func(string, []int32) (map[int32]*homelabv1.K3SLook, error) { return looks, nil })
+		probes := map[int32]*homelabv1.K3SLook{101: server.K3s, 102: vms[0].K3s}
+		ReadK3s(vms, &file, FleetInventory(fleet), func(string, []int32) (map[int32]*homelabv1.K3SLook, error) { return probes, nil })
 		expect.Contains(t, string(importInto(t, file, vms...).Text), want)
 	}
 }

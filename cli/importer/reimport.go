@@ -25,8 +25,8 @@ func (f File) findUnchecked(name string) []int {
 	return nil
 }
 
-// Imported returns the Spec without the guests that can be imported again.
-func (f File) Imported() *spec.Spec {
+// SpecWithoutUnchecked returns the Spec without the guests that can be imported again.
+func (f File) SpecWithoutUnchecked() *spec.Spec {
 	if f.Spec == nil {
 		return nil
 	}

@@ -94,11 +94,11 @@ func (im *Import) guestIndent() int {
 	return 2
 }
 
-// Open reports whether the Spec still has faults that the user must correct.
-func (im *Import) Open() bool { return im.open }
+// HasFaults reports whether the Spec still has faults that the user must correct.
+func (im *Import) HasFaults() bool { return im.hasFaults }
 
-// Line returns the line of the file below which the guests belong, or 0 for the end.
-func (im *Import) Line() int {
+// InsertionLine returns the line of the file below which the guests belong, or 0 for the end.
+func (im *Import) InsertionLine() int {
 	i := keyIndex(im.file.root, "guests")
 	if i < 0 || i+2 >= len(im.file.root.Content) {
 		return 0
@@ -127,7 +127,7 @@ func (im *Import) Merged() (string, error) {
 	end := documentEnd.FindString(old)
 	old = strings.TrimSuffix(old, end)
 
-	if n := im.Line(); n > 0 {
+	if n := im.InsertionLine(); n > 0 {
 		lines := strings.SplitAfter(old, "\n")
 		return strings.Join(lines[:n], "") + guests + strings.Join(lines[n:], "") + rest + end, err
 	}

@@ -78,11 +78,11 @@ of a pod, use kubectl logs.`,
 			if len(args) == 1 {
 				return q.showLogs(cmd.Context(), args, false)
 			}
-			members, err := q.clusterGuests(cmd.Context())
+			nodes, err := q.clusterGuests(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return q.showLogs(cmd.Context(), members, true)
+			return q.showLogs(cmd.Context(), nodes, true)
 		},
 	}
 
@@ -188,7 +188,7 @@ func (q *query) showLogs(ctx context.Context, guests []string, named bool) error
 		case q.Format == "table":
 			q.printLine(l, width)
 		default:
-			js.Line(docOf(l))
+			js.PrintDoc(docOf(l))
 		}
 	}
 

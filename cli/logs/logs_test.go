@@ -98,7 +98,7 @@ func TestFollowingEndsWithCtrlC(t *testing.T) {
 	r := newRig(t)
 	ctx, stop := context.WithCancel(t.Context())
 	got := r.RunWith(ctx, strings.NewReader(""), func(env *command.Env) {
-		env.Out.(*clitest.Buffer).Tell = func(all string) {
+		env.Out.(*clitest.Buffer).OnWrite = func(all string) {
 			if strings.Contains(all, "first") && strings.Contains(all, "second") && strings.Contains(all, "main.go") {
 				stop()
 			}

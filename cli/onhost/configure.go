@@ -80,11 +80,11 @@ func (r Root) UsableSections(ctx context.Context) (usable []backup.Section, err 
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s on the host: %w; correct it there", ControllerConfig, err)
 	}
 
-	for _, section := range has.On() {
+	for _, section := range has.Enabled() {
 		switch err := r.findFiles(ctx, has.Paths(section)); {
 		case err == nil:
 			usable = append(usable, section)
-		case !Failed(err):
+		case !IsExitError(err):
 			return nil, err
 		}
 	}

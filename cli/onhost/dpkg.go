@@ -27,8 +27,8 @@ const (
 	lockPoll    = 3 * time.Second
 )
 
-// KeptAt returns the path of a version's package on a host.
-func KeptAt(version string) string {
+// PackagePath returns the path of a version's package on a host.
+func PackagePath(version string) string {
 	return path.Join(PackageFolder, "homelab_"+version+"_amd64.deb")
 }
 
@@ -39,20 +39,20 @@ func (r Root) PutPackage(ctx context.Context, p Package) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, putTimeout)
 	defer cancel()
-	return r.Put(ctx, KeptAt(p.Version), 0o644, bytes.NewReader(p.Data), int64(len(p.Data)))
+	return r.Put(ctx, PackagePath(p.Version), 0o644, bytes.NewReader(p.Data), int64(len(p.Data)))
 }
 
 // HasPackage reports whether the host has the package of a version, and the file's contents match its name.
 func (r Root) HasPackage(ctx context.Context, version string) (bool, error) {
-	out, err := r.Query(ctx, "dpkg-deb", "--field", KeptAt(version), "Package", "Version")
-	if Failed(err) {
+	out, err := r.Query(ctx, "dpkg-deb", "--field", PackagePath(version), "Package", "Version")
+	if IsExitError(err) {
 		return false, nil
 	}
 	return err == nil && out == "Package: homelab\nVersion: "+version, err
 }
 
 // PrunePackages removes the cached packages of all versions that are not in except.
-func (r Root) DropPackages(ctx context.Context, but ...string) error {
+func (r Root) PrunePackages(ctx context.Context, except ...string) error {
 	out, err := r.Query(ctx, "ls", "-A", "--", PackageFolder+"/")
 	if err != nil {
 		return err
@@ -61,8 +61,8 @@ func (r Root) DropPackages(ctx context.Context, but ...string) error {
 	var files []string
 	for _, name := range strings.Fields(out) {
 		m := PackageName.FindStringSubmatch(name)
-		if m != nil && !slices.Contains(but, m[1]) {
-			files = append(files, KeptAt(m[1]))
+		if m != nil && !slices.Contains(except, m[1]) {
+			files = append(files, PackagePath(m[1]))
 		}
 	}
 	if len(files) == 0 {
@@ -88,11 +88,11 @@ func DpkgArgv(args ...string) []string {
 // that of unattended upgrades.
 func (r Root) Dpkg(ctx context.Context, args ...string) (out string, err error) {
 	wait.Until(ctx, cmp.Or(r.poll, lockPoll), lockTimeout, func() bool {
-		out, err = r.Do(ctx, dpkgTimeout, nil, DpkgArgv(args...)...)
+		out, err = r.RunWithTimeout(ctx, dpkgTimeout, nil, DpkgArgv(args...)...)
 		if exit, ok := errors.AsType[*remote.ExitError](err); ok {
 			exit.Program = "dpkg " + args[0]
 		}
-		locked := Failed(err) && strings.Contains(err.Error(), "lock") && strings.Contains(err.Error(), "another process")
+		locked := IsExitError(err) && strings.Contains(err.Error(), "lock") && strings.Contains(err.Error(), "another process")
 		return !locked
 	})
 	return replaceControlChars(out), err

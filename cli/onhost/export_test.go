@@ -8,7 +8,7 @@ import (
 )
 
 // WithShortLockPoll returns a Root that retries dpkg's lock at once.
-func (r Root) Impatient() Root {
+func (r Root) WithShortLockPoll() Root {
 	r.poll = time.Nanosecond
 	return r
 }

@@ -48,10 +48,10 @@ func (h *Host) inspect(ctx context.Context) (err error) {
 	if h.Name, err = h.nameIn(ctx, AgentConfig); err != nil {
 		return err
 	}
-	if h.Installed, h.Broken, err = h.Root.Package(ctx); err != nil || h.Installed == "" {
+	if h.Installed, h.Broken, err = h.Root.InstalledPackage(ctx); err != nil || h.Installed == "" {
 		return err
 	}
-	if h.Program, err = h.InstalledVersion(ctx); err != nil && !Failed(err) {
+	if h.Program, err = h.InstalledVersion(ctx); err != nil && !IsExitError(err) {
 		return err // a program that fails to run may be what an upgrade must repair
 	}
 
@@ -107,13 +107,13 @@ func (h *Host) Reconnect(ctx context.Context) error {
 
 // IsConnectionError reports whether an error comes from the connection, and not from a program.
 func IsConnectionError(err error) bool {
-	return err != nil && !Failed(err) && errors.Is(err, errdefs.ErrUnavailable)
+	return err != nil && !IsExitError(err) && errors.Is(err, errdefs.ErrUnavailable)
 }
 
-// Ready returns an error unless systemd reports a service as active.
-func (h *Host) Ready(ctx context.Context, service string) error {
+// CheckActive returns an error unless systemd reports a service as active.
+func (h *Host) CheckActive(ctx context.Context, service string) error {
 	out, err := h.Root.Query(ctx, "systemctl", "is-active", service)
-	if Failed(err) {
+	if IsExitError(err) {
 		return fmt.Errorf("%s is %s; on the host: journalctl -u %s", service, cmp.Or(out, "not installed"), service)
 	}
 	return err
@@ -122,7 +122,7 @@ func (h *Host) Ready(ctx context.Context, service string) error {
 // IsNewer reports whether dpkg considers one version later than the other.
 func (h *Host) IsNewer(ctx context.Context, one, other string) (bool, error) {
 	_, err := h.Root.Query(ctx, "dpkg", "--compare-versions", one, "gt", other)
-	if Failed(err) {
+	if IsExitError(err) {
 		return false, nil
 	}
 	return err == nil, err
@@ -150,6 +150,6 @@ func (h *Host) StartServices(ctx context.Context) error {
 
 // Disable stops and disables both daemons. It waits for a running qm.
 func (h *Host) Disable(ctx context.Context) error {
-	_, err := h.Do(ctx, ServiceLimit, nil, "systemctl", "disable", "--now", ControllerService, AgentService)
+	_, err := h.RunWithTimeout(ctx, ServiceTimeout, nil, "systemctl", "disable", "--now", ControllerService, AgentService)
 	return err
 }

@@ -19,12 +19,12 @@ func openHost(t *testing.T, h *onhosttest.Host) *onhost.Host {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("SSH_AUTH_SOCK", "")
-	h.Know(t, home)
+	h.AddToKnownHosts(t, home)
 	target, err := remote.ParseTarget(h.Target())
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := remote.Options{Identity: h.Identity(t, ""), Config: remote.NoConfig}
+	options := remote.Options{Identity: h.NewIdentityFile(t, ""), Config: remote.NoConfig}
 	on, err := onhost.Open(t.Context(), func(ctx context.Context) (*remote.Host, error) { return remote.Dial(ctx, target, options) })
 	if err != nil {
 		t.Fatal(err)
@@ -36,14 +36,14 @@ func openHost(t *testing.T, h *onhosttest.Host) *onhost.Host {
 // installedHost returns a host that runs version 1.2.0 of our package.
 func installedHost(t *testing.T) (*onhosttest.Host, *onhost.Host) {
 	h := onhosttest.Start(t, "pve1")
-	h.Have("1.2.0")
+	h.InstallAgent("1.2.0")
 	return h, openHost(t, h)
 }
 
 func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
 	h := onhosttest.Start(t, "pve1")
-	h.Have("1.2.0")
-	h.HaveController("c1")
+	h.InstallAgent("1.2.0")
+	h.InstallController("c1")
 	h.Units[onhost.AgentService].Enabled = false // it runs all the same
 
 	on := openHost(t, h)
@@ -57,7 +57,7 @@ func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
 		t.Errorf("services (-want +got):\n%s", diff)
 	}
 
-	h.Half = true
+	h.HalfInstalled = true
 	seen, err := onhost.Inspect(t.Context(), on.Root)
 	if err != nil {
 		t.Fatalf("Inspect: %v", err)
@@ -88,14 +88,14 @@ func TestInspectReadsAHostAndChangesNothing(t *testing.T) {
 	h.Files[onhost.AgentConfig] = "name: [\n"
 	_, err = onhost.Inspect(t.Context(), on.Root)
 	onhost.WantError(t, err, errdefs.ErrInvalid, "/etc/homelab/agent.yaml on pve1: ")
-	if left := h.Ran(); len(left) > 0 {
+	if left := h.TakeMutatingCalls(); len(left) > 0 {
 		t.Errorf("ran %q, want nothing", left)
 	}
 }
 
 func TestDpkgRetriesWhileLocked(t *testing.T) {
 	h, on := installedHost(t)
-	h.Files[onhost.KeptAt("1.3.0")] = onhosttest.Deb("1.3.0")
+	h.Files[onhost.PackagePath("1.3.0")] = onhosttest.Deb("1.3.0")
 	const install = "dpkg --install"
 	h.Fails[install] = "dpkg: error: dpkg frontend lock was locked by another process with pid 71"
 	tries := 0
@@ -108,8 +108,8 @@ func TestDpkgRetriesWhileLocked(t *testing.T) {
 		}
 	}
 
-	root := on.Root.Impatient()
-	said, err := root.Dpkg(t.Context(), "--install", onhost.KeptAt("1.3.0"))
+	root := on.Root.WithShortLockPoll()
+	said, err := root.Dpkg(t.Context(), "--install", onhost.PackagePath("1.3.0"))
 	if err != nil {
 		t.Fatalf("Dpkg: %v", err)
 	}
@@ -123,7 +123,7 @@ func TestDpkgRetriesWhileLocked(t *testing.T) {
 	// Other errors are not retried.
 	h.Fails[install] = "dpkg: error: the archive is damaged"
 	tries = 3
-	_, err = root.Dpkg(t.Context(), "--install", onhost.KeptAt("1.3.0"))
+	_, err = root.Dpkg(t.Context(), "--install", onhost.PackagePath("1.3.0"))
 	onhost.WantError(t, err, nil, "dpkg --install: exit 2: dpkg: error: the archive is damaged")
 	if tries != 4 {
 		t.Errorf("tries = %v, want 4", tries)
@@ -137,13 +137,13 @@ func TestPackagesAreKeptForRollback(t *testing.T) {
 		if err := on.PutPackage(ctx, onhost.Package{Version: version, Data: []byte(onhosttest.Deb(version))}); err != nil {
 			t.Fatalf("PutPackage: %v", err)
 		}
-		if got, want := h.Modes[onhost.KeptAt(version)], "0644"; got != want {
+		if got, want := h.Modes[onhost.PackagePath(version)], "0644"; got != want {
 			t.Errorf("mode = %q, want %q", got, want)
 		}
 	}
 
 	h.Files[onhost.PackageFolder+"/notes"] = "a person's"
-	h.Files[onhost.KeptAt("1.1.0")] = onhosttest.Deb("1.0.0")
+	h.Files[onhost.PackagePath("1.1.0")] = onhosttest.Deb("1.0.0")
 	for version, want := range map[string]bool{"1.2.0": true, "1.3.0": true, "1.1.0": false, "0.9.0": false} {
 		kept, err := on.HasPackage(ctx, version)
 		if err != nil {
@@ -154,19 +154,19 @@ func TestPackagesAreKeptForRollback(t *testing.T) {
 		}
 	}
 
-	h.Ran()
-	if err := on.DropPackages(ctx, "1.3.0", "1.2.0"); err != nil {
+	h.TakeMutatingCalls()
+	if err := on.PrunePackages(ctx, "1.3.0", "1.2.0"); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{"rm -f -- " + onhost.KeptAt("1.0.0") + " " + onhost.KeptAt("1.1.0")}, h.Ran()); diff != "" {
+	if diff := cmp.Diff([]string{"rm -f -- " + onhost.PackagePath("1.0.0") + " " + onhost.PackagePath("1.1.0")}, h.TakeMutatingCalls()); diff != "" {
 		t.Errorf("commands (-want +got):\n%s", diff)
 	}
 
-	if err := on.DropPackages(ctx, "1.3.0", "1.2.0"); err != nil {
-		t.Fatalf("second DropPackages: %v", err)
+	if err := on.PrunePackages(ctx, "1.3.0", "1.2.0"); err != nil {
+		t.Fatalf("second PrunePackages: %v", err)
 	}
-	if ran := h.Ran(); len(ran) > 0 {
-		t.Errorf("the second DropPackages ran %q, want nothing", ran)
+	if ran := h.TakeMutatingCalls(); len(ran) > 0 {
+		t.Errorf("the second PrunePackages ran %q, want nothing", ran)
 	}
 
 	later, err := on.IsNewer(ctx, "1.3.0", "1.2.0")
@@ -181,12 +181,12 @@ func TestPackagesAreKeptForRollback(t *testing.T) {
 func TestStartServicesRestartsAFailedService(t *testing.T) {
 	h, on := installedHost(t)
 	ctx := t.Context()
-	h.Sick["1.3.0"] = true
+	h.BrokenVersions["1.3.0"] = true
 	for _, version := range []string{"1.3.0", "1.2.0"} {
 		if err := on.PutPackage(ctx, onhost.Package{Version: version, Data: []byte(onhosttest.Deb(version))}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := on.Dpkg(ctx, "--install", onhost.KeptAt(version)); err != nil {
+		if _, err := on.Dpkg(ctx, "--install", onhost.PackagePath(version)); err != nil {
 			t.Fatal(err)
 		}
 
@@ -199,7 +199,7 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 		}
 	}
 
-	onhost.WantError(t, on.Ready(ctx, onhost.AgentService), nil, "hl-agent.service is failed; on the host: journalctl -u hl-agent.service")
+	onhost.WantError(t, on.CheckActive(ctx, onhost.AgentService), nil, "hl-agent.service is failed; on the host: journalctl -u hl-agent.service")
 	want := "\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: ?[1mv1.3.0 begins\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: it went ?[31mwrong"
 	if diff := cmp.Diff(want, on.Journal(ctx, onhost.AgentService)); diff != "" {
 		t.Errorf("journal (-want +got):\n%s", diff)
@@ -210,11 +210,11 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if err := on.Ready(ctx, onhost.AgentService); err != nil {
+	if err := on.CheckActive(ctx, onhost.AgentService); err != nil {
 		t.Error(err)
 	}
 
-	ran := h.Ran()
+	ran := h.TakeMutatingCalls()
 	if got, want := ran[len(ran)-1], "systemctl restart --no-block hl-agent.service"; got != want {
 		t.Errorf("last command = %q, want %q", got, want)
 	}
@@ -228,25 +228,25 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 
 func TestQueryTellsConnectionErrorsFromFailures(t *testing.T) {
 	h, on := installedHost(t)
-	h.CutAt = "hostname"
+	h.DisconnectAt = "hostname"
 	if _, err := on.Query(t.Context(), "hostname"); !onhost.IsConnectionError(err) {
 		t.Errorf("Query = %v, want a connection error", err)
 	}
 
 	h.Lock()
-	h.CutAt = ""
+	h.DisconnectAt = ""
 	h.Unlock()
 	if err := on.Reconnect(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if _, err := on.Query(t.Context(), "pvesh"); onhost.IsConnectionError(err) || !onhost.Failed(err) {
+	if _, err := on.Query(t.Context(), "pvesh"); onhost.IsConnectionError(err) || !onhost.IsExitError(err) {
 		t.Errorf("Query = %v, want a failure of the program and not of the connection", err)
 	}
 
 	if err := on.Disable(t.Context()); err != nil {
 		t.Fatalf("Disable: %v", err)
 	}
-	if got, want := h.Done(), "disable"; got != want {
+	if got, want := h.TakePackageChanges(), "disable"; got != want {
 		t.Errorf("changes = %q, want %q", got, want)
 	}
 	if unit := *h.Units[onhost.AgentService]; unit != (onhosttest.Unit{}) {

@@ -42,8 +42,8 @@ func Inspect(ctx context.Context, r Root) (s Inspection, err error) {
 	s.Hostname, _, _ = strings.Cut(s.Hostname, ".") // as Proxmox names its node
 
 	var wrong []string
-	unfit, err := r.WrongArchitecture(ctx)
-	if Failed(err) {
+	unfit, err := r.WhyWrongArchitecture(ctx)
+	if IsExitError(err) {
 		wrong = append(wrong, "dpkg is missing, so this is not a Proxmox VE host")
 	} else if err != nil {
 		return s, err
@@ -51,10 +51,10 @@ func Inspect(ctx context.Context, r Root) (s Inspection, err error) {
 		wrong = append(wrong, unfit)
 	}
 
-	for _, look := range [][]string{{"pveversion"}, {"sh", "-c", "command -v qm"}} {
-		out, err := r.Query(ctx, look...)
-		if Failed(err) {
-			wrong = append(wrong, "Proxmox VE is not installed (no "+look[len(look)-1]+")")
+	for _, probe := range [][]string{{"pveversion"}, {"sh", "-c", "command -v qm"}} {
+		out, err := r.Query(ctx, probe...)
+		if IsExitError(err) {
+			wrong = append(wrong, "Proxmox VE is not installed (no "+probe[len(probe)-1]+")")
 			break
 		}
 		if err != nil {
@@ -66,7 +66,7 @@ func Inspect(ctx context.Context, r Root) (s Inspection, err error) {
 	}
 
 	if _, err := r.Query(ctx, "systemctl", "--version"); err != nil {
-		if !Failed(err) {
+		if !IsExitError(err) {
 			return s, err
 		}
 		wrong = append(wrong, "systemd is missing")
@@ -78,8 +78,8 @@ func Inspect(ctx context.Context, r Root) (s Inspection, err error) {
 	return s, s.inspectInstallation(ctx, r)
 }
 
-// WrongArchitecture returns why the package does not fit the host's processor, or "".
-func (r Root) WrongArchitecture(ctx context.Context) (string, error) {
+// WhyWrongArchitecture returns why the package does not fit the host's processor, or "".
+func (r Root) WhyWrongArchitecture(ctx context.Context) (string, error) {
 	arch, err := r.Query(ctx, "dpkg", "--print-architecture")
 	if err != nil || arch == "amd64" {
 		return "", err
@@ -98,7 +98,7 @@ func (i *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 		}
 	}
 
-	if i.Installed, i.Broken, err = r.Package(ctx); err != nil {
+	if i.Installed, i.Broken, err = r.InstalledPackage(ctx); err != nil {
 		return err
 	}
 	if i.Agent, err = r.UnitState(ctx, AgentService); err != nil {
@@ -126,7 +126,7 @@ func (i *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 		if err != nil {
 			return err
 		}
-		i.Cert, i.ID = CertificateIn(pem)
+		i.Cert, i.ID = ParseCertificate(pem)
 	}
 
 	if text, err = r.ReadFile(ctx, ControllerConfig); err != nil {
@@ -141,8 +141,8 @@ func (i *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 	return nil
 }
 
-// CertificateIn parses a certificate of an agent or controller. It returns nil if the text has none.
-func CertificateIn(text string) (*x509.Certificate, pki.Identity) {
+// ParseCertificate parses a certificate of an agent or controller. It returns nil if the text has none.
+func ParseCertificate(text string) (*x509.Certificate, pki.Identity) {
 	block, _ := pem.Decode([]byte(text))
 	if block == nil {
 		return nil, pki.Identity{}

@@ -16,7 +16,7 @@ import (
 )
 
 // fakeGo is a script that answers like the go command. make dist-check tests the real command.
-const goStandIn = `#!/bin/sh
+const fakeGo = `#!/bin/sh
 echo "$1 $GOOS/$GOARCH $GOFLAGS" >>"$HOME/calls"
 case $1,$GOPROXY in
 mod,off) echo '{"Error": "module lookup disabled by GOPROXY=off"}' && exit 1 ;;
@@ -26,16 +26,16 @@ run,*) for target; do :; done; printf %s "$DEB_VERSION" >"$target" ;;
 esac
 `
 
-// installed is a machine on which go install has built hlctl.
-type installed struct {
+// goInstallRig is a machine on which go install has built hlctl.
+type goInstallRig struct {
 	t    *testing.T
 	home string
 	from debug.Module
 }
 
-func goInstalled(t *testing.T) *installed {
-	m := &installed{t: t, home: t.TempDir(), from: debug.Module{Path: "example.com/homelab", Version: "v1.2.3"}}
-	write(t, m.home+"/bin/go", goStandIn)
+func newGoInstallRig(t *testing.T) *goInstallRig {
+	m := &goInstallRig{t: t, home: t.TempDir(), from: debug.Module{Path: "example.com/homelab", Version: "v1.2.3"}}
+	write(t, m.home+"/bin/go", fakeGo)
 	write(t, m.home+"/module/deploy/packages/copyright", "Apache-2.0")
 	t.Setenv("HOME", m.home)
 	t.Setenv("XDG_CACHE_HOME", m.home+"/cache")
@@ -45,7 +45,7 @@ func goInstalled(t *testing.T) *installed {
 	return m
 }
 
-func (m *installed) install(version string) {
+func (m *goInstallRig) install(version string) {
 	sum, err := dirhash.HashDir(m.home+"/module", m.from.Path+"@"+version, dirhash.Hash1)
 	if err != nil {
 		m.t.Fatal(err)
@@ -55,8 +55,8 @@ func (m *installed) install(version string) {
 }
 
 // read returns the package as a new hlctl command gets it, and the calls of go for that.
-func (m *installed) read() (data, calls string, err error) {
-	w, err := wantedPackage(nil, m.from, "", "")
+func (m *goInstallRig) read() (data, calls string, err error) {
+	w, err := selectPackage(nil, m.from, "", "")
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (m *installed) read() (data, calls string, err error) {
 }
 
 func TestGoInstallsPackageIsBuiltOnceForEachVersion(t *testing.T) {
-	m := goInstalled(t)
+	m := newGoInstallRig(t)
 	t.Setenv("GOOS", "darwin")
 	t.Setenv("GOARCH", "arm64")
 	t.Setenv("GOFLAGS", "-overlay=mine.json")
@@ -103,7 +103,7 @@ func TestGoInstallsPackageIsBuiltOnceForEachVersion(t *testing.T) {
 }
 
 func TestPackageIsBuiltOnlyFromTheSourceOfHlctl(t *testing.T) {
-	m := goInstalled(t)
+	m := newGoInstallRig(t)
 	write(t, m.home+"/module/agent/patch.go", "package agent")
 	_, calls, err := m.read()
 	WantError(t, err, errdefs.ErrRefused, "go clean -modcache")
@@ -118,7 +118,7 @@ func TestArchiveIsTheFixWithoutGoOrInternet(t *testing.T) {
 		{"GOPROXY", "off", "go could not download hlctl's source:\n    module lookup disabled"},
 		{"GOPROXY", "unreachable", "go could not compile agent and controller:\n    a@v1: dial tcp"},
 	} {
-		m := goInstalled(t)
+		m := newGoInstallRig(t)
 		t.Setenv(c.variable, c.value)
 
 		_, _, err := m.read()
@@ -132,7 +132,7 @@ func TestArchiveIsTheFixWithoutGoOrInternet(t *testing.T) {
 }
 
 func TestUsersUmaskDoesNotReachTheHost(t *testing.T) {
-	m := goInstalled(t)
+	m := newGoInstallRig(t)
 	stage := t.TempDir()
 	defer syscall.Umask(syscall.Umask(0o077))
 	if err := stageCopyright(m.home+"/module", stage); err != nil {
@@ -183,7 +183,7 @@ func TestPackageOfAModifiedCheckoutHasTheTimeOfItsBuild(t *testing.T) {
 	if want := regexp.MustCompile(`^1\.2\.0\+dirty\d{8}\.\d{6}$`); !want.MatchString(got) {
 		t.Errorf("version = %s, want a match of %s", got, want)
 	}
-	if file := filepath.Base(KeptAt(got)); !PackageName.MatchString(file) {
+	if file := filepath.Base(PackagePath(got)); !PackageName.MatchString(file) {
 		t.Errorf("file = %s, want a match of %s", file, PackageName)
 	}
 }

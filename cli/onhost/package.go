@@ -23,8 +23,8 @@ import (
 const (
 	// SharedPackages is the folder in which hlctl's own .deb has the package for the hosts.
 	SharedPackages = "/usr/share/homelab"
-	// largestPackage bounds the size of a package, in bytes.
-	largestPackage = 512 << 20
+	// maxPackageBytes bounds the size of a package, in bytes.
+	maxPackageBytes = 512 << 20
 )
 
 // PackageName matches the file name of our package, and captures the version. Proxmox VE runs only on amd64.
@@ -47,15 +47,15 @@ type PackageRef struct {
 
 // SelectPackage returns the package with the user's checksum, or else the package that was built with this hlctl, or else the package
 // to build from the source of this hlctl. dir is its folder, or empty for the default folders.
-func Want(dir, checksum string) (PackageRef, error) {
+func SelectPackage(dir, checksum string) (PackageRef, error) {
 	var from debug.Module
 	if info, ok := debug.ReadBuildInfo(); ok {
 		from = info.Main
 	}
-	return wantedPackage(version.Packages(), from, dir, checksum)
+	return selectPackage(version.Packages(), from, dir, checksum)
 }
 
-func wantedPackage(built map[string]string, from debug.Module, dir, checksum string) (PackageRef, error) {
+func selectPackage(built map[string]string, from debug.Module, dir, checksum string) (PackageRef, error) {
 	if checksum != "" {
 		sum := strings.ToLower(checksum)
 		if raw, err := hex.DecodeString(sum); err != nil || len(raw) != sha256.Size {
@@ -183,8 +183,8 @@ func readPackage(file string) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }()
-	data, err := io.ReadAll(io.LimitReader(f, largestPackage+1))
-	if err == nil && len(data) > largestPackage {
+	data, err := io.ReadAll(io.LimitReader(f, maxPackageBytes+1))
+	if err == nil && len(data) > maxPackageBytes {
 		err = fmt.Errorf("%s is too large to be a homelab package", file)
 	}
 	return data, err

@@ -25,7 +25,7 @@ func TestPackageIsTheOneThatHlctlWasBuiltWith(t *testing.T) {
 	sum := SHA256([]byte(text))
 	read := func() (Package, error) {
 		built := map[string]string{"homelab_1.2.3_amd64.deb": sum, "homelab_1.2.3_arm64.deb": "00"}
-		w, err := wantedPackage(built, debug.Module{}, dir, "")
+		w, err := selectPackage(built, debug.Module{}, dir, "")
 		if err != nil {
 			t.Fatalf("wantedOf: %v", err)
 		}
@@ -67,7 +67,7 @@ func TestUnverifiablePackageIsRefusedWithAFix(t *testing.T) {
 		"half a checksum":             {from: downloaded, dir: "dist", checksum: "abc", kind: errdefs.ErrInvalid, wayOut: "sha256sum"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := wantedPackage(nil, c.from, c.dir, c.checksum)
+			_, err := selectPackage(nil, c.from, c.dir, c.checksum)
 			WantError(t, err, c.kind, c.wayOut)
 		})
 	}

@@ -26,9 +26,9 @@ const (
 const (
 	// QueryTimeout bounds a short command. pveversion alone takes a second of CPU.
 	QueryTimeout = 30 * time.Second
-	// ServiceLimit bounds a systemctl that waits until a service is ready, or until a stopping service has let its
+	// ServiceTimeout bounds a systemctl that waits until a service is ready, or until a stopping service has let its
 	// qm finish.
-	ServiceLimit = 3 * time.Minute
+	ServiceTimeout = 3 * time.Minute
 	// journalLines is how many lines of its journal are shown when a daemon does not start.
 	journalLines = 8
 )
@@ -39,9 +39,9 @@ type Root struct {
 	poll time.Duration // the retry interval for dpkg's lock; 0 means lockPoll
 }
 
-// Do runs a program with a timeout, and returns its trimmed output.
-func (r Root) Do(ctx context.Context, limit time.Duration, stdin io.Reader, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// RunWithTimeout runs a program with a timeout, and returns its trimmed output.
+func (r Root) RunWithTimeout(ctx context.Context, timeout time.Duration, stdin io.Reader, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out, err := r.Run(ctx, stdin, append([]string{"env", "LC_ALL=C"}, argv...)...)
 	var exit *remote.ExitError
@@ -53,12 +53,12 @@ func (r Root) Do(ctx context.Context, limit time.Duration, stdin io.Reader, argv
 
 // Query runs a short command, with QueryTimeout as its timeout.
 func (r Root) Query(ctx context.Context, argv ...string) (string, error) {
-	return r.Do(ctx, QueryTimeout, nil, argv...)
+	return r.RunWithTimeout(ctx, QueryTimeout, nil, argv...)
 }
 
-// Failed reports whether a program ran and exited with an error. After any other error, the program's result is
+// IsExitError reports whether a program ran and exited with an error. After any other error, the program's result is
 // unknown.
-func Failed(err error) bool {
+func IsExitError(err error) bool {
 	var exit *remote.ExitError
 	return errors.As(err, &exit)
 }
@@ -66,7 +66,7 @@ func Failed(err error) bool {
 // ReadFile returns the contents of a file, or "" if the file does not exist.
 func (r Root) ReadFile(ctx context.Context, file string) (string, error) {
 	text, err := r.Query(ctx, "cat", "--", file)
-	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
+	if IsExitError(err) && strings.Contains(err.Error(), "No such file or directory") {
 		return "", nil
 	}
 	return text, err
@@ -96,9 +96,9 @@ func (r Root) Journal(ctx context.Context, unit string) string {
 	return "\n    " + strings.ReplaceAll(replaceControlChars(out), "\n", "\n    ")
 }
 
-// PortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
+// WhyPortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
 // are open, or if the agent is too old to check.
-func (r Root) PortsClosed(ctx context.Context, address string) string {
+func (r Root) WhyPortsClosed(ctx context.Context, address string) string {
 	out, err := r.Query(context.WithoutCancel(ctx), "/usr/sbin/hl-agent", "ports", "--address", address)
 	if err != nil {
 		return ""
@@ -116,11 +116,11 @@ func replaceControlChars(text string) string {
 	}, text)
 }
 
-// Package returns the installed version of our package. The version is empty if the package is absent, or only its
+// InstalledPackage returns the installed version of our package. The version is empty if the package is absent, or only its
 // configuration is left.
-func (r Root) Package(ctx context.Context) (version string, broken bool, err error) {
+func (r Root) InstalledPackage(ctx context.Context) (version string, broken bool, err error) {
 	out, err := r.Query(ctx, "dpkg-query", "--show", "--showformat=${db:Status-Status} ${Version}", "homelab")
-	if Failed(err) {
+	if IsExitError(err) {
 		return "", false, nil
 	}
 	state, version, _ := strings.Cut(out, " ")

@@ -25,28 +25,28 @@ const enrolTimeout = time.Minute
 func (r Root) Enrol(ctx context.Context, role, at, token string, flags ...string) error {
 	argv := append([]string{"/usr/sbin/hl-" + role, "enrol", "--controller", at, "--token", "-"}, flags...)
 	// Pass the token on stdin, because arguments are visible in the process list.
-	_, err := r.Do(ctx, enrolTimeout, strings.NewReader(token+"\n"), argv...)
+	_, err := r.RunWithTimeout(ctx, enrolTimeout, strings.NewReader(token+"\n"), argv...)
 	return err
 }
 
 // HasAgentKey reports whether enrol has created an agent's key on the host.
 func (r Root) HasAgentKey(ctx context.Context) (bool, error) {
 	_, err := r.Query(ctx, "test", "-s", AgentKey)
-	if Failed(err) {
+	if IsExitError(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// Begin enables and starts a service, or restarts it. systemctl returns when the service reports that it is ready.
+// StartService enables and starts a service, or restarts it. systemctl returns when the service reports that it is ready.
 // An error includes the end of the service's journal.
-func (r Root) Begin(ctx context.Context, service string, restart bool) error {
+func (r Root) StartService(ctx context.Context, service string, restart bool) error {
 	commands := [][]string{{"systemctl", "enable", "--now", service}}
 	if restart {
 		commands = [][]string{{"systemctl", "enable", service}, {"systemctl", "restart", service}}
 	}
 	for _, argv := range commands {
-		if _, err := r.Do(ctx, ServiceLimit, nil, argv...); err != nil {
+		if _, err := r.RunWithTimeout(ctx, ServiceTimeout, nil, argv...); err != nil {
 			return fmt.Errorf("%w%s", err, r.Journal(ctx, service))
 		}
 	}
@@ -57,7 +57,7 @@ func (r Root) Begin(ctx context.Context, service string, restart bool) error {
 // exist.
 func (r Root) ControllerFiles(ctx context.Context) ([]string, error) {
 	out, err := r.Query(ctx, "ls", "-A", "--", ControllerState+"/")
-	if Failed(err) && strings.Contains(err.Error(), "No such file or directory") {
+	if IsExitError(err) && strings.Contains(err.Error(), "No such file or directory") {
 		return nil, nil
 	}
 	return strings.Fields(out), err
@@ -100,7 +100,7 @@ func (r Root) SetControllerAside(ctx context.Context, names []string, now time.T
 		move = append(move, ControllerState+"/"+name)
 	}
 	for _, argv := range [][]string{{"systemctl", "stop", ControllerService}, {"mkdir", "-p", "-m", "700", "--", aside}, append(move, aside+"/")} {
-		if _, err := r.Do(ctx, ServiceLimit, nil, argv...); err != nil {
+		if _, err := r.RunWithTimeout(ctx, ServiceTimeout, nil, argv...); err != nil {
 			return "", err
 		}
 	}

@@ -115,7 +115,7 @@ func exchanges(t *testing.T) map[string]exchange {
 	return all
 }
 
-func TestEachRecordedAnswerBecomesItsDataOrItsReason(t *testing.T) {
+func TestGetParsesRecordedResponses(t *testing.T) {
 	all := exchanges(t)
 	c := startProxyWith(t, func(req *http.Request) string {
 		if req.Method != http.MethodGet || req.Header.Get("Authorization") != "PVEAPIToken=drv@pve!t1="+secret {
@@ -332,7 +332,7 @@ func TestTokenGoesToOneServerAndIntoNoError(t *testing.T) {
 	}
 }
 
-func TestAddressesAndTokensAreReadAsPeopleWriteThem(t *testing.T) {
+func TestParseAddressAndToken(t *testing.T) {
 	for text, want := range map[string]string{
 		"https://PVE1:8006/#v1:0:18": "pve1:8006", "pve1": "pve1:8006", "https://pve.example.org": "pve.example.org:443", "[2001:db8::1]:8007": "[2001:db8::1]:8007",
 		"http://pve1:8006": "", "https://a@pve!b:" + secret + "@pve1": "", "a@pve!b=" + secret: "", "https://pve1:0": "", "-oProxyCommand": "",

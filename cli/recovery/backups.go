@@ -44,8 +44,8 @@ type backups struct {
 	contents backup.Contents
 }
 
-// addFromPlace adds the backups that --from names.
-func (b *backups) addFromPlace(ctx context.Context, from, credentials string) error {
+// addFromDestination adds the backups that --from names.
+func (b *backups) addFromDestination(ctx context.Context, from, credentials string) error {
 	source, err := backup.Open(from, credentials)
 	if err == nil {
 		err = b.addFromSource(ctx, source, from)

@@ -42,7 +42,7 @@ func TestNewestBackupThatOpensIsChosen(t *testing.T) {
 
 	choose := func(key mark.Key) (*backups, error) {
 		b := &backups{key: key, dir: t.TempDir(), listed: map[string]bool{}}
-		if err := b.addFromPlace(t.Context(), dir, ""); err != nil {
+		if err := b.addFromDestination(t.Context(), dir, ""); err != nil {
 			t.Fatal(err)
 		}
 		return b, b.downloadNewest(t.Context())

@@ -19,19 +19,19 @@ func (r *recovery) dryRunConfigure(live []string) error {
 		r.printWrapped("", "The controller of fleet %s is running at %s.", r.keys.root.Fleet(), human.Enumerate(live))
 		r.printWrapped("+ ", "%s", step.Reason)
 	}
-	var p command.OwnPlan
+	var p command.ClientPlan
 	p.Add(step)
 	return r.env.EndDryRun(p)
 }
 
 // replacementPlan returns what showPlan shows, for scripts.
-func (r *recovery) replacementPlan(next replacementController) (p command.OwnPlan) {
+func (r *recovery) replacementPlan(next replacementController) (p command.ClientPlan) {
 	p.Add(r.configureStep())
 	p.Add(command.Step{Action: "lock-out", Reason: "all earlier controllers are permanently locked out"})
 
 	source := "without a backup"
 	if b := r.backups.chosen; b != nil {
-		source = fmt.Sprintf("with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
+		source = fmt.Sprintf("with the backup of %s, from %s", terminal.FormatPast(r.backups.contents.Written, r.env.Now()), b.place)
 	}
 	p.Add(command.Step{Action: "add-controller", Host: next.host, Object: next.name, Reason: "at " + next.address + ", " + source})
 	if next.enrols {

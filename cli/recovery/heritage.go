@@ -10,9 +10,9 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// listLead is how far the number of the new controller's first revocation list is ahead. An agent accepts only a
+// revocationNumberLead is how far the number of the new controller's first revocation list is ahead. An agent accepts only a
 // higher number than its own, and the old controller may have sent further lists to hosts that do not answer now.
-const listLead = 1000
+const revocationNumberLead = 1000
 
 // inheritedTrust is the trust that a new controller takes over, gathered from agents and backups.
 type inheritedTrust struct {
@@ -49,11 +49,11 @@ func (h *inheritedTrust) add(t *trustv1.Trust, shown []*x509.Certificate) {
 }
 
 // revokeEarlierCAs returns a revocation list that also retires the issuing CAs of all earlier controllers.
-func (h *inheritedTrust) revokeEarlierCAs(successor *pki.CA, now time.Time) (*pki.Revocations, error) {
+func (h *inheritedTrust) revokeEarlierCAs(newCA *pki.CA, now time.Time) (*pki.Revocations, error) {
 	entries := map[string]time.Time{}
 	for _, ca := range h.issuingCAs {
-		entries[pki.Retirement(ca)] = now.UTC().Truncate(time.Second)
+		entries[pki.RetirementEntry(ca)] = now.UTC().Truncate(time.Second)
 	}
 	maps.Copy(entries, h.revoked)
-	return successor.SignRevocations(h.list.Number()+listLead, entries, now)
+	return newCA.SignRevocations(h.list.Number()+revocationNumberLead, entries, now)
 }

@@ -32,7 +32,7 @@ type keys struct {
 
 func loadKeys(ctx context.Context, env *command.Env, o options) (k keys, err error) {
 	for _, key := range []struct{ file, flag string }{{o.rootKey, "--root-key"}, {o.fleetKey, "--fleet-key"}} {
-		if there, _ := trust.Exists(key.file); !there {
+		if there, _ := trust.FileExists(key.file); !there {
 			return k, fmt.Errorf("%s does not exist\n  copy your saved key there, or name it with %s FILE", key.file, key.flag)
 		}
 	}
@@ -57,7 +57,7 @@ func loadKeys(ctx context.Context, env *command.Env, o options) (k keys, err err
 
 // useRootIn takes the root's certificate from a bundle, and reports whether the bundle has it.
 func (k *keys) useRootIn(bundle []byte) bool {
-	root := k.rootKey.RootAmong(pki.CertificatesIn(bundle))
+	root := k.rootKey.FindRoot(pki.CertificatesIn(bundle))
 	if root != nil {
 		k.root = root
 	}
@@ -71,8 +71,8 @@ func (k *keys) findRoot(ctx context.Context, addresses []string) error {
 		if k.root != nil {
 			return nil
 		}
-		shown, _ := rpc.PresentedAt(ctx, address) // most addresses are only worth a try
-		k.root = k.rootKey.RootAbove(shown, trust.RootLife, time.Now())
+		shown, _ := rpc.FetchServerCertificates(ctx, address) // most addresses are only worth a try
+		k.root = k.rootKey.SubstituteRoot(shown, trust.RootLifetime, time.Now())
 		others = append(others, shown...)
 	}
 

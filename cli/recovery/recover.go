@@ -68,7 +68,7 @@ If HOST has no host agent, name another host with --hosts, or your backups with 
   hlctl recover root@192.0.2.11 --from /media/usb/homelab
   hlctl recover root@192.0.2.12 --replace               # moves a running controller`,
 	}
-	installer := hosts.NewSuccessor(env, cmd)
+	installer := hosts.NewReplacementController(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		r := &recovery{env: env, options: o, target: args[0], installer: installer}
 		return r.run(cmd.Context())
@@ -88,7 +88,7 @@ If HOST has no host agent, name another host with --hosts, or your backups with 
 	f.BoolVar(&o.noBackup, "no-backup", false, "ignore existing backups")
 	f.BoolVar(&o.noSSH, "no-ssh", false, "only write the controller's folder, to install it by hand")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
-	command.DryRunFlag(cmd, &o.dryRun)
+	command.AddDryRunFlag(cmd, &o.dryRun)
 	cmd.MarkFlagsMutuallyExclusive("from", "no-backup")
 	return cmd
 }
@@ -98,17 +98,17 @@ type recovery struct {
 	options
 	env       *command.Env
 	target    string
-	installer *hosts.Successor
+	installer *hosts.ReplacementController
 
 	config  string     // the path of hlctl's configuration
 	ip      netip.Addr // of the new controller
 	scratch string     // a folder that is removed at the end
 
-	keys     keys
-	survey   survey
-	backups  backups
-	heritage inheritedTrust
-	settings settings
+	keys      keys
+	survey    survey
+	backups   backups
+	inherited inheritedTrust
+	settings  settings
 }
 
 func (r *recovery) run(ctx context.Context) (err error) {
@@ -135,7 +135,7 @@ func (r *recovery) run(ctx context.Context) (err error) {
 	}
 
 	for _, h := range r.survey.reachableHosts() {
-		if at := h.knows.GetListening(); len(at) > 0 && !r.replace {
+		if at := h.handover.GetListening(); len(at) > 0 && !r.replace {
 			return fmt.Errorf("nothing was done: %s reaches a controller at %s, but this machine cannot use it\n"+
 				"  check the network and the firewall; to replace the controller anyway, add --replace", h.name, at[0])
 		}
@@ -193,7 +193,7 @@ func newAdminName(hostname string) string {
 func (r *recovery) surveyFleet(ctx context.Context) (live []string, err error) {
 	agents, controllers := r.firstAddresses()
 	if r.from != "" {
-		if err := r.backups.addFromPlace(ctx, r.from, r.credentials); err != nil {
+		if err := r.backups.addFromDestination(ctx, r.from, r.credentials); err != nil {
 			return nil, err
 		}
 		if err := r.backups.downloadNewest(ctx); err != nil {
@@ -217,7 +217,7 @@ func (r *recovery) surveyFleet(ctx context.Context) (live []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	_, _ = admin.SetRevocations(r.heritage.list.PEM()) // there may be no list
+	_, _ = admin.SetRevocations(r.inherited.list.PEM()) // there may be no list
 	controllers = slices.AppendSeq(controllers, maps.Keys(r.survey.controllers()))
 	slices.Sort(controllers)
 	return liveControllers(ctx, admin, slices.Compact(controllers)), ctx.Err()
@@ -244,13 +244,13 @@ func (r *recovery) firstAddresses() (agents map[string]string, controllers []str
 // gatherAgentTrust gathers the trust of the agents that answered.
 func (r *recovery) gatherAgentTrust() {
 	for _, h := range r.survey.reachableHosts() {
-		r.heritage.add(h.knows.GetTrust(), h.chain)
+		r.inherited.add(h.handover.GetTrust(), h.chain)
 	}
 }
 
 // writeContext makes hlctl's configuration name the controllers, and returns the fleet and the name of its context.
-func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, name string, err error) {
-	fleet = setup.Existing{Config: r.config, Roots: r.heritage.roots, Revocations: r.heritage.list}
+func (r *recovery) writeContext(controllers []string) (fleet setup.ExistingFleet, name string, err error) {
+	fleet = setup.ExistingFleet{Config: r.config, Roots: r.inherited.roots, Revocations: r.inherited.list}
 	genuine := r.keys.useRootIn(fleet.Roots)
 	fleet.Root = r.keys.root
 	if !genuine {
@@ -258,13 +258,13 @@ func (r *recovery) writeContext(controllers []string) (fleet setup.Existing, nam
 	}
 	hostname, _ := os.Hostname() // the name is also unique without it
 	subject := cmp.Or(r.admin, newAdminName(hostname))
-	if name, err = fleet.Context(r.env.Client, cmp.Or(r.admin, "admin"), subject, controllers); err != nil {
+	if name, err = fleet.WriteContext(r.env.Client, cmp.Or(r.admin, "admin"), subject, controllers); err != nil {
 		return fleet, "", err
 	}
 
 	// Other commands need the root's certificate beside its key.
 	cert := filepath.Join(filepath.Dir(r.config), trust.RootCertFile)
-	if there, _ := trust.Exists(cert); !there && genuine {
+	if there, _ := trust.FileExists(cert); !there && genuine {
 		err = durable.Write(cert, fleet.Root.Cert())
 	}
 	return fleet, name, err

@@ -41,8 +41,8 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 		return err
 	}
 	for _, address := range live {
-		shown, _ := rpc.PresentedAt(ctx, address) // it may have stopped meanwhile
-		r.heritage.add(nil, shown)
+		shown, _ := rpc.FetchServerCertificates(ctx, address) // it may have stopped meanwhile
+		r.inherited.add(nil, shown)
 	}
 
 	defer r.installer.Close()
@@ -109,9 +109,9 @@ func (r *recovery) findBackup(ctx context.Context) error {
 	if r.backups.chosen != nil && len(r.survey.reachableHosts()) == 0 && !r.keys.useRootIn(c.Roots) {
 		return errors.New("nothing was done: the root key does not belong to this backup; name the right one with --root-key FILE")
 	}
-	r.heritage.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
-	if r.heritage.gossipKeys == nil { // only old agents answer
-		r.heritage.gossipKeys = [][]byte{gossip.NewKey()}
+	r.inherited.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
+	if r.inherited.gossipKeys == nil { // only old agents answer
+		r.inherited.gossipKeys = [][]byte{gossip.NewKey()}
 	}
 	return nil
 }
@@ -184,14 +184,14 @@ func (r *recovery) writeFiles(next replacementController) (name, dir string, lis
 	for _, h := range slices.Concat(r.survey.reachableHosts(), r.survey.unreachableHosts()) {
 		seeds = append(seeds, h.gossipAddress())
 	}
-	dir, issuing, err := fleet.Controller(c, next.name, r.ip, seeds, map[string][]byte{
-		trust.FleetKeyFile: r.keys.fleetKeyText, "gossip.keys": gossip.EncodeKeys(r.heritage.gossipKeys),
+	dir, issuing, err := fleet.CreateControllerFolder(c, next.name, r.ip, seeds, map[string][]byte{
+		trust.FleetKeyFile: r.keys.fleetKeyText, "gossip.keys": gossip.EncodeKeys(r.inherited.gossipKeys),
 	})
 	if err != nil {
 		return "", "", nil, err
 	}
 
-	if list, err = r.heritage.revokeEarlierCAs(issuing, time.Now()); err != nil {
+	if list, err = r.inherited.revokeEarlierCAs(issuing, time.Now()); err != nil {
 		return "", "", nil, err
 	}
 	err = durable.Write(filepath.Join(dir, onhost.Revocations), list.PEM())
@@ -205,7 +205,7 @@ func (r *recovery) lockOutOldControllers(ctx context.Context, list *pki.Revocati
 	defer cancel()
 	var errs []error
 	for _, h := range r.survey.reachableHosts() {
-		_, err := h.agent.SetTrust(ctx, &agentv1.SetTrustRequest{Trust: &trustv1.Trust{Revocations: list.PEM(), GossipKeys: r.heritage.gossipKeys}})
+		_, err := h.agent.SetTrust(ctx, &agentv1.SetTrustRequest{Trust: &trustv1.Trust{Revocations: list.PEM(), GossipKeys: r.inherited.gossipKeys}})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("lock the old controller out on %s: %w", h.name, err))
 		}

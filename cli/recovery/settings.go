@@ -38,8 +38,8 @@ func (r *recovery) chooseSettings(ctx context.Context) (s settings, err error) {
 		s.restored = *saved
 	}
 	for _, section := range s.kept {
-		s.restored.Take(section, backup.Sections{})
-		delete(s.restored.LeftOut, section)
+		s.restored.CopySection(section, backup.Sections{})
+		delete(s.restored.Skipped, section)
 	}
 	s.files = s.restored.MoveTo(r.ip, onhost.ControllerState)
 	return s, nil
@@ -47,7 +47,7 @@ func (r *recovery) chooseSettings(ctx context.Context) (s settings, err error) {
 
 // writeInto adds the restored settings and their files to a controller's folder.
 func (s settings) writeInto(dir string) error {
-	if len(s.restored.On()) == 0 {
+	if len(s.restored.Enabled()) == 0 {
 		return nil
 	}
 	for name, data := range s.files {
@@ -69,20 +69,20 @@ func (s settings) writeInto(dir string) error {
 }
 
 func (s settings) has(section backup.Section) bool {
-	return slices.Contains(s.kept, section) || slices.Contains(s.restored.On(), section)
+	return slices.Contains(s.kept, section) || slices.Contains(s.restored.Enabled(), section)
 }
 
 // showSettings says in the plan which settings are restored, and which are not.
 func (r *recovery) showSettings() {
 	s := r.settings
-	if on := s.restored.On(); len(on) > 0 {
+	if on := s.restored.Enabled(); len(on) > 0 {
 		r.printWrapped("    ", "with the backup's settings for %s", sectionsText(on))
 	}
 	if len(s.kept) > 0 {
 		r.printWrapped("    ", "the host keeps its own settings for %s", sectionsText(s.kept))
 	}
-	for _, section := range slices.Sorted(maps.Keys(s.restored.LeftOut)) {
-		r.printWrapped("    ", "without the settings for %s, which did not work: %s", sectionWords[section], s.restored.LeftOut[section])
+	for _, section := range slices.Sorted(maps.Keys(s.restored.Skipped)) {
+		r.printWrapped("    ", "without the settings for %s, which did not work: %s", sectionWords[section], s.restored.Skipped[section])
 	}
 	if r.backups.chosen != nil && r.backups.contents.Settings == nil {
 		r.printWrapped("    ", "this backup is from an older version, and has no settings for notifications, MQTT, metrics or the dashboard")

@@ -31,8 +31,8 @@ type recoveredDoc struct {
 	Controllers []string `json:"controllers"`
 	Folder      string   `json:"folder"`
 	Backup      *string  `json:"backup"` // when it was written
-	Answering   []string `json:"answering"`
-	Silent      []string `json:"silent"`
+	Reachable   []string `json:"answering"`
+	Unreachable []string `json:"silent"`
 	Specs       []string `json:"specs"` // the names of those in the backup; none if an older controller wrote it
 	// Settings are the sections of controller.yaml that came from the backup.
 	Settings []backup.Section `json:"settings"`
@@ -41,12 +41,12 @@ type recoveredDoc struct {
 func (r *recovery) doc(done result, context string, controllers []string) recoveredDoc {
 	doc := recoveredDoc{
 		Result: done, Fleet: r.keys.root.Fleet(), Context: context, Controllers: controllers,
-		Answering: hostNames(r.survey.reachableHosts()), Silent: hostNames(r.survey.unreachableHosts()), Specs: []string{},
-		Settings: append([]backup.Section{}, r.settings.restored.On()...),
+		Reachable: hostNames(r.survey.reachableHosts()), Unreachable: hostNames(r.survey.unreachableHosts()), Specs: []string{},
+		Settings: append([]backup.Section{}, r.settings.restored.Enabled()...),
 	}
 	if done != configured {
 		doc.Backup = terminal.TimeOrNull(r.backups.contents.Written)
-		doc.Specs = terminal.List(r.backups.contents.SpecNames)
+		doc.Specs = terminal.EmptyIfNil(r.backups.contents.SpecNames)
 	}
 	return doc
 }
@@ -61,7 +61,7 @@ func hostNames(hosts []*host) []string {
 
 // printWrapped prints a sentence after a mark, wrapped.
 func (r *recovery) printWrapped(mark, format string, args ...any) {
-	r.env.Println(r.env.After(mark, fmt.Sprintf(format, args...)))
+	r.env.Println(r.env.WrapAfter(mark, fmt.Sprintf(format, args...)))
 }
 
 func (r *recovery) showConfigured(doc recoveredDoc) {
@@ -80,8 +80,8 @@ func (r *recovery) showPlan(next replacementController, live []string) {
 	if answering := hostNames(r.survey.reachableHosts()); len(answering) > 0 {
 		r.printWrapped("", "Reachable hosts: %s", strings.Join(answering, ", "))
 	}
-	if silent := hostNames(r.survey.unreachableHosts()); len(silent) > 0 {
-		r.printWrapped("", "Unreachable hosts, which may have a newer backup: %s", strings.Join(silent, ", "))
+	if unreachable := hostNames(r.survey.unreachableHosts()); len(unreachable) > 0 {
+		r.printWrapped("", "Unreachable hosts, which may have a newer backup: %s", strings.Join(unreachable, ", "))
 	}
 	for _, text := range r.backups.skipped {
 		r.printWrapped("", "Skipped: %s", text)
@@ -90,7 +90,7 @@ func (r *recovery) showPlan(next replacementController, live []string) {
 	r.env.Println()
 	r.printWrapped("+ ", "controller %s at %s", next.name, r.ip)
 	if b := r.backups.chosen; b != nil {
-		r.printWrapped("    ", "with the backup of %s, from %s", terminal.Ago(r.backups.contents.Written, r.env.Now()), b.place)
+		r.printWrapped("    ", "with the backup of %s, from %s", terminal.FormatPast(r.backups.contents.Written, r.env.Now()), b.place)
 		if specs := r.backups.contents.SpecNames; len(specs) > 1 {
 			r.printWrapped("    ", "the backup contains the Specs %s, and %s", human.Enumerate(specs), terminal.Plural(len(r.backups.contents.Snapshots()), "etcd snapshot", "etcd snapshots"))
 		}
@@ -149,11 +149,11 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 		r.printNextCommand(doc, "status", "")
 		for _, name := range doc.Specs {
 			r.printNextCommand(doc, "spec --spec "+name, "prints that Spec")
-			if len(doc.Answering) == 0 {
+			if len(doc.Reachable) == 0 {
 				r.printNextCommand(doc, "apply --spec "+name, "shows what is missing, and how to restore its cluster")
 			}
 		}
-	case len(doc.Answering) == 0:
+	case len(doc.Reachable) == 0:
 		r.printNextCommand(doc, "apply", "shows what is missing, and how to restore the cluster")
 	default:
 		r.printNextCommand(doc, "status", "")

@@ -30,10 +30,10 @@ type host struct {
 	name, address string // the name is empty if nobody knows it
 	err           error  // why it did not answer
 
-	agent agentv1.AgentServiceClient
-	close func() error
-	knows *agentv1.HandoverResponse
-	chain []*x509.Certificate
+	agent    agentv1.AgentServiceClient
+	close    func() error
+	handover *agentv1.HandoverResponse
+	chain    []*x509.Certificate
 	// old is true for an agent without the call Handover. It cannot lock a controller out by its CA.
 	old bool
 }
@@ -63,7 +63,7 @@ func (s *survey) askAgents(ctx context.Context, names map[string]string) {
 
 		names = map[string]string{}
 		for _, h := range round {
-			for name, address := range h.knows.GetAgents() {
+			for name, address := range h.handover.GetAgents() {
 				names[address] = name
 			}
 		}
@@ -86,15 +86,15 @@ func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
 	if err != nil {
 		return err
 	}
-	h.chain = rpc.PresentedBy(&far)
+	h.chain = rpc.PeerCertificates(&far)
 	id, err := pki.IdentityOf(h.chain[0])
 	if err != nil {
 		return err
 	}
 	h.name = id.Name
 
-	if h.knows, err = h.agent.Handover(ctx, &agentv1.HandoverRequest{}); rpc.IsUnknownCall(err) {
-		h.knows = &agentv1.HandoverResponse{Trust: &trustv1.Trust{Revocations: list.GetRevocations()}}
+	if h.handover, err = h.agent.Handover(ctx, &agentv1.HandoverRequest{}); rpc.IsUnknownCall(err) {
+		h.handover = &agentv1.HandoverResponse{Trust: &trustv1.Trust{Revocations: list.GetRevocations()}}
 		h.old = true
 		err = nil
 	}
@@ -104,7 +104,7 @@ func (h *host) ask(ctx context.Context, creds *rpc.Credentials) error {
 // gossipAddress returns the agent's gossip address.
 func (h *host) gossipAddress() string {
 	at, _ := netip.ParseAddrPort(h.address)
-	return cmp.Or(h.knows.GetGossip(), netip.AddrPortFrom(at.Addr(), onhost.AgentGossipPort).String())
+	return cmp.Or(h.handover.GetGossip(), netip.AddrPortFrom(at.Addr(), onhost.AgentGossipPort).String())
 }
 
 // sortedHosts returns the hosts by name.
@@ -131,7 +131,7 @@ func (s *survey) controllers() map[string]string {
 	names := map[string]string{}
 	for _, h := range s.reachableHosts() {
 		// An agent lists the latest controller first.
-		for _, c := range slices.Backward(h.knows.GetControllers()) {
+		for _, c := range slices.Backward(h.handover.GetControllers()) {
 			names[c.GetAddress()] = c.GetName()
 		}
 	}

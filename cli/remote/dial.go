@@ -144,16 +144,16 @@ func (p endpoint) dial(ctx context.Context, o Options, known *keyring, algorithm
 	if err != nil {
 		return nil, connectionError(ctx, at, err)
 	}
-	limit := time.AfterFunc(patience, func() { _ = raw.Close() })
-	defer limit.Stop()
+	timeout := time.AfterFunc(patience, func() { _ = raw.Close() })
+	defer timeout.Stop()
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	defer stop()
 
 	var ask func(string) (string, error)
 	if o.Secret != nil {
 		ask = func(question string) (string, error) {
-			limit.Stop()
-			defer limit.Reset(patience)
+			timeout.Stop()
+			defer timeout.Reset(patience)
 			return o.Secret(ctx, question)
 		}
 	}

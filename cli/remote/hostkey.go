@@ -131,7 +131,7 @@ func (k *keyring) preferredAlgorithms() []string {
 }
 
 // verify returns an error unless key is a known key of the host. expected is the fingerprint that the user expects, or "".
-func (k *keyring) verify(key ssh.PublicKey, said string) error {
+func (k *keyring) verify(key ssh.PublicKey, expected string) error {
 	if k.accepted != nil && bytes.Equal(k.accepted.Marshal(), key.Marshal()) {
 		return nil
 	}
@@ -147,8 +147,8 @@ func (k *keyring) verify(key ssh.PublicKey, said string) error {
 		return &unknownKeyError{key}
 	case err != nil:
 		return k.changedKeyError(key)
-	case said != "" && said != print:
-		return errdefs.Errorf(errdefs.ErrDenied, "the host key of %s is %s (see %s:%d), which does not match --host-key %s", k.at, print, k.known[0].Filename, k.known[0].Line, said)
+	case expected != "" && expected != print:
+		return errdefs.Errorf(errdefs.ErrDenied, "the host key of %s is %s (see %s:%d), which does not match --host-key %s", k.at, print, k.known[0].Filename, k.known[0].Line, expected)
 	}
 	return nil
 }

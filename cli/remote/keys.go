@@ -150,7 +150,7 @@ func readPrivateKey(file string, ask func(string) (string, error)) (ssh.Signer, 
 	if public == nil || ask == nil {
 		return nil, public, errors.New("cannot prompt for the passphrase without a terminal; use ssh-add")
 	}
-	return &sealedKey{file: file, data: data, public: public, ask: ask}, public, nil
+	return &encryptedKey{file: file, data: data, public: public, ask: ask}, public, nil
 }
 
 func readPublicKeyBeside(file string) ssh.PublicKey {
@@ -165,8 +165,8 @@ func readPublicKeyBeside(file string) ssh.PublicKey {
 	return key
 }
 
-// sealedKey is an encrypted key. It asks for its passphrase only after the host has agreed to the public key.
-type sealedKey struct {
+// encryptedKey is an encrypted key. It asks for its passphrase only after the host has agreed to the public key.
+type encryptedKey struct {
 	file   string
 	data   []byte
 	public ssh.PublicKey
@@ -176,13 +176,13 @@ type sealedKey struct {
 	open ssh.AlgorithmSigner
 }
 
-func (k *sealedKey) PublicKey() ssh.PublicKey { return k.public }
+func (k *encryptedKey) PublicKey() ssh.PublicKey { return k.public }
 
-func (k *sealedKey) Sign(rand io.Reader, data []byte) (*ssh.Signature, error) {
+func (k *encryptedKey) Sign(rand io.Reader, data []byte) (*ssh.Signature, error) {
 	return k.SignWithAlgorithm(rand, data, "")
 }
 
-func (k *sealedKey) SignWithAlgorithm(rand io.Reader, data []byte, algorithm string) (*ssh.Signature, error) {
+func (k *encryptedKey) SignWithAlgorithm(rand io.Reader, data []byte, algorithm string) (*ssh.Signature, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 

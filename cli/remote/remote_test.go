@@ -26,7 +26,7 @@ import (
 )
 
 // dialRig is a user's home folder and SSH options, and a host to dial.
-type person struct {
+type dialRig struct {
 	*testing.T
 	host    *remotetest.Server
 	home    string
@@ -34,27 +34,27 @@ type person struct {
 	asked   []string
 }
 
-func newPerson(t *testing.T, keys ...ssh.Signer) *person {
-	p := &person{T: t, host: remotetest.Start(t, keys...), home: t.TempDir()}
+func newDialRig(t *testing.T, keys ...ssh.Signer) *dialRig {
+	p := &dialRig{T: t, host: remotetest.Start(t, keys...), home: t.TempDir()}
 	t.Setenv("HOME", p.home)
 	t.Setenv("SSH_AUTH_SOCK", "")
-	p.options = Options{Identity: p.host.Identity(t, ""), KnownHosts: []string{filepath.Join(p.home, ".ssh", "known_hosts")}, Config: NoConfig}
+	p.options = Options{Identity: p.host.NewIdentityFile(t, ""), KnownHosts: []string{filepath.Join(p.home, ".ssh", "known_hosts")}, Config: NoConfig}
 	return p
 }
 
-func (p *person) target() Target {
+func (p *dialRig) target() Target {
 	return Target{User: "root", Address: "127.0.0.1", Port: p.host.Port()}
 }
 
 // answerKeyPrompt sets the user's answer to the question about an unknown host key.
-func (p *person) answerKeyPrompt(yes bool) {
+func (p *dialRig) answerKeyPrompt(yes bool) {
 	p.options.Confirm = func(_ context.Context, question string) (bool, error) {
 		p.asked = append(p.asked, question)
 		return yes, nil
 	}
 }
 
-func (p *person) dial() (*Host, error) {
+func (p *dialRig) dial() (*Host, error) {
 	p.Helper()
 	h, err := Dial(p.Context(), p.target(), p.options)
 	if err == nil {
@@ -63,7 +63,7 @@ func (p *person) dial() (*Host, error) {
 	return h, err
 }
 
-func (p *person) mustDial() *Host {
+func (p *dialRig) mustDial() *Host {
 	p.Helper()
 	h, err := p.dial()
 	if err != nil {
@@ -73,16 +73,16 @@ func (p *person) mustDial() *Host {
 }
 
 // writeKnownHosts writes the host's keys into known_hosts.
-func (p *person) writeKnownHosts(keys ...ssh.PublicKey) {
+func (p *dialRig) writeKnownHosts(keys ...ssh.PublicKey) {
 	p.Helper()
 	var text strings.Builder
 	for _, k := range keys {
-		text.WriteString(knownhosts.Line([]string{p.host.At()}, k) + "\n")
+		text.WriteString(knownhosts.Line([]string{p.host.Address()}, k) + "\n")
 	}
 	p.write(p.options.KnownHosts[0], text.String())
 }
 
-func (p *person) write(file, text string) {
+func (p *dialRig) write(file, text string) {
 	p.Helper()
 	err := os.MkdirAll(filepath.Dir(file), 0o700)
 	if err == nil {
@@ -93,7 +93,7 @@ func (p *person) write(file, text string) {
 	}
 }
 
-func (p *person) readKnownHosts() string {
+func (p *dialRig) readKnownHosts() string {
 	p.Helper()
 	data, err := os.ReadFile(p.options.KnownHosts[0])
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -103,7 +103,7 @@ func (p *person) readKnownHosts() string {
 }
 
 // wantRefused checks that an error is of a kind and contains these words, and that no login was attempted.
-func (p *person) wantRefused(err error, kind error, words ...string) {
+func (p *dialRig) wantRefused(err error, kind error, words ...string) {
 	p.Helper()
 	if !errors.Is(err, kind) {
 		p.Errorf("%v, want %v", err, kind)
@@ -121,7 +121,7 @@ func (p *person) wantRefused(err error, kind error, words ...string) {
 }
 
 func TestUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.answerKeyPrompt(true)
 	print := ssh.FingerprintSHA256(p.host.HostKey())
 	p.write(p.options.KnownHosts[0], "no line of a key\nother.example ssh-unheard-of AAAA") // invalid lines, and no final newline
@@ -130,12 +130,12 @@ func TestUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
 	if len(p.asked) != 1 {
 		t.Fatalf("questions = %q, want one", p.asked)
 	}
-	for _, want := range []string{print, p.host.At()} {
+	for _, want := range []string{print, p.host.Address()} {
 		if !strings.Contains(p.asked[0], want) {
 			t.Errorf("question = %q, want %q in it", p.asked[0], want)
 		}
 	}
-	if want := "\n" + knownhosts.Line([]string{p.host.At()}, p.host.HostKey()) + "\n"; !strings.HasSuffix(p.readKnownHosts(), want) {
+	if want := "\n" + knownhosts.Line([]string{p.host.Address()}, p.host.HostKey()) + "\n"; !strings.HasSuffix(p.readKnownHosts(), want) {
 		t.Errorf("known_hosts = %q, want the suffix %q", p.readKnownHosts(), want)
 	}
 
@@ -144,7 +144,7 @@ func TestUnknownKeyIsAskedAboutOnceAndRemembered(t *testing.T) {
 }
 
 func TestUnknownKeyIsRefusedWithoutATerminalOrAYes(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	_, err := p.dial()
 	p.wantRefused(err, errdefs.ErrDenied, "unknown host key", "without a terminal", "--host-key "+ssh.FingerprintSHA256(p.host.HostKey()), "ssh_host_ed25519_key.pub")
 
@@ -160,7 +160,7 @@ func TestGivenFingerprintAcceptsOnlyThatKey(t *testing.T) {
 	ed := sshtest.NewKey(t)
 	rsa := sshtest.NewRSAKey(t)
 	other := ssh.FingerprintSHA256(sshtest.NewKey(t).PublicKey())
-	p := newPerson(t, ed, rsa)
+	p := newDialRig(t, ed, rsa)
 	p.answerKeyPrompt(true) // --host-key overrides the answer
 
 	p.options.HostKey = other
@@ -195,7 +195,7 @@ func TestGivenFingerprintAcceptsOnlyThatKey(t *testing.T) {
 func TestDialAlwaysRefusesAChangedHostKey(t *testing.T) {
 	for _, was := range []ssh.PublicKey{sshtest.NewKey(t).PublicKey(), sshtest.NewRSAKey(t).PublicKey()} {
 		t.Run(was.Type(), func(t *testing.T) {
-			p := newPerson(t)
+			p := newDialRig(t)
 			p.answerKeyPrompt(true)
 			p.writeKnownHosts(was)
 			p.options.HostKey = ssh.FingerprintSHA256(p.host.HostKey())
@@ -217,11 +217,11 @@ func TestDialAlwaysRefusesAChangedHostKey(t *testing.T) {
 func TestHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
 	ed := sshtest.NewKey(t)
 	rsa := sshtest.NewRSAKey(t)
-	p := newPerson(t, ed, rsa)
+	p := newDialRig(t, ed, rsa)
 	p.writeKnownHosts(rsa.PublicKey())
 	p.mustDial()
 	// A line with a hashed name, and a line that revokes the key.
-	p.write(p.options.KnownHosts[0], knownhosts.HashHostname(knownhosts.Normalize(p.host.At()))+" "+string(ssh.MarshalAuthorizedKey(ed.PublicKey())))
+	p.write(p.options.KnownHosts[0], knownhosts.HashHostname(knownhosts.Normalize(p.host.Address()))+" "+string(ssh.MarshalAuthorizedKey(ed.PublicKey())))
 	p.mustDial()
 	p.host.Lock()
 	p.host.Logins = nil
@@ -232,7 +232,7 @@ func TestHostWithSeveralKeysIsKnownByAnyOfThem(t *testing.T) {
 }
 
 func TestDialRequiresRoot(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.writeKnownHosts(p.host.HostKey())
 	p.host.UID = "1000"
 	_, err := p.dial()
@@ -245,8 +245,8 @@ func TestDialRequiresRoot(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrRefused, "Welcome to pve1!")
 }
 
-func TestWhoIsLetIn(t *testing.T) {
-	p := newPerson(t)
+func TestDialAuthentication(t *testing.T) {
+	p := newDialRig(t)
 	p.writeKnownHosts(p.host.HostKey())
 	good := p.options.Identity
 	var secrets []string
@@ -301,7 +301,7 @@ func TestWhoIsLetIn(t *testing.T) {
 	})
 
 	t.Run("a key with a passphrase", func(t *testing.T) {
-		p.options.Identity = p.host.Identity(t, "sesame")
+		p.options.Identity = p.host.NewIdentityFile(t, "sesame")
 		answer("wrong", "sesame")
 		p.mustDial()
 		if want := "Passphrase for " + p.options.Identity + ": "; !slices.Equal(secrets, []string{want, want}) {
@@ -345,7 +345,7 @@ func TestWhoIsLetIn(t *testing.T) {
 }
 
 func TestSSHConfigurationSaysWhereAHostIs(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	known := filepath.Join(p.home, "known")
 	p.options.KnownHosts = []string{known}
 	p.writeKnownHosts(p.host.HostKey())
@@ -370,7 +370,7 @@ func TestSSHConfigurationSaysWhereAHostIs(t *testing.T) {
 	}
 }
 
-func TestTargets(t *testing.T) {
+func TestParseTarget(t *testing.T) {
 	for text, want := range map[string]Target{
 		"root@192.168.4.11":      {"root", "192.168.4.11", 0},
 		"root@192.168.4.11:2222": {"root", "192.168.4.11", 2222},
@@ -397,7 +397,7 @@ func TestTargets(t *testing.T) {
 }
 
 func TestProgramGetsItsArgumentsUnchanged(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.writeKnownHosts(p.host.HostKey())
 	var got []string
 	p.host.Run = func(c remotetest.Command) int {
@@ -439,7 +439,7 @@ func TestProgramGetsItsArgumentsUnchanged(t *testing.T) {
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.writeKnownHosts(p.host.HostKey())
 	begun := make(chan struct{})
 	over := make(chan struct{})
@@ -467,7 +467,7 @@ func runLocally(c remotetest.Command) int {
 }
 
 func TestFileUploadIsAtomic(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.writeKnownHosts(p.host.HostKey())
 	p.host.Run = runLocally
 	dir := t.TempDir()
@@ -510,7 +510,7 @@ func TestFileUploadIsAtomic(t *testing.T) {
 	p.host.Lock()
 	p.host.Run = func(c remotetest.Command) int { defer close(ended); return runLocally(c) }
 	p.host.Unlock()
-	broken := io.MultiReader(bytes.NewReader(half), readFunc(func([]byte) (int, error) { p.host.Cut(); return 0, io.ErrUnexpectedEOF }))
+	broken := io.MultiReader(bytes.NewReader(half), readFunc(func([]byte) (int, error) { p.host.CloseConnections(); return 0, io.ErrUnexpectedEOF }))
 	if err := h.Put(t.Context(), file, 0o640, broken, 2<<20); err == nil {
 		t.Error("it was put")
 	}
@@ -531,7 +531,7 @@ type readFunc func([]byte) (int, error)
 func (f readFunc) Read(b []byte) (int, error) { return f(b) }
 
 func TestDialDoesNotHangOnAnUnresponsiveHost(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.host.Lock()
 	p.host.Mute = true
 	p.host.Unlock()

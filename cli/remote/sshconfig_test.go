@@ -141,7 +141,7 @@ func TestSSHConfigurationsOfOrdinaryWorkstations(t *testing.T) {
 
 func TestSSHConfigurationThatSSHRefuses(t *testing.T) {
 	needsSSH(t)
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.options.Config = filepath.Join(p.home, "config")
 	p.write(p.options.Config, "Host *\n  Port many\n")
 	_, err := p.dial()
@@ -153,7 +153,7 @@ func TestSSHConfigurationThatSSHRefuses(t *testing.T) {
 }
 
 func TestConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	t.Setenv("PATH", p.home)
 	own := filepath.Join(p.home, ".ssh", "config")
 	for _, file := range []string{"", own} {
@@ -196,7 +196,7 @@ func TestHelperProxy(*testing.T) {
 
 func TestHostIsReachedThroughAProxyCommand(t *testing.T) {
 	needsSSH(t)
-	p := newPerson(t)
+	p := newDialRig(t)
 	p.answerKeyPrompt(true)
 	self, err := os.Executable()
 	if err != nil {
@@ -232,7 +232,7 @@ func TestHostIsReachedThroughAProxyCommand(t *testing.T) {
 }
 
 func TestPortWithoutAnSSHServer(t *testing.T) {
-	p := newPerson(t)
+	p := newDialRig(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

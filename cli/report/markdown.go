@@ -132,7 +132,7 @@ func cellText(value any) string {
 		if v == 0 {
 			return ""
 		}
-		return show.Brief(v)
+		return show.ShortDuration(v)
 	case bool:
 		if v {
 			return "yes"
@@ -149,8 +149,8 @@ func formatTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// active matches what Markdown, HTML or GitHub may give a meaning inside a line: any but a few characters, and bare links.
-var active = regexp.MustCompile(`(?i)[^a-z0-9 .,:;'()/+%…-]|://|www\.`)
+// markupPattern matches what Markdown, HTML or GitHub may give a meaning inside a line: any but a few characters, and bare links.
+var markupPattern = regexp.MustCompile(`(?i)[^a-z0-9 .,:;'()/+%…-]|://|www\.`)
 
 // escapeMarkdown returns Markdown that shows a text as it is, in one line. It uses a code span, because GitHub finds links and
 // mentions also behind backslashes. The two characters that could end the span or its cell are replaced.
@@ -161,7 +161,7 @@ func escapeMarkdown(text string) string {
 		}
 		return r
 	}, text)
-	if !active.MatchString(text) {
+	if !markupPattern.MatchString(text) {
 		return text
 	}
 	return "`" + strings.NewReplacer("`", "'", "|", "¦").Replace(text) + "`"

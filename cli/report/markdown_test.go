@@ -31,7 +31,7 @@ func TestGuestCannotWriteMarkupIntoAReport(t *testing.T) {
 	const said = "no | <script>x</script> ![a](http://example.org/a)x **b** `c\n# title"
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := problemtest.Healthy(now)
-	f.Signal(1, "cloud-init-failed", said)
+	f.MakeUnhealthy(1, "cloud-init-failed", said)
 	f.Guest(1).Look.K3S.Version = said
 
 	got := renderMarkdown(contentOf(answers{

@@ -30,8 +30,8 @@ const (
 	poll = 500 * time.Millisecond
 	// busyTimeout is how long a call waits for somebody else's run.
 	busyTimeout = 20 * time.Minute
-	// mostPlans is how often a plan may change before its run.
-	mostPlans = 5
+	// maxPlans is how often a plan may change before its run.
+	maxPlans = 5
 )
 
 // request is an apply of a version of the temporary Spec, or an operation. Without a Spec, it uses the stored version.
@@ -125,7 +125,7 @@ func (t *Test) retryWhileBusy(ctx context.Context, call func() error) error {
 		if err = call(); !errors.Is(err, errdefs.ErrBusy) {
 			return true
 		}
-		t.Progress.Doing("waiting for another run")
+		t.Progress.ShowStep("waiting for another run")
 		return false
 	})
 	if !free && ctx.Err() != nil {
@@ -145,7 +145,7 @@ func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
 	}
 
 	p := planned.GetPlan()
-	for range mostPlans {
+	for range maxPlans {
 		names, err := namesToConfirm(p)
 		if err != nil {
 			return out, err
@@ -194,7 +194,7 @@ func (t *Test) followRuns(ctx context.Context, out *outcome, req *controllerv1.A
 		case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
 			t.lastRun = e.GetRun()
 		case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-			t.Progress.Doing(action.Describe(steps[e.GetStep()]))
+			t.Progress.ShowStep(action.Describe(steps[e.GetStep()]))
 		case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 			out.failures = append(out.failures, e)
 		case homelabv1.EventKind_EVENT_KIND_CALL:
@@ -217,7 +217,7 @@ func (t *Test) checkRunFinished(last *homelabv1.Summary, out *outcome) error {
 	return nil
 }
 
-func showRunFix(run int64) remediation.Way {
+func showRunFix(run int64) remediation.Fix {
 	return remediation.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
 }
 

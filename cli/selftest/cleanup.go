@@ -23,7 +23,7 @@ import (
 // ownGuest finds a guest of the test in the name of a mark. The guest's placeholder VMs have that name too.
 var ownGuest = regexp.MustCompile(guestPrefix + `(disk|server|agent)-\d+`)
 
-var cleanAgain = remediation.Selftest.To("after fixing the problem, to finish the cleanup")
+var retryCleanupFix = remediation.Selftest.To("after fixing the problem, to finish the cleanup")
 
 // Leftovers is what exists of a test.
 type Leftovers struct {
@@ -71,8 +71,8 @@ func (t *Test) snapshots(ctx context.Context) ([]*homelabv1.Snapshot, error) {
 	return slices.DeleteFunc(all.GetSnapshots(), func(s *homelabv1.Snapshot) bool { return s.GetSpec() != spec.SelftestName }), err
 }
 
-// Remove destroys what is left of a test. Without its Spec, the marks on the VMs say which guests it had.
-func (t *Test) Remove(ctx context.Context, left Leftovers) error {
+// RemoveLeftovers destroys what is left of a test. Without its Spec, the marks on the VMs say which guests it had.
+func (t *Test) RemoveLeftovers(ctx context.Context, left Leftovers) error {
 	q := request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}}
 	if !left.stored {
 		d := t.Model.baseSpec(slices.Collect(maps.Values(left.hosts)))
@@ -96,7 +96,7 @@ func (t *Test) Remove(ctx context.Context, left Leftovers) error {
 		})
 	}
 	if err = cmp.Or(undone, err); err != nil {
-		return failedError(cleanAgain, "%s", headline(remediation.TextOf(err)))
+		return failedError(retryCleanupFix, "%s", headline(remediation.TextOf(err)))
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (t *Test) inventory(ctx context.Context) (all inventory, err error) {
 func (t *Test) cleanUp(ctx context.Context) (string, error) {
 	left, err := t.Leftovers(ctx)
 	if err == nil {
-		err = t.Remove(ctx, left)
+		err = t.RemoveLeftovers(ctx, left)
 	}
 	if err == nil {
 		left, err = t.Leftovers(ctx)
@@ -130,9 +130,9 @@ func (t *Test) cleanUp(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case len(left.VMs) > 0:
-		return "", failedError(cleanAgain, "these VMs were not removed: %s", human.Enumerate(left.VMs))
+		return "", failedError(retryCleanupFix, "these VMs were not removed: %s", human.Enumerate(left.VMs))
 	case left.Any():
-		return "", failedError(cleanAgain, "the test's Spec or one of its snapshots was not removed")
+		return "", failedError(retryCleanupFix, "the test's Spec or one of its snapshots was not removed")
 	case len(volumes) > 0:
 		return "", failedError(remediation.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
 	}

@@ -35,7 +35,7 @@ func (t *Test) checkCluster(ctx context.Context) {
 		check Check
 		do    checkFunc
 	}{
-		{Create, t.testCreate}, {SecondRun, t.testSecondRun}, {Upgrade, t.testUpgrade}, {NewNode, t.newNode}, {StuckVM, t.testStuckVM},
+		{Create, t.testCreate}, {SecondRun, t.testSecondRun}, {Upgrade, t.testUpgrade}, {NewNode, t.testNewNode}, {StuckVM, t.testStuckVM},
 		{PodNetwork, t.testPodNetwork}, {Restore, t.testRestore}, {Replace, t.testReplaceServer},
 	} {
 		row := t.runRow(ctx, Row{Check: c.check}, func(ctx context.Context) (string, error) {
@@ -111,7 +111,7 @@ func (t *Test) checkDuration(began time.Time, limit time.Duration) error {
 // withoutNewNode returns the Spec of the first rows.
 func (t *Test) withoutNewNode(version string) document {
 	l := t.layout
-	return t.clusterSpec(version, l.servers[:1], l.agents[:len(l.agents)-1])
+	return t.clusterSpec(version, l.servers[:1], l.workers[:len(l.workers)-1])
 }
 
 func (t *Test) testCreate(ctx context.Context) (string, error) {
@@ -144,10 +144,10 @@ func (t *Test) testUpgrade(ctx context.Context) (string, error) {
 	return "from " + t.layout.First + " to " + t.layout.Last, err
 }
 
-func (t *Test) newNode(ctx context.Context) (string, error) {
+func (t *Test) testNewNode(ctx context.Context) (string, error) {
 	l := t.layout
-	name := guestName("agent", len(l.agents))
-	out, s, err := t.applyAndCheckReady(ctx, t.clusterSpec(l.Last, l.servers[:1], l.agents))
+	name := guestName("agent", len(l.workers))
+	out, s, err := t.applyAndCheckReady(ctx, t.clusterSpec(l.Last, l.servers[:1], l.workers))
 	if err != nil {
 		return "", err
 	}
@@ -177,7 +177,7 @@ func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 	}
 	old := guestIn(s.GetGuests(), name).GetGeneration()
 
-	t.Progress.Doing("power off " + name + " from inside")
+	t.Progress.ShowStep("power off " + name + " from inside")
 	_, _ = t.execAsRoot(ctx, name, nil, "poweroff") // poweroff may break the connection
 	stopped := wait.Until(ctx, poll, repairTimeout-t.Now().Sub(began), func() bool {
 		s, err = t.status(ctx)
@@ -200,7 +200,7 @@ func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 }
 
 func (t *Test) testPodNetwork(ctx context.Context) (string, error) {
-	t.Progress.Doing("start a pod on each node")
+	t.Progress.ShowStep("start a pod on each node")
 	result := podnet.Check(ctx, func(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
 		return t.kubectl(ctx, firstServer, stdin, args...)
 	}, slices.Sorted(maps.Keys(t.current.Guests)))
@@ -208,8 +208,8 @@ func (t *Test) testPodNetwork(ctx context.Context) (string, error) {
 	case podnet.Passed:
 		return result.Text, nil
 	case podnet.Skipped:
-		return "", &findingError{Skipped, result.Text, []remediation.Way{result.WayOut}}
+		return "", &findingError{Skipped, result.Text, []remediation.Fix{result.Fix}}
 	default:
-		return "", failedError(result.WayOut, "%s", result.Text)
+		return "", failedError(result.Fix, "%s", result.Text)
 	}
 }

@@ -36,7 +36,7 @@ func (t *Test) checkDisks(ctx context.Context) {
 			case err != nil && !created.touched[guest]:
 				return "", err
 			}
-			return "test files on " + h.On() + " survived a recreation and an undo", t.checkMarkersSurvive(ctx, guest)
+			return "test files on " + h.StoragesText() + " survived a recreation and an undo", t.checkMarkersSurvive(ctx, guest)
 		})
 	}
 }
@@ -73,9 +73,9 @@ func (t *Test) checkMarkersSurvive(ctx context.Context, guest string) error {
 			case err != nil:
 				return err
 			case has && !slices.Contains(change.marked, folder):
-				return failedError(reportIt, "after %s, %s still has its old system disk", change.name, guest)
+				return failedError(reportBugFix, "after %s, %s still has its old system disk", change.name, guest)
 			case !has && slices.Contains(change.marked, folder):
-				return failedError(reportIt, "after %s, the test file in %s of %s is missing; do not keep data on this storage yet", change.name, folder, guest)
+				return failedError(reportBugFix, "after %s, the test file in %s of %s is missing; do not keep data on this storage yet", change.name, folder, guest)
 			}
 		}
 	}
@@ -89,8 +89,8 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 		return err
 	}
 	s, err := t.status(ctx)
-	for _, kept := range s.GetKept() {
-		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: kept.GetHost(), Vmid: kept.GetVmid()}
+	for _, retained := range s.GetKept() {
+		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: retained.GetHost(), Vmid: retained.GetVmid()}
 		if _, err := t.planAndRun(ctx, request{op: free}); err != nil {
 			return err
 		}
@@ -98,5 +98,5 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 	return err
 }
 
-// reportIt is the next step after a fault in homelab itself.
-var reportIt = remediation.Selftest.To("for a bug report", "--report", "report.md")
+// reportBugFix is the next step after a fault in homelab itself.
+var reportBugFix = remediation.Selftest.To("for a bug report", "--report", "report.md")

@@ -49,9 +49,9 @@ func (t *Test) testRestore(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case !slices.Contains(has, before):
-		return "", failedError(reportIt, "an object from before the snapshot is gone")
+		return "", failedError(reportBugFix, "an object from before the snapshot is gone")
 	case slices.Contains(has, after):
-		return "", failedError(reportIt, "an object from after the snapshot is still there")
+		return "", failedError(reportBugFix, "an object from after the snapshot is still there")
 	}
 	_, err := t.statusIfReady(ctx)
 	return "an object from before the snapshot was restored, and a later object is gone", err
@@ -61,7 +61,7 @@ func (t *Test) testRestore(ctx context.Context) (string, error) {
 func (t *Test) testReplaceServer(ctx context.Context) (string, error) {
 	l := t.layout
 	// Delete the workers to make room. They are deleted before they leave the Spec, or an interrupted test could not be destroyed.
-	for i := range l.agents {
+	for i := range l.workers {
 		if err := t.runOperation(ctx, controllerv1.OperationKind_OPERATION_KIND_DELETE, guestName("agent", i+1)); err != nil {
 			return "", err
 		}
@@ -102,7 +102,7 @@ func (t *Test) testReplaceServer(ctx context.Context) (string, error) {
 	case silence > longestElection:
 		return "", failedError(showRunFix(t.lastRun), "the cluster accepted no writes for %s", human.Span(silence))
 	case slices.ContainsFunc(written, func(object string) bool { return !slices.Contains(has, object) }):
-		return "", failedError(reportIt, "the new server lacks a write that the cluster had confirmed")
+		return "", failedError(reportBugFix, "the new server lacks a write that the cluster had confirmed")
 	case int(voters) != len(l.servers):
 		return "", failedError(showRunFix(t.lastRun), "only %d of %d servers are healthy etcd members afterwards", voters, len(l.servers))
 	}

@@ -27,12 +27,12 @@ type Layout struct {
 	First, Last string
 	Hosts       []*Host
 	// PermanentChanges describes the changes to hosts that remain after the test.
-	Lasting []string
+	PermanentChanges []string
 	// Skips has the reason for each check that cannot run. The reason for Create applies to all checks of the cluster.
 	Skips map[Check]string
 
 	base    document
-	agents  []string // the host of each worker; the last worker is the new node
+	workers []string // the host of each worker; the last worker is the new node
 	servers []string // the host of each server; all but the first are only for Replace
 	before  inventory
 }
@@ -101,10 +101,10 @@ func chooseHosts(fleet *controllerv1.StatusResponse, sp *spec.Spec, named []stri
 	var all []string
 	for _, h := range fleet.GetHosts() {
 		name := h.GetName()
-		stated := sp.Hosts[h.GetName()]
+		specHost := sp.Hosts[h.GetName()]
 		all = append(all, name)
-		disabled := stated != nil && !stated.Enabled
-		usual := (stated != nil || len(sp.Hosts) == 0) && !disabled
+		disabled := specHost != nil && !specHost.Enabled
+		usual := (specHost != nil || len(sp.Hosts) == 0) && !disabled
 		if chosen := slices.Contains(named, name) || (len(named) == 0 && usual); !chosen {
 			continue
 		}
@@ -114,7 +114,7 @@ func chooseHosts(fleet *controllerv1.StatusResponse, sp *spec.Spec, named []stri
 		switch {
 		case disabled:
 			host.Skip = "the host is disabled in your Spec"
-		case !problem.Answers(h):
+		case !problem.IsReachable(h):
 			host.Skip = "the host agent does not respond"
 		case h.GetDrained() != nil:
 			host.Skip = "the host is drained"
@@ -192,7 +192,7 @@ func (t *Test) describeDisks(p *homelabv1.Plan, d document) {
 	for _, s := range p.GetSteps() {
 		switch g, isGuest := d.Guests[s.GetGuest()]; {
 		case s.GetAction() == homelabv1.Action_ACTION_ALLOW:
-			l.Lasting = append(l.Lasting, fmt.Sprintf("enables snippets on storage %q of %s", s.GetStorage(), s.GetHost()))
+			l.PermanentChanges = append(l.PermanentChanges, fmt.Sprintf("enables snippets on storage %q of %s", s.GetStorage(), s.GetHost()))
 		case isGuest && s.GetAction() == homelabv1.Action_ACTION_CREATE:
 			l.Image = cmp.Or(s.GetImage(), d.Defaults.Image)
 			l.host(g.Host).raiseNeeds(1, otherMemory, 2*t.Model.systemDiskSize()+int64(len(g.DataDisks))*dataDisk)
@@ -223,14 +223,14 @@ func assignedValue(p *homelabv1.Plan, section, name, key string) string {
 }
 
 // clusterSpec returns the Spec with servers and workers on the hosts in the lists.
-func (t *Test) clusterSpec(version string, servers, agents []string) document {
+func (t *Test) clusterSpec(version string, servers, workers []string) document {
 	d := t.layout.base
 	d.Guests = map[string]guestDoc{}
 	d.K3s = t.Model.k3sSection(version)
 	for i, host := range servers {
 		d.Guests[guestName("server", i+1)] = nodeGuest(spec.RoleServer, host)
 	}
-	for i, host := range agents {
+	for i, host := range workers {
 		d.Guests[guestName("agent", i+1)] = nodeGuest(spec.RoleAgent, host)
 	}
 	return d
@@ -239,13 +239,13 @@ func (t *Test) clusterSpec(version string, servers, agents []string) document {
 // placeCluster gives each host a worker, and has the controller place the servers.
 func (t *Test) placeCluster(ctx context.Context) {
 	l := t.layout
-	l.agents = l.usableHosts()
-	if len(l.agents) == 1 {
-		l.agents = append(l.agents, l.agents[0])
+	l.workers = l.usableHosts()
+	if len(l.workers) == 1 {
+		l.workers = append(l.workers, l.workers[0])
 	}
 
 	var err error
-	if l.servers, err = t.placeServers(ctx, []string{""}, l.agents); err != nil {
+	if l.servers, err = t.placeServers(ctx, []string{""}, l.workers); err != nil {
 		l.Skips[Create] = "a server and its workers do not fit: " + headline(remediation.TextOf(err))
 		return
 	}
@@ -257,8 +257,8 @@ func (t *Test) placeCluster(ctx context.Context) {
 }
 
 // placeServers fills in the open hosts of servers, and notes the room that they need beside the workers.
-func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]string, error) {
-	d := t.clusterSpec(t.layout.First, servers, agents)
+func (t *Test) placeServers(ctx context.Context, servers, workers []string) ([]string, error) {
+	d := t.clusterSpec(t.layout.First, servers, workers)
 	resp, err := t.plan(ctx, request{spec: &d})
 	if err != nil {
 		return nil, err
@@ -272,7 +272,7 @@ func (t *Test) placeServers(ctx context.Context, servers, agents []string) ([]st
 	}
 	for _, h := range t.layout.Hosts {
 		s := countOccurrences(servers, h.Name)
-		a := countOccurrences(agents, h.Name)
+		a := countOccurrences(workers, h.Name)
 		h.raiseNeeds(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*t.Model.systemDiskSize())
 	}
 	return servers, nil
@@ -289,5 +289,5 @@ func guestIn(all []*controllerv1.GuestStatus, name string) *controllerv1.GuestSt
 	return nil
 }
 
-// On names the storages of a host, for people.
-func (h *Host) On() string { return human.Enumerate(h.Storages) }
+// StoragesText names the storages of a host, for people.
+func (h *Host) StoragesText() string { return human.Enumerate(h.Storages) }

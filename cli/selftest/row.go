@@ -49,8 +49,8 @@ type Row struct {
 	State State
 	Took  time.Duration
 	// Text says what was seen, why it has failed, or why it was skipped.
-	Text string
-	Ways []remediation.Way
+	Text  string
+	Fixes []remediation.Fix
 }
 
 // Title returns the row's name for people.
@@ -65,13 +65,13 @@ func (r Row) Title() string {
 type findingError struct {
 	state State
 	text  string
-	fixes []remediation.Way
+	fixes []remediation.Fix
 }
 
 func (e *findingError) Error() string { return e.text }
 
-func failedError(way remediation.Way, format string, args ...any) error {
-	return &findingError{Failed, fmt.Sprintf(format, args...), []remediation.Way{way}}
+func failedError(fix remediation.Fix, format string, args ...any) error {
+	return &findingError{Failed, fmt.Sprintf(format, args...), []remediation.Fix{fix}}
 }
 
 func skippedError(format string, args ...any) error {
@@ -90,14 +90,14 @@ func (r Row) withResult(seen string, err error) Row {
 	case isFinding:
 		r.State = finding.state
 		r.Text = finding.text
-		r.Ways = slices.DeleteFunc(finding.fixes, func(w remediation.Way) bool { return !w.Exists() })
+		r.Fixes = slices.DeleteFunc(finding.fixes, func(w remediation.Fix) bool { return !w.Exists() })
 	default:
 		r.State = Failed
 		r.Text = err.Error()
-		r.Ways = []remediation.Way{seeDoctor}
+		r.Fixes = []remediation.Fix{seeDoctor}
 	}
 	return r
 }
 
 // headline returns a message without its log and its advice, which name guests that the test deletes.
-func headline(text remediation.Text) string { return human.FirstLine(text.Fact()) }
+func headline(text remediation.Text) string { return human.FirstLine(text.WithoutFixes()) }

@@ -17,8 +17,8 @@ import (
 type Progress interface {
 	// Begin gets a row without a result.
 	Begin(Row)
-	// Doing names the present step of that row.
-	Doing(what string)
+	// ShowStep names the present step of that row.
+	ShowStep(what string)
 	End(Row)
 }
 
@@ -37,7 +37,7 @@ type Test struct {
 }
 
 // Reserve reserves the fleet's one selftest. The returned context is cancelled when the reservation is lost or released.
-func (t *Test) Hold(ctx context.Context) (reserved context.Context, release func(), err error) {
+func (t *Test) Reserve(ctx context.Context) (reserved context.Context, release func(), err error) {
 	reserved, cancel := context.WithCancel(rpc.WithSpec(ctx, ""))
 	stream, err := t.Controller.HoldSelftest(reserved, &controllerv1.HoldSelftestRequest{})
 	if err == nil {

@@ -162,7 +162,7 @@ func (m Model) baseSpec(hosts []string) document {
 	sp := m.Spec
 	like := m.modelGuest()
 	d := document{
-		APIVersion: spec.APIVersion, Name: spec.SelftestName, Protect: sp.Written("protect"), VMIDs: sp.Written("vmids"),
+		APIVersion: spec.APIVersion, Name: spec.SelftestName, Protect: sp.WrittenValue("protect"), VMIDs: sp.WrittenValue("vmids"),
 		Networks: map[string]networkDoc{}, Hosts: map[string]*yaml.Node{}, Images: map[string]imageDoc{},
 		Defaults: defaultsDoc{
 			Image: like.Image, SSHKeys: like.SSHKeys, Firmware: like.Firmware, Machine: like.Machine, Timeouts: timeouts(like.Timeouts),
@@ -170,7 +170,7 @@ func (m Model) baseSpec(hosts []string) document {
 		},
 	}
 
-	if like.Own["user"] || sp.Written("defaults", "user") != nil {
+	if like.Own["user"] || sp.WrittenValue("defaults", "user") != nil {
 		d.Defaults.User = like.User
 	}
 	if cpu := like.Options["cpu"]; cpu != "" {
@@ -181,11 +181,11 @@ func (m Model) baseSpec(hosts []string) document {
 	}
 
 	for name, n := range sp.Networks {
-		of := func(key string) *yaml.Node { return sp.Written("networks", name, key) }
-		d.Networks[name] = networkDoc{of("subnet"), m.Written.Written("networks", name, "range"), of("gateway"), of("dns"), n.VLAN, n.MTU}
+		of := func(key string) *yaml.Node { return sp.WrittenValue("networks", name, key) }
+		d.Networks[name] = networkDoc{of("subnet"), m.Written.WrittenValue("networks", name, "range"), of("gateway"), of("dns"), n.VLAN, n.MTU}
 	}
 	for _, name := range hosts {
-		d.Hosts[name] = cmp.Or(sp.Written("hosts", name), &yaml.Node{Kind: yaml.MappingNode})
+		d.Hosts[name] = cmp.Or(sp.WrittenValue("hosts", name), &yaml.Node{Kind: yaml.MappingNode})
 	}
 	for name, i := range sp.Images {
 		if i.Type == spec.ImageDisk && cmp.Or(like.Image, name) == name {
@@ -197,9 +197,9 @@ func (m Model) baseSpec(hosts []string) document {
 
 func timeouts(t spec.Timeouts) map[string]string {
 	all := map[string]string{"soak": min(t.Soak, longestSoak).String()}
-	for key, limit := range map[string]time.Duration{"boot": t.Boot, "cloudInit": t.CloudInit, "join": t.Join, "unwellAfter": t.UnwellAfter} {
-		if limit > 0 {
-			all[key] = limit.String()
+	for key, timeout := range map[string]time.Duration{"boot": t.Boot, "cloudInit": t.CloudInit, "join": t.Join, "unwellAfter": t.UnwellAfter} {
+		if timeout > 0 {
+			all[key] = timeout.String()
 		}
 	}
 	return all
@@ -207,7 +207,7 @@ func timeouts(t spec.Timeouts) map[string]string {
 
 // k3sSection returns the section k3s. Of the user's settings it has those that decide whether k3s can be fetched and fits the network.
 func (m Model) k3sSection(version string) *clusterDoc {
-	of := func(keys ...string) *yaml.Node { return m.Spec.Written(append([]string{"k3s"}, keys...)...) }
+	of := func(keys ...string) *yaml.Node { return m.Spec.WrittenValue(append([]string{"k3s"}, keys...)...) }
 	c := &clusterDoc{
 		Version: version, Source: of("source"), Registries: of("registries"), Env: of("env"), Snapshots: map[string]int{"every": 0},
 		Config: map[string]*yaml.Node{"disable": {Kind: yaml.SequenceNode}},

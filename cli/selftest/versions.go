@@ -19,13 +19,13 @@ import (
 func (t *Test) chooseVersions(ctx context.Context, to string) error {
 	l := t.layout
 	source := spec.Source{Script: spec.DefaultScript}
-	stated := string(k3s.Stable)
+	specVersion := string(k3s.Stable)
 	if k := t.Model.Spec.K3s; k != nil {
 		source = k.Source
-		stated = cmp.Or(k.Version, string(t.Model.Spec.Channel()))
+		specVersion = cmp.Or(k.Version, string(t.Model.Spec.Channel()))
 	}
 
-	users, err := t.release(ctx, stated)
+	users, err := t.release(ctx, specVersion)
 	if err != nil {
 		l.Skips[Create] = "k3s cannot be downloaded: " + lookupFailure(err)
 		return ctx.Err()
@@ -86,7 +86,7 @@ func (t *Test) release(ctx context.Context, version string) (k3s.Version, error)
 
 // lookupFailure says why a channel has no release. If no host could ask, the second line has a host and its error.
 func lookupFailure(err error) string {
-	what, rest, _ := strings.Cut(remediation.TextOf(err).Fact(), "\n")
+	what, rest, _ := strings.Cut(remediation.TextOf(err).WithoutFixes(), "\n")
 	if cause := strings.TrimSpace(human.FirstLine(rest)); cause != "" && errors.Is(err, errdefs.ErrRefused) {
 		return cause
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// Existing creates the files of init again, for a fleet that exists.
-type Existing struct {
+// ExistingFleet creates the files of init again, for a fleet that exists.
+type ExistingFleet struct {
 	// Config is the path of hlctl's configuration, which need not exist.
 	Config string
 	Root   *pki.CA
@@ -26,9 +26,9 @@ type Existing struct {
 	Revocations *pki.Revocations
 }
 
-// Context makes hlctl's configuration name the controllers, and returns the name of the context. It keeps the chosen
+// WriteContext makes hlctl's configuration name the controllers, and returns the name of the context. It keeps the chosen
 // context and its certificate if they belong to the fleet and work. A new certificate has the name subject, and its files the name admin.
-func (e Existing) Context(cl *client.Client, admin, subject string, controllers []string) (string, error) {
+func (e ExistingFleet) WriteContext(cl *client.Client, admin, subject string, controllers []string) (string, error) {
 	f := &fleetSetup{fleet: e.Root.Fleet(), config: e.Config, dir: filepath.Dir(e.Config), admin: admin}
 	for _, name := range []string{cl.Context, f.fleet} {
 		c, err := (&client.Client{Config: e.Config, Context: name}).LoadContext()
@@ -37,7 +37,7 @@ func (e Existing) Context(cl *client.Client, admin, subject string, controllers 
 		}
 	}
 
-	if taken, err := trust.Exists(f.path("ca.pem")); err != nil {
+	if taken, err := trust.FileExists(f.path("ca.pem")); err != nil {
 		return "", err
 	} else if taken {
 		f.dir = f.path(f.fleet)
@@ -53,33 +53,33 @@ func (e Existing) Context(cl *client.Client, admin, subject string, controllers 
 }
 
 // isTrustedBy reports whether a context trusts the fleet's root.
-func (e Existing) isTrustedBy(c client.Context) bool {
+func (e ExistingFleet) isTrustedBy(c client.Context) bool {
 	bundle, _ := textfile.ReadRaw(c.CA) // a context without roots trusts nothing
 	roots, _ := pki.ParseRoots(bundle, e.Root.Fleet())
-	return e.Root.Key().RootAmong(roots) != nil
+	return e.Root.Key().FindRoot(roots) != nil
 }
 
 // repairContext gives a context the roots and a certificate, unless its own work.
-func (e Existing) repairContext(c client.Context, admin string) error {
+func (e ExistingFleet) repairContext(c client.Context, admin string) error {
 	if !e.isTrustedBy(c) {
 		if err := durable.Write(c.CA, e.Roots); err != nil {
 			return err
 		}
 	}
 	creds, err := rpc.LoadTLS(c.CA, c.Cert, c.Key)
-	if err == nil && creds.ChainsToAllRoots() && time.Now().Before(creds.NotAfter()) && e.Revocations.ChainError(creds.PresentedChain()) == nil {
+	if err == nil && creds.ChainsToAllRoots() && time.Now().Before(creds.NotAfter()) && e.Revocations.CheckNotRevoked(creds.PresentedChain()) == nil {
 		return nil
 	}
-	pair, err := e.Root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: admin}, trust.AdminLife, time.Now())
+	pair, err := e.Root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: admin}, trust.AdminLifetime, time.Now())
 	if err != nil {
 		return err
 	}
 	return pair.Write(c.Cert, c.Key)
 }
 
-// Controller creates the folder of a controller beside the user's certificate, with the given files in it. It returns
+// CreateControllerFolder creates the folder of a controller beside the user's certificate, with the given files in it. It returns
 // the folder, and the controller's issuing CA. It moves an earlier folder of that name aside.
-func (e Existing) Controller(c client.Context, name string, address netip.Addr, seeds []string, files map[string][]byte) (string, *pki.CA, error) {
+func (e ExistingFleet) CreateControllerFolder(c client.Context, name string, address netip.Addr, seeds []string, files map[string][]byte) (string, *pki.CA, error) {
 	f := &fleetSetup{fleet: e.Root.Fleet(), dir: filepath.Dir(c.Cert), controller: name, address: address, seeds: seeds}
 	now := time.Now()
 	if err := os.Rename(f.controllerFolder(), f.path("replaced-"+now.UTC().Format("20060102-150405.000-")+name)); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -27,8 +27,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// controllerLife is the lifetime of the first controller's certificate. The controller renews it.
-const controllerLife = 90 * 24 * time.Hour
+// controllerCertLifetime is the lifetime of the first controller's certificate. The controller renews it.
+const controllerCertLifetime = 90 * 24 * time.Hour
 
 // fleetSetup holds the flags of one hlctl init, and the files that it created or found.
 type fleetSetup struct {
@@ -37,18 +37,18 @@ type fleetSetup struct {
 	address                         netip.Addr
 	seeds                           []string
 
-	done      bool // an earlier init has completed
-	current   string
-	sealed    bool
-	rootThere bool
-	made      []pieceDoc
-	kept      []pieceDoc
-	missing   []pieceDoc
+	done          bool // an earlier init has completed
+	current       string
+	rootEncrypted bool
+	rootExists    bool
+	made          []fileDoc
+	kept          []fileDoc
+	missing       []fileDoc
 }
 
 // fileDocs returns the files of an init, in the order of their creation.
-func (f *fleetSetup) fileDocs() []pieceDoc {
-	return []pieceDoc{
+func (f *fleetSetup) fileDocs() []fileDoc {
+	return []fileDoc{
 		{"the fleet key", f.path(trust.FleetKeyFile)},
 		{"the root certificate", f.path(trust.RootCertFile)},
 		{"and its key", f.path(trust.RootKeyFile)},
@@ -96,7 +96,7 @@ func (f *fleetSetup) inspectFiles() (err error) {
 	if !there {
 		return nil
 	}
-	if dir := filepath.Dir(client.BesideFile(f.config, ctx.Cert)); dir != f.dir {
+	if dir := filepath.Dir(client.ResolvePath(f.config, ctx.Cert)); dir != f.dir {
 		return fmt.Errorf("%s already has a context %s, whose files are in another folder (%s)\n  to list those files, add --dir with that folder\n  for a new fleet, use another name or another --config FILE",
 			f.config, f.fleet, dir)
 	}
@@ -112,7 +112,7 @@ func (f *fleetSetup) inspectFiles() (err error) {
 	f.done = true
 	f.admin = strings.TrimSuffix(filepath.Base(ctx.Cert), ".pem")
 	for _, p := range f.fileDocs() {
-		is, err := trust.Exists(p.Path)
+		is, err := trust.FileExists(p.Path)
 		if err != nil {
 			return err
 		}
@@ -131,13 +131,13 @@ func (f *fleetSetup) certHasAddress() (bool, error) {
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
-	cert, _ := onhost.CertificateIn(string(data))
+	cert, _ := onhost.ParseCertificate(string(data))
 	return cert != nil && slices.ContainsFunc(cert.IPAddresses, net.IP(f.address.AsSlice()).Equal), err
 }
 
 func (f *fleetSetup) readConfig() (client.Config, error) {
 	var c client.Config
-	there, err := trust.Exists(f.config)
+	there, err := trust.FileExists(f.config)
 	if err != nil || !there {
 		return c, err
 	}
@@ -158,8 +158,8 @@ func (f *fleetSetup) inspectRootKey() error {
 		return err
 	}
 	block, _ := pem.Decode(data)
-	f.rootThere = block != nil
-	f.sealed = block != nil && strings.Contains(block.Type, "ENCRYPTED")
+	f.rootExists = block != nil
+	f.rootEncrypted = block != nil && strings.Contains(block.Type, "ENCRYPTED")
 	return nil
 }
 
@@ -169,11 +169,11 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 	if err := os.MkdirAll(f.dir, 0o700); err != nil {
 		return err
 	}
-	rootThere, err := trust.Exists(f.path(trust.RootCertFile))
+	rootThere, err := trust.FileExists(f.path(trust.RootCertFile))
 	if err != nil {
 		return err
 	}
-	if there, err := trust.Exists(f.path(trust.FleetKeyFile)); err != nil {
+	if there, err := trust.FileExists(f.path(trust.FleetKeyFile)); err != nil {
 		return err
 	} else if rootThere && !there {
 		// The fleet key is created before the root, so it was lost. With a new key, no guest would be recognised as
@@ -197,7 +197,7 @@ func (f *fleetSetup) createKeys(passphrase func() ([]byte, error), load func(cer
 	cert := f.path(f.admin + ".pem")
 	key := f.path(f.admin + ".key")
 	err = f.ensureKeyPair("your certificate", cert, key, func() (*pki.Pair, error) {
-		return root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: f.admin}, trust.AdminLife, now)
+		return root.Issue(pki.Identity{Role: pki.RoleAdmin, Name: f.admin}, trust.AdminLifetime, now)
 	})
 	if err != nil {
 		return err
@@ -233,10 +233,10 @@ func (f *fleetSetup) loadOrCreateRoot(there bool, passphrase func() ([]byte, err
 		if root.Fleet() != f.fleet || !root.IsRoot() {
 			return nil, fmt.Errorf("%s is not the root of fleet %s but of %s; use another folder with --dir", cert, f.fleet, root.Fleet())
 		}
-		f.kept = append(f.kept, pieceDoc{"the root certificate", cert}, pieceDoc{"and its key", key})
+		f.kept = append(f.kept, fileDoc{"the root certificate", cert}, fileDoc{"and its key", key})
 		return root, nil
 	}
-	if keyThere, err := trust.Exists(key); err != nil || keyThere {
+	if keyThere, err := trust.FileExists(key); err != nil || keyThere {
 		// An init was interrupted, or the root's certificate was lost.
 		return nil, errors.Join(err, fmt.Errorf("%s exists without %s: restore the certificate, or move the key away if you never used it", key, cert))
 	}
@@ -245,7 +245,7 @@ func (f *fleetSetup) loadOrCreateRoot(there bool, passphrase func() ([]byte, err
 	if err != nil {
 		return nil, err
 	}
-	root, err := pki.NewCA(f.fleet, trust.RootLife, time.Now())
+	root, err := pki.NewCA(f.fleet, trust.RootLifetime, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -255,7 +255,7 @@ func (f *fleetSetup) loadOrCreateRoot(there bool, passphrase func() ([]byte, err
 	} else {
 		err = root.Write(cert, key)
 	}
-	f.made = append(f.made, pieceDoc{"the root certificate", cert}, pieceDoc{"and its key", key})
+	f.made = append(f.made, fileDoc{"the root certificate", cert}, fileDoc{"and its key", key})
 	return root, err
 }
 
@@ -263,7 +263,7 @@ func (f *fleetSetup) loadOrCreateRoot(there bool, passphrase func() ([]byte, err
 func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.Time) error {
 	dir := f.controllerFolder()
 	in := func(name string) string { return filepath.Join(dir, name) }
-	there, err := trust.Exists(dir)
+	there, err := trust.FileExists(dir)
 	if err != nil {
 		return err
 	}
@@ -275,7 +275,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 	var issuing *pki.CA
 	err = part.ensureKeyPair("", in("issuing-ca.pem"), in("issuing-ca.key"), func() (*pki.Pair, error) {
 		var err error
-		if issuing, err = root.NewIssuing(f.controller, trust.IssuingLife, now); err != nil {
+		if issuing, err = root.NewIssuingCA(f.controller, trust.IssuingLifetime, now); err != nil {
 			return nil, err
 		}
 		return nil, issuing.Write(in("issuing-ca.pem"), in("issuing-ca.key"))
@@ -293,7 +293,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 			return nil, err
 		}
 		id := pki.Identity{Role: pki.RoleController, Name: f.controller}
-		cert, err := issuing.Sign(key.Public(), id, []netip.Addr{f.address}, controllerLife, now)
+		cert, err := issuing.Sign(key.Public(), id, []netip.Addr{f.address}, controllerCertLifetime, now)
 		if err != nil {
 			return nil, err
 		}
@@ -319,7 +319,7 @@ func (f *fleetSetup) fillFolder(root *pki.CA, files map[string][]byte, now time.
 	if there && len(part.made) == 0 {
 		list = &f.kept
 	}
-	*list = append(*list, pieceDoc{"the controller's folder", dir})
+	*list = append(*list, fileDoc{"the controller's folder", dir})
 	return nil
 }
 
@@ -391,14 +391,14 @@ func (f *fleetSetup) addContext(controllers []string) error {
 	if err := os.MkdirAll(filepath.Dir(f.config), 0o700); err != nil {
 		return err
 	}
-	f.made = append(f.made, pieceDoc{"hlctl's context " + f.fleet, f.config})
+	f.made = append(f.made, fileDoc{"hlctl's context " + f.fleet, f.config})
 	return durable.Rewrite(f.config, data)
 }
 
 // ensureKeyPair creates a certificate with its key, unless the certificate exists. make may write both files itself, and
 // then returns nil.
 func (f *fleetSetup) ensureKeyPair(what, cert, key string, make func() (*pki.Pair, error)) error {
-	is, err := trust.Exists(cert)
+	is, err := trust.FileExists(cert)
 	if err != nil {
 		return err
 	}
@@ -416,24 +416,24 @@ func (f *fleetSetup) ensureKeyPair(what, cert, key string, make func() (*pki.Pai
 			}
 		}
 	}
-	*list = append(*list, pieceDoc{what, cert}, pieceDoc{"and its key", key})
+	*list = append(*list, fileDoc{what, cert}, fileDoc{"and its key", key})
 	return nil
 }
 
 // writeIfMissing creates a file with mode 0600, unless it exists.
 func (f *fleetSetup) writeIfMissing(what, path string, data []byte) error {
-	is, err := trust.Exists(path)
+	is, err := trust.FileExists(path)
 	if err != nil {
 		return err
 	}
 	if is {
-		f.kept = append(f.kept, pieceDoc{what, path})
+		f.kept = append(f.kept, fileDoc{what, path})
 		return nil
 	}
 	if err := durable.Write(path, data); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	f.made = append(f.made, pieceDoc{what, path})
+	f.made = append(f.made, fileDoc{what, path})
 	return nil
 }
 

@@ -35,7 +35,7 @@ type skippedDoc struct {
 
 func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 	for _, h := range f.found.List() {
-		one := discoveredDoc{Name: h.Name, Target: h.Target, Version: h.GetPveVersion(), CPUs: int(h.GetCpus()), MemoryBytes: h.GetMemoryBytes(), Lacks: terminal.List(missingRequirements(h))}
+		one := discoveredDoc{Name: h.Name, Target: h.Target, Version: h.GetPveVersion(), CPUs: int(h.GetCpus()), MemoryBytes: h.GetMemoryBytes(), Lacks: terminal.EmptyIfNil(missingRequirements(h))}
 		if !h.Hidden.Guests {
 			one.Guests = new(len(h.GetVms()))
 			one.Containers = new(len(h.Containers))
@@ -51,7 +51,7 @@ func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 			skipped = append(skipped, skippedDoc{s.Node, s.Cause.Error()})
 		}
 	}
-	return terminal.List(hosts), terminal.List(skipped)
+	return terminal.EmptyIfNil(hosts), terminal.EmptyIfNil(skipped)
 }
 
 // missingRequirements returns what a host is known to lack for running guests.
@@ -94,7 +94,7 @@ func showDiscovered(env *command.Env, f *fromHosts, setup *fleetSetup) {
 		showHost(env, h)
 	}
 	for _, answer := range f.found.Answers {
-		env.Printf("  %s: perhaps a k3s cluster; to join it, see k3s.existing in the Spec\n", f.found.Answering(answer))
+		env.Printf("  %s: perhaps a k3s cluster; to join it, see k3s.existing in the Spec\n", f.found.DescribeAnswer(answer))
 	}
 
 	env.Printf(`

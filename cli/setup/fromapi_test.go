@@ -34,17 +34,17 @@ const tokenSecret = "5f2c9d1e-7a40-4b6e-9c33-0d8e1f2a3b4c"
 
 // apiRig is an initRig with a token for a cluster of three hosts. api are the flags that reach the API of pve1, and login
 // those that reach its sshd.
-type visitor struct {
-	*beginner
+type apiRig struct {
+	*initRig
 	hosts         []*labHost
 	lab, identity string
 	api, login    []string
 	listener      net.Listener
 }
 
-func newVisitor(t *testing.T, role string) *visitor {
-	v := &visitor{}
-	v.beginner, v.hosts, v.lab, v.identity = fleetOfHosts(t)
+func newAPIRig(t *testing.T, role string) *apiRig {
+	v := &apiRig{}
+	v.initRig, v.hosts, v.lab, v.identity = newInitRigWithHosts(t)
 	v.must(v.hosts[0].pve.AddToken("homelab@pve!look", tokenSecret, role))
 	t.Setenv(fromapi.TokenVariable, "homelab@pve!look="+tokenSecret)
 	text, err := pve.NewCertificate("pve1", "127.0.0.1", time.Now().Add(time.Hour))
@@ -60,13 +60,13 @@ func newVisitor(t *testing.T, role string) *visitor {
 		}
 	}()
 	config := filepath.Join(t.TempDir(), "ssh_config")
-	v.must(os.WriteFile(config, fmt.Appendf(nil, "Port %d\nUserKnownHostsFile /dev/null\n", netip.MustParseAddrPort(v.hosts[0].ssh.At()).Port()), 0o600))
+	v.must(os.WriteFile(config, fmt.Appendf(nil, "Port %d\nUserKnownHostsFile /dev/null\n", netip.MustParseAddrPort(v.hosts[0].ssh.Address()).Port()), 0o600))
 	v.api = []string{"init", "--from-api", "https://" + v.listener.Addr().String(), "--ssh-config", config, "--api-fingerprint", fmt.Sprintf("%x", sha256.Sum256(cert.Certificate[0]))}
 	v.login = []string{"--identity", v.identity, "--host-key", ssh.FingerprintSHA256(v.hosts[0].ssh.HostKey())}
 	return v
 }
 
-func (v *visitor) must(err error) {
+func (v *apiRig) must(err error) {
 	v.Helper()
 	if err != nil {
 		v.Fatal(err)
@@ -74,7 +74,7 @@ func (v *visitor) must(err error) {
 }
 
 // init runs init --from-api, and returns the Spec if it wrote one.
-func (v *visitor) init(code int, says string, more ...string) (clitest.Result, string) {
+func (v *apiRig) init(code int, says string, more ...string) (clitest.Result, string) {
 	v.Helper()
 	v.must(os.RemoveAll("homelab.yaml"))
 	got := v.run("", slices.Concat(v.api, more)...)
@@ -90,7 +90,7 @@ func (v *visitor) init(code int, says string, more ...string) (clitest.Result, s
 	return got, files["homelab.yaml"]
 }
 
-func (v *visitor) setRole(path, role string) {
+func (v *apiRig) setRole(path, role string) {
 	v.Helper()
 	var said strings.Builder
 	if v.hosts[0].pve.Run(v.Context(), []string{"pvesh", "set", "/access/acl", "--path", path, "--users", "homelab@pve", "--roles", role}, nil, &said, &said) != 0 {
@@ -98,8 +98,8 @@ func (v *visitor) setRole(path, role string) {
 	}
 }
 
-func TestATokenAndRootWriteTheSameSpec(t *testing.T) {
-	v := newVisitor(t, "PVEAuditor")
+func TestInitWritesTheSameSpecOverAPIAndSSH(t *testing.T) {
+	v := newAPIRig(t, "PVEAuditor")
 	v.must(os.WriteFile(v.hosts[2].pve.Path("etc/pve/nodes/pve3/lxc/116.conf"), []byte("hostname: pihole\n"), 0o600))
 	v.must(node.Refresh(v.hosts[0].pve.Pmxcfs()))
 	before := labFiles(t, v.lab)
@@ -134,7 +134,7 @@ func TestATokenAndRootWriteTheSameSpec(t *testing.T) {
 }
 
 func TestFactsHiddenFromATokenAreUnknown(t *testing.T) {
-	v := newVisitor(t, "")
+	v := newAPIRig(t, "")
 	v.init(1, "pveum acl modify / --users homelab@pve --tokens 'homelab@pve!look' --roles PVEAuditor")
 	if made := slices.Collect(maps.Keys(v.files())); !slices.Equal(made, []string{"conf/known_certificates"}) {
 		t.Errorf("without rights, it created %q", made)
@@ -161,7 +161,7 @@ func TestFactsHiddenFromATokenAreUnknown(t *testing.T) {
 }
 
 func TestSpecSkipsAnOfflineNode(t *testing.T) {
-	v := newVisitor(t, "PVEAuditor")
+	v := newAPIRig(t, "PVEAuditor")
 	v.must(node.SetMembers(v.hosts[0].pve.Pmxcfs(), map[string]bool{"pve1": true, "pve2": false, "pve3": true}, true))
 	got, text := v.init(3, "skipped pve2: the host is offline", "-o", "json")
 	var doc fleetSetupDoc
@@ -177,7 +177,7 @@ func TestSpecSkipsAnOfflineNode(t *testing.T) {
 }
 
 func TestTokenComesFromAFileOrAVariableAndNeverFromAnArgument(t *testing.T) {
-	v := newVisitor(t, "PVEAuditor")
+	v := newAPIRig(t, "PVEAuditor")
 	t.Setenv(fromapi.TokenVariable, "")
 	v.init(1, "pveum user token add homelab@pve look --privsep 0")
 	v.init(1, "takes the name of a file", "--token-file", "homelab@pve!look="+tokenSecret)

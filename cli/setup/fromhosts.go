@@ -42,8 +42,8 @@ type fromHosts struct {
 	hostKeys []string // none, or one for each target
 	options  remote.Options
 	dial     func(ctx context.Context, t remote.Target, o remote.Options) (rootShell, error)
-	// listening returns the addresses that answer on the port of the Kubernetes API.
-	listening func(ctx context.Context, all []netip.Addr) []discover.Answer
+	// probeAPIPort returns the addresses that answer on the port of the Kubernetes API.
+	probeAPIPort func(ctx context.Context, all []netip.Addr) []discover.Answer
 
 	found   *firstspec.Found
 	cluster *fromapi.Result // nil without --from-api
@@ -145,7 +145,7 @@ func (f *fromHosts) probeKubeAPI(ctx context.Context, d *firstspec.Dotenv, all *
 	if server, err := netip.ParseAddr(d.Values["K3S_EXISTING_NODE_IP"]); err == nil && server.Zone() == "" {
 		asked = append([]netip.Addr{server}, asked...)
 	}
-	all.Answers = f.listening(ctx, asked)
+	all.Answers = f.probeAPIPort(ctx, asked)
 	return ctx.Err()
 }
 

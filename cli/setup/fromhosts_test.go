@@ -26,28 +26,28 @@ import (
 )
 
 // recordedHost is a host that answers commands with recorded output.
-type recorded map[string][]byte
+type recordedHost map[string][]byte
 
-func (r recorded) Run(_ context.Context, _ io.Reader, argv ...string) ([]byte, error) {
+func (r recordedHost) Run(_ context.Context, _ io.Reader, argv ...string) ([]byte, error) {
 	if out, ok := r[strings.Join(argv, " ")]; ok {
 		return out, nil
 	}
 	return nil, &remote.ExitError{Program: argv[0], Code: 127, Stderr: argv[0] + ": not found\n"}
 }
 
-func (recorded) Close() error     { return nil }
-func (r recorded) IP() netip.Addr { a, _ := netip.ParseAddr(string(r["at"])); return a }
+func (recordedHost) Close() error     { return nil }
+func (r recordedHost) IP() netip.Addr { a, _ := netip.ParseAddr(string(r["at"])); return a }
 
 // scene is an archive with a .env file, the output of hosts (TARGET: COMMAND), and homelab.yaml.
 type scene struct {
 	env   []byte
 	from  fromHosts
-	hosts map[string]recorded
+	hosts map[string]recordedHost
 	asked []netip.Addr
 }
 
 func readScene(archive *txtar.Archive) *scene {
-	s := &scene{hosts: map[string]recorded{}}
+	s := &scene{hosts: map[string]recordedHost{}}
 	for _, f := range archive.Files {
 		target, command, ok := strings.Cut(f.Name, ": ")
 		switch {
@@ -56,7 +56,7 @@ func readScene(archive *txtar.Archive) *scene {
 		case ok && target != "":
 			if s.hosts[target] == nil {
 				_, at, _ := strings.Cut(target, "@")
-				s.hosts[target] = recorded{"at": []byte(at)}
+				s.hosts[target] = recordedHost{"at": []byte(at)}
 				s.from.targets = append(s.from.targets, target)
 			}
 			s.hosts[target][command] = f.Data
@@ -66,7 +66,7 @@ func readScene(archive *txtar.Archive) *scene {
 	s.from.dial = func(_ context.Context, target remote.Target, _ remote.Options) (rootShell, error) {
 		return s.hosts[strings.TrimPrefix(target.User+"@"+target.Address, "@")], nil
 	}
-	s.from.listening = func(_ context.Context, all []netip.Addr) (answers []discover.Answer) {
+	s.from.probeAPIPort = func(_ context.Context, all []netip.Addr) (answers []discover.Answer) {
 		s.asked = all
 		for _, a := range all {
 			if a == netip.MustParseAddr("192.168.4.210") && len(answers) == 0 {
@@ -109,7 +109,7 @@ func uncommentSection(text []byte, sections ...string) []byte {
 
 // Each file of testdata/hosts has the output of hosts, and the Spec that is generated from it.
 func TestSpecFromHostsMatchesTheGoldens(t *testing.T) {
-	specGoldens(t, "testdata/hosts/*.txtar", func(a *txtar.Archive) []byte { return readScene(a).text(t) })
+	checkSpecGoldens(t, "testdata/hosts/*.txtar", func(a *txtar.Archive) []byte { return readScene(a).text(t) })
 }
 
 // The entry of a discovered VM fits the rest of the Spec without edits.
@@ -160,7 +160,7 @@ func TestDiscoveredGuestsAreValidOnceUncommented(t *testing.T) {
 		t.Errorf("storages of the data disks (-want +got):\n%s", diff)
 	}
 
-	if other := got.Guests["media-server"]; other == nil || !other.Standby() {
+	if other := got.Guests["media-server"]; other == nil || !other.IsStandby() {
 		t.Errorf("media-server = %+v, want it stopped, as it was found", other)
 	}
 }
@@ -177,8 +177,8 @@ func TestInitAndImportWriteAVMAlike(t *testing.T) {
 
 	file := importer.File{Name: "homelab.yaml", Text: firstspec.Make("home", &firstspec.Dotenv{}, found)}
 	file.Spec, _ = spec.Parse(file.Name, file.Text)
-	from := importer.OfCluster(&discover.Cluster{Hosts: []*discover.Host{found.Hosts[0].Host}})
-	vms, _, err := importer.Choose(from, file.Spec, 0, "")
+	from := importer.ClusterInventory(&discover.Cluster{Hosts: []*discover.Host{found.Hosts[0].Host}})
+	vms, _, err := importer.ChooseVMs(from, file.Spec, 0, "")
 	if err != nil {
 		t.Fatalf("Choose: %v", err)
 	}
@@ -202,7 +202,7 @@ func TestInitAndImportWriteAVMAlike(t *testing.T) {
 }
 
 // hlctl connects to a guest's reported address only if the address is private, or in a network of the hosts.
-func TestOnlyAddressesNearTheHostsAreAskedForAnAPI(t *testing.T) {
+func TestAPIProbeIsLimitedToNearbyAddresses(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/hosts/fresh.txtar")
 	if err != nil {
 		t.Fatal(err)
@@ -268,7 +268,7 @@ func FuzzFromHosts(f *testing.F) {
 			want[n.Name] = true
 		}
 		foreign := slices.ContainsFunc(got.GuestNames(), func(name string) bool {
-			entry, _, _ := spec.Numbered(name)
+			entry, _, _ := spec.SplitNumberedName(name)
 			return entry != "server" && entry != "worker"
 		})
 

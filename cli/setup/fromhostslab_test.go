@@ -51,11 +51,11 @@ func startLabHost(t *testing.T, dir, name, cluster, address string) *labHost {
 	if h.pve, err = pve.Open(filepath.Join(dir, "hosts", name)); err != nil {
 		t.Fatal(err)
 	}
-	h.ssh.Run = h.play
+	h.ssh.Run = h.runCommand
 	return h
 }
 
-func (h *labHost) play(c remotetest.Command) int {
+func (h *labHost) runCommand(c remotetest.Command) int {
 	h.mu.Lock()
 	h.ran = append(h.ran, c.Argv)
 	h.mu.Unlock()
@@ -94,7 +94,7 @@ func (h *labHost) qm(args ...string) {
 	}
 }
 
-func (h *labHost) target() string { return "root@" + h.ssh.At() }
+func (h *labHost) target() string { return "root@" + h.ssh.Address() }
 
 // labFiles returns the contents of all files of the lab, except the files that read-only programs write too.
 func labFiles(t *testing.T, dir string) map[string]string {
@@ -123,7 +123,7 @@ func labFiles(t *testing.T, dir string) map[string]string {
 }
 
 // newInitRigWithHosts returns an initRig and a cluster of three hosts, of which the tests name two.
-func fleetOfHosts(t *testing.T) (f *beginner, hosts []*labHost, dir, identity string) {
+func newInitRigWithHosts(t *testing.T) (f *initRig, hosts []*labHost, dir, identity string) {
 	dir = t.TempDir()
 	for i, name := range []string{"pve1", "pve2", "pve3"} {
 		hosts = append(hosts, startLabHost(t, dir, name, "lab", fmt.Sprintf("192.0.2.1%d", i+1)))
@@ -132,11 +132,11 @@ func fleetOfHosts(t *testing.T) (f *beginner, hosts []*labHost, dir, identity st
 		"--ipconfig0", "ip=192.0.2.101/24,gw=192.0.2.1", "--onboot", "1")
 	hosts[1].qm("create", "9000", "--name", "noble", "--memory", "512", "--scsi0", "local-zfs:3")
 	hosts[1].qm("template", "9000")
-	identity = hosts[0].ssh.Identity(t, "")
+	identity = hosts[0].ssh.NewIdentityFile(t, "")
 	for _, h := range hosts[1:] {
 		h.ssh.Authorized = hosts[0].ssh.Authorized
 	}
-	f = newBeginner(t)
+	f = newInitRig(t)
 	t.Setenv("HOME", f.dir)
 	return f, hosts, dir, identity
 }
@@ -152,7 +152,7 @@ func initFrom(identity string, hosts ...*labHost) []string {
 }
 
 func TestInitFromHosts(t *testing.T) {
-	f, hosts, dir, identity := fleetOfHosts(t)
+	f, hosts, dir, identity := newInitRigWithHosts(t)
 	before := labFiles(t, dir)
 
 	got := f.run("", initFrom(identity, hosts[1], hosts[0])...)
@@ -206,7 +206,7 @@ func TestInitFromHosts(t *testing.T) {
 }
 
 func TestInitCreatesNothingIfAHostCannotBeRead(t *testing.T) {
-	f, hosts, _, identity := fleetOfHosts(t)
+	f, hosts, _, identity := newInitRigWithHosts(t)
 	nothing := f.files()
 	strange := remotetest.Start(t)
 	strange.Authorized = hosts[0].ssh.Authorized
@@ -228,7 +228,7 @@ func TestInitCreatesNothingIfAHostCannotBeRead(t *testing.T) {
 		{"the same by two addresses", func() []string {
 			twin := remotetest.Start(t)
 			twin.Authorized = strange.Authorized
-			twin.Run = hosts[0].play
+			twin.Run = hosts[0].runCommand
 			return initFrom(identity, hosts[0], &labHost{t: t, ssh: twin})
 		}, "is the same host as"},
 		{"two of one name", func() []string {

@@ -26,13 +26,13 @@ import (
 )
 
 // Command returns hlctl init.
-func Command(env *command.Env) *cobra.Command { return initCommand(env, discover.Listening) }
+func Command(env *command.Env) *cobra.Command { return initCommand(env, discover.ProbeAPIPort) }
 
 func initCommand(env *command.Env, listening func(context.Context, []netip.Addr) []discover.Answer) *cobra.Command {
 	var f fleetSetup
 	var controller, passphrase, envFile string
 	var login command.SSHFlags
-	from := fromHosts{dial: dialRemote, listening: listening}
+	from := fromHosts{dial: dialRemote, probeAPIPort: listening}
 	cmd := &cobra.Command{
 		Use: "init FLEET --controller NAME@IP", Short: "Create keys, your certificate and a first Spec", Args: cobra.MaximumNArgs(1),
 		Long: `init creates the files for a new fleet on this machine:
@@ -140,14 +140,14 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 			return err
 		}
 		d = firstspec.ParseDotenv(data)
-		if !d.Understood() {
+		if !d.HasKnownKey() {
 			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
 				"  it needs lines such as NODE_1=pve1; docs/reference/existing.md lists all keys\n"+
 				"  to continue without the file, omit --from-env", envFile, unreadableLineText(d.Unread))
 		}
 	}
 
-	there, err := trust.Exists(f.spec)
+	there, err := trust.FileExists(f.spec)
 	if err != nil {
 		return err
 	}
@@ -178,7 +178,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 	doc := f.doc()
 	doc.Hosts, doc.Skipped = from.doc()
 	err = env.Print(doc, func() { showFleetSetup(env, f, ignoredEnvNotes(d, envFile, f.spec, there), from) })
-	if err == nil && from.cluster != nil && from.cluster.Partial() {
+	if err == nil && from.cluster != nil && from.cluster.IsPartial() {
 		fmt.Fprintln(env.ErrOut, "\nPartial: see the messages at the top. For a complete Spec, fix those problems\nand run this command again with --out FILE.")
 		return &exit.Error{Code: exit.Partial}
 	}
@@ -223,22 +223,22 @@ type fleetSetupDoc struct {
 	Context    string          `json:"context"`
 	Current    string          `json:"current"`
 	Passphrase bool            `json:"passphrase"`
-	Made       []pieceDoc      `json:"made"`
-	Kept       []pieceDoc      `json:"kept"`
-	Missing    []pieceDoc      `json:"missing"`
+	Made       []fileDoc       `json:"made"`
+	Kept       []fileDoc       `json:"kept"`
+	Missing    []fileDoc       `json:"missing"`
 	Hosts      []discoveredDoc `json:"hosts"`
 	Skipped    []skippedDoc    `json:"skipped"`
 }
 
-type pieceDoc struct {
+type fileDoc struct {
 	What string `json:"what"`
 	Path string `json:"path"`
 }
 
 func (f *fleetSetup) doc() fleetSetupDoc {
 	return fleetSetupDoc{
-		Fleet: f.fleet, Dir: f.dir, Context: f.fleet, Current: f.current, Passphrase: f.sealed,
-		Made: append([]pieceDoc{}, f.made...), Kept: append([]pieceDoc{}, f.kept...), Missing: append([]pieceDoc{}, f.missing...),
+		Fleet: f.fleet, Dir: f.dir, Context: f.fleet, Current: f.current, Passphrase: f.rootEncrypted,
+		Made: append([]fileDoc{}, f.made...), Kept: append([]fileDoc{}, f.kept...), Missing: append([]fileDoc{}, f.missing...),
 	}
 }
 
@@ -251,10 +251,10 @@ func ignoredEnvNotes(d *firstspec.Dotenv, envFile, specFile string, specKept boo
 	for _, line := range d.Unread {
 		lines = append(lines, fmt.Sprintf("%s:%d ignored: not KEY=VALUE", envFile, line))
 	}
-	if n := d.Unknown(); n > 0 {
+	if n := d.CountUnknownKeys(); n > 0 {
 		lines = append(lines, fmt.Sprintf("Ignored %s in %s.", terminal.Plural(n, "unknown key", "unknown keys"), envFile))
 	}
-	if keys := d.Dropped(); len(keys) > 0 {
+	if keys := d.UnusedKeys(); len(keys) > 0 {
 		lines = append(lines, fmt.Sprintf("Not imported from %s, or only in part: %s.\nSee the comments in %s.", envFile, strings.Join(keys, ", "), specFile))
 	}
 	return lines
@@ -264,7 +264,7 @@ func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fro
 	showDiscovered(env, from, f)
 	for _, list := range []struct {
 		title  string
-		pieces []pieceDoc
+		pieces []fileDoc
 	}{{"Created for fleet " + f.fleet + ":", f.made}, {"Already present, not changed:", f.kept}, {"Missing, and not created again:", f.missing}} {
 		if len(list.pieces) == 0 {
 			continue
@@ -279,9 +279,9 @@ func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fro
 		env.Printf("%s\n\n", strings.Join(ignored, "\n"))
 	}
 
-	if f.rootThere {
+	if f.rootExists {
 		with := "has no passphrase: anybody who reads the file can sign certificates for your hosts"
-		if f.sealed {
+		if f.rootEncrypted {
 			with = "has a passphrase"
 		}
 		env.Printf("The root key %s.\n", with)
@@ -299,7 +299,7 @@ The fleet key proves which VMs are yours, and cannot be replaced:
 	switch hosts := from.hostsAddArgs(f.address); {
 	case hosts != "":
 		env.Printf("  hlctl hosts add %s\n", hosts)
-	case slices.ContainsFunc(f.missing, func(p pieceDoc) bool { return p.Path == f.controllerFolder() }):
+	case slices.ContainsFunc(f.missing, func(p fileDoc) bool { return p.Path == f.controllerFolder() }):
 		env.Println("  hlctl hosts add root@HOST   for each host")
 		env.Println("  hlctl recover root@HOST     if the controller is lost")
 	default:

@@ -26,23 +26,23 @@ import (
 )
 
 // initRig is a folder for hlctl init, without a controller.
-type beginner struct {
+type initRig struct {
 	*testing.T
 	dir string
 }
 
-func newBeginner(t *testing.T) *beginner {
-	f := &beginner{t, t.TempDir()}
+func newInitRig(t *testing.T) *initRig {
+	f := &initRig{t, t.TempDir()}
 	t.Chdir(f.dir)
 	return f
 }
 
-func (f *beginner) run(in string, args ...string) clitest.Result {
+func (f *initRig) run(in string, args ...string) clitest.Result {
 	f.Helper()
 	return f.runOn(terminal.Terminal{}, in, args...)
 }
 
-func (f *beginner) runOn(t terminal.Terminal, in string, args ...string) clitest.Result {
+func (f *initRig) runOn(t terminal.Terminal, in string, args ...string) clitest.Result {
 	f.Helper()
 	var out, errw clitest.Buffer
 	t.In = strings.NewReader(in)
@@ -59,7 +59,7 @@ func (f *beginner) runOn(t terminal.Terminal, in string, args ...string) clitest
 func nothingListens(context.Context, []netip.Addr) []discover.Answer { return nil }
 
 // files returns the contents of all files below the folder.
-func (f *beginner) files() map[string]string {
+func (f *initRig) files() map[string]string {
 	f.Helper()
 	all := map[string]string{}
 	err := filepath.WalkDir(f.dir, func(path string, d fs.DirEntry, err error) error {
@@ -79,7 +79,7 @@ func (f *beginner) files() map[string]string {
 	return all
 }
 
-var founded = []string{
+var initFiles = []string{
 	"conf/admin.key", "conf/admin.pem", "conf/ca.pem", "conf/ca.pem.not-installed", "conf/controller-pve1/ca.crt", "conf/controller-pve1/controller.crt",
 	"conf/controller-pve1/controller.key", "conf/controller-pve1/controller.yaml", "conf/controller-pve1/fleet.key",
 	"conf/controller-pve1/gossip.keys", "conf/controller-pve1/issuing-ca.key", "conf/controller-pve1/issuing-ca.pem",
@@ -87,14 +87,14 @@ var founded = []string{
 }
 
 func TestInitIsIdempotent(t *testing.T) {
-	f := newBeginner(t)
+	f := newInitRig(t)
 	init := []string{"init", "home", "--controller", "pve1@192.0.2.10"}
 	got := f.run("", init...)
 	clitest.Succeeds(t, got, "has no passphrase", "Back up")
 
 	first := f.files()
-	if names := slices.Sorted(maps.Keys(first)); !slices.Equal(names, founded) {
-		t.Fatalf("files = %q, want %q", names, founded)
+	if names := slices.Sorted(maps.Keys(first)); !slices.Equal(names, initFiles) {
+		t.Fatalf("files = %q, want %q", names, initFiles)
 	}
 	for original, copied := range map[string]string{"conf/fleet.key": "conf/controller-pve1/fleet.key", "conf/root-ca.pem": "conf/ca.pem"} {
 		if first[copied] != first[original] {
@@ -159,8 +159,8 @@ func TestInitIsIdempotent(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedInitIsBroughtToItsEnd(t *testing.T) {
-	f := newBeginner(t)
+func TestInitResumesAfterAnInterruption(t *testing.T) {
+	f := newInitRig(t)
 	write(t, "pass", "correct horse\nand this not\n")
 	init := []string{"init", "home", "--controller", "pve1@192.0.2.10", "--passphrase-file", "pass"}
 	clitest.Succeeds(t, f.run("", init...), "has a passphrase")
@@ -181,8 +181,8 @@ func TestAnInterruptedInitIsBroughtToItsEnd(t *testing.T) {
 	clitest.Succeeds(t, f.run("correct horse\n", init[:4]...))
 
 	now := f.files()
-	if names := slices.Sorted(maps.Keys(now)); !slices.Equal(names, append(founded, "pass")) {
-		t.Errorf("files = %q, want %q and pass", names, founded)
+	if names := slices.Sorted(maps.Keys(now)); !slices.Equal(names, append(initFiles, "pass")) {
+		t.Errorf("files = %q, want %q and pass", names, initFiles)
 	}
 	for _, kept := range []string{"conf/root-ca.key", "conf/fleet.key", "conf/controller-pve1/controller.key", "conf/controller-pve1/issuing-ca.pem"} {
 		if now[kept] != whole[kept] {
@@ -192,7 +192,7 @@ func TestAnInterruptedInitIsBroughtToItsEnd(t *testing.T) {
 }
 
 func TestInitRefusesAnEmptyFlag(t *testing.T) {
-	f := newBeginner(t)
+	f := newInitRig(t)
 	for _, flag := range []string{"--from-hosts", "--from-env", "--passphrase-file"} {
 		got := f.run("", "init", "home", "--controller", "pve1@192.0.2.10", flag, "")
 		clitest.Fails(t, got, flag+" is empty")
@@ -203,7 +203,7 @@ func TestInitRefusesAnEmptyFlag(t *testing.T) {
 }
 
 func TestInitTouchesNothingOfAnotherFleet(t *testing.T) {
-	f := newBeginner(t)
+	f := newInitRig(t)
 	init := func(fleet string, args ...string) clitest.Result {
 		return f.run("", append([]string{"init", fleet, "--controller", "pve1@192.0.2.10"}, args...)...)
 	}
@@ -250,8 +250,8 @@ func TestInitTouchesNothingOfAnotherFleet(t *testing.T) {
 	clitest.Fails(t, init("away", "--dir", "other"), "restore it from a backup or from a controller")
 }
 
-func TestOnATerminalInitAsksForWhatItNeeds(t *testing.T) {
-	f := newBeginner(t)
+func TestInitAsksForMissingValuesOnATerminal(t *testing.T) {
+	f := newInitRig(t)
 	person := terminal.Terminal{InIsTerm: true}
 	clitest.Fails(t, f.run("", "init"), "name of the new fleet")
 	clitest.Fails(t, f.run("", "init", "home"), `"controller" not set`)
@@ -288,7 +288,7 @@ func TestUnrecognisedEnvFileMakesNoSpec(t *testing.T) {
 		"": "no key that hlctl init knows, so nothing was created\n", "API_TOKEN=hunter2\nNODE_1=\n": "nothing was created\n",
 		"# hosts\nNODE_1 - pve1\n": "(line 2 is not KEY=VALUE)",
 	} {
-		f := newBeginner(t)
+		f := newInitRig(t)
 		write(t, ".env", text)
 		got := f.run("", "init", "home", "--controller", "pve1@192.0.2.10", "--from-env", ".env")
 		clitest.Fails(t, got, says)
@@ -302,7 +302,7 @@ func TestUnrecognisedEnvFileMakesNoSpec(t *testing.T) {
 // Windows PowerShell starts a file with a byte order mark, which nobody can type.
 func TestUntypablePassphraseIsRefused(t *testing.T) {
 	for _, text := range []string{"\xff\xfea\x00\n\x00", "\xef\xbb\xbfhorse\n", "h\xfcrse\n"} {
-		f := newBeginner(t)
+		f := newInitRig(t)
 		write(t, "pass", text)
 		got := f.run("", "init", "home", "--controller", "pve1@192.0.2.10", "--passphrase-file", "pass")
 		clitest.Fails(t, got, "UTF-8 without BOM")
@@ -310,7 +310,7 @@ func TestUntypablePassphraseIsRefused(t *testing.T) {
 }
 
 func TestSecretsInAnEnvFileAreNeverShown(t *testing.T) {
-	f := newBeginner(t)
+	f := newInitRig(t)
 	write(t, ".env", "NODE_1=pve\nAPI_TOKEN=hunter2\nhunter2\nNODE_2=hunter2!\nHUNTER2=x\n")
 	for _, format := range []string{"table", "json"} {
 		got := f.run("", "init", "home", "--controller", "pve1@192.0.2.10", "--from-env", ".env", "-o", format)
@@ -335,7 +335,7 @@ func write(t *testing.T, name, text string) {
 func TestInitWarnsOfRootAsTheControllerName(t *testing.T) {
 	for name, typed := range map[string]string{"pve1": "pve1\n\n", firstController: "\n\n", "root": ""} { // a script types nothing
 		t.Run(name, func(t *testing.T) {
-			got := newBeginner(t).runOn(terminal.Terminal{InIsTerm: typed != ""}, typed, "init", "home", "--controller", "root@192.0.2.10")
+			got := newInitRig(t).runOn(terminal.Terminal{InIsTerm: typed != ""}, typed, "init", "home", "--controller", "root@192.0.2.10")
 			clitest.Succeeds(t, got)
 			clitest.Contains(t, got.Err, "looks like an SSH login")
 			if _, err := os.Stat("conf/controller-" + name); err != nil {

@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "write the expected outputs again")
 
 // checkSpecGoldens generates a Spec from each archive that matches the pattern, and compares it with the archive's homelab.yaml.
-func specGoldens(t *testing.T, pattern string, of func(*txtar.Archive) []byte) {
+func checkSpecGoldens(t *testing.T, pattern string, of func(*txtar.Archive) []byte) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // Each file of testdata/env has a .env file, and the Spec that is generated from it.
 func TestSpecFromAnEnvFileMatchesTheGoldens(t *testing.T) {
-	specGoldens(t, "testdata/env/*.txtar", func(a *txtar.Archive) []byte {
+	checkSpecGoldens(t, "testdata/env/*.txtar", func(a *txtar.Archive) []byte {
 		got := firstspec.Make("home", firstspec.ParseDotenv(a.Files[0].Data), nil)
 		if strings.Contains(string(got), "hunter") {
 			t.Errorf("a secret is shown:\n%s", got)

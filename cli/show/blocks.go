@@ -139,9 +139,9 @@ func (b block) heading(columns int) string {
 // isSequential reports whether each guest is interrupted only after the last step of the guest before it.
 func (b block) isSequential() bool {
 	for i, g := range b[1:] {
-		turn := slices.IndexFunc(g.steps, isDisruptive)
+		firstDisruptive := slices.IndexFunc(g.steps, isDisruptive)
 		before := b[i].steps
-		if turn < 0 || len(before) == 0 || !slices.ContainsFunc(g.steps[:turn+1], func(s *homelabv1.Step) bool {
+		if firstDisruptive < 0 || len(before) == 0 || !slices.ContainsFunc(g.steps[:firstDisruptive+1], func(s *homelabv1.Step) bool {
 			return slices.Contains(s.GetAfter(), before[len(before)-1].GetId())
 		}) {
 			return false
@@ -224,7 +224,7 @@ func (b block) prefix(guests []string) string {
 
 func (pr Printer) showLine(l line) {
 	if l.mark == "" {
-		pr.Printf("      %-11s %s\n", l.word, pr.Beside(l.text, l.lost, terminal.Red, 18, 18))
+		pr.Printf("      %-11s %s\n", l.word, pr.WrapBeside(l.text, l.lost, terminal.Red, 18, 18))
 		return
 	}
 	pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
@@ -279,7 +279,7 @@ func (pr Printer) stepLines(g *group) []line {
 func (pr Printer) noteLines(g *group) []line {
 	var lines []line
 	for _, n := range g.notes {
-		if style, ok := Notes[n.GetKind()]; ok {
+		if style, ok := NoteStyles[n.GetKind()]; ok {
 			lines = append(lines, line{mark: style.mark, word: style.Word, colour: style.colour, text: pr.noteText(n)})
 		}
 	}

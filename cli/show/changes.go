@@ -21,7 +21,7 @@ func (g *group) extractChanges() {
 
 	g.steps = slices.DeleteFunc(g.steps, func(s *homelabv1.Step) bool {
 		g.changes = append(g.changes, s.GetChanges()...)
-		return action.OnlySets(s)
+		return action.OnlyChangesSettings(s)
 	})
 	// A label changes on the Node and in k3s's config.yaml. Show that as one change.
 	all := slices.Clone(g.changes)
@@ -79,7 +79,7 @@ func (pr Printer) changeLines(g *group) string {
 		switch n := len([]rune(change)); {
 		case n <= widest:
 		case markWidth+n <= pr.Columns:
-			text = pr.Beside(change, cost, colour, markWidth, markWidth)
+			text = pr.WrapBeside(change, cost, colour, markWidth, markWidth)
 		default:
 			text = pr.Wrap(change+" ("+cost+")", markWidth)
 		}
@@ -97,7 +97,7 @@ func costOf(c *homelabv1.Change, g *group) (text, colour string) {
 	if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART {
 		colour = terminal.Yellow
 	}
-	return words.Cost(c, words.Stops(g.steps, g.guest)), colour
+	return words.Cost(c, words.StopsVM(g.steps, g.guest)), colour
 }
 
 // reason returns the reason of an effect. It does not repeat the new settings that cause a restart.

@@ -98,7 +98,7 @@ func choiceText(c *homelabv1.Choice) string {
 func shortNames(names []string) string {
 	var parts []string
 	for i := 0; i < len(names); {
-		entry, number, _ := spec.Numbered(names[i])
+		entry, number, _ := spec.SplitNumberedName(names[i])
 		n := 1
 		for i+n < len(names) && number > 0 && names[i+n] == fmt.Sprintf("%s-%d", entry, number+n) {
 			n++

@@ -17,13 +17,13 @@ func Destroys(s *homelabv1.Step) bool {
 	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
 }
 
-// Destroyed returns the steps of a plan that destroy something, keyed by the VM, template or file.
-func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
+// DestructiveSteps returns the steps of a plan that destroy something, keyed by the VM, template or file.
+func DestructiveSteps(p *homelabv1.Plan) map[string]*homelabv1.Step {
 	found := map[string]*homelabv1.Step{}
 	for _, s := range p.GetSteps() {
 		switch {
 		case !Destroys(s):
-		case OnImage(s):
+		case IsImageStep(s):
 			found[fmt.Sprint("image ", s.GetHost(), " ", s.GetVmid(), " ", s.GetStorage(), " ", s.GetImage(), " ", s.GetImageSha256())] = s
 		default:
 			found[fmt.Sprint(s.GetHost(), " ", s.GetVmid(), " ", s.GetGuest(), " ", s.GetAction() == homelabv1.Action_ACTION_FREE)] = s
@@ -35,11 +35,11 @@ func Destroyed(p *homelabv1.Plan) map[string]*homelabv1.Step {
 // DestroysMore names the guests and images of which now destroys more than shown announced, or returns "". A guest
 // for which shown waits counts as announced, because it may be recreated after the wait.
 func DestroysMore(shown, now *homelabv1.Plan) string {
-	announced := Destroyed(shown)
-	destroyed := Destroyed(now)
-	waits := Awaited(shown)
-	maps.Copy(announced, Destroyed(shown.GetNext().GetPreview()))
-	maps.Copy(destroyed, Destroyed(now.GetNext().GetPreview()))
+	announced := DestructiveSteps(shown)
+	destroyed := DestructiveSteps(now)
+	waits := AwaitedGuests(shown)
+	maps.Copy(announced, DestructiveSteps(shown.GetNext().GetPreview()))
+	maps.Copy(destroyed, DestructiveSteps(now.GetNext().GetPreview()))
 
 	names := slices.DeleteFunc(slices.Clone(now.GetNext().GetRecreates()), func(guest string) bool {
 		return slices.Contains(shown.GetNext().GetRecreates(), guest)
@@ -55,9 +55,9 @@ func DestroysMore(shown, now *homelabv1.Plan) string {
 	return human.Enumerate(slices.Compact(names))
 }
 
-// Awaited returns the guests for which apply waits before it acts: their problem must last for a while, or somebody
+// AwaitedGuests returns the guests for which apply waits before it acts: their problem must last for a while, or somebody
 // is working on them.
-func Awaited(p *homelabv1.Plan) []string {
+func AwaitedGuests(p *homelabv1.Plan) []string {
 	var guests []string
 	for _, n := range p.GetNotes() {
 		switch n.GetKind() {
@@ -73,7 +73,7 @@ func Awaited(p *homelabv1.Plan) []string {
 // destroyedName names the guest, template or image that a step destroys.
 func destroyedName(s *homelabv1.Step) string {
 	switch {
-	case s.GetGuest() != "" || !OnImage(s):
+	case s.GetGuest() != "" || !IsImageStep(s):
 		return s.GetGuest()
 	case s.GetVmid() != 0:
 		return imageObject(s) + " on " + s.GetHost()

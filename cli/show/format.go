@@ -15,12 +15,12 @@ func IsAre(n int) string {
 	return "are"
 }
 
-// Brief formats a duration as "0.3 s" if it is short, else as "1:07".
-func Brief(d time.Duration) string {
+// ShortDuration formats a duration as "0.3 s" if it is short, else as "1:07".
+func ShortDuration(d time.Duration) string {
 	if d < 10*time.Second {
 		return fmt.Sprintf("%.1f s", d.Seconds())
 	}
-	return terminal.Clock(d)
+	return terminal.FormatElapsed(d)
 }
 
 // LabelledCount is a count with its label.

@@ -16,8 +16,8 @@ import (
 // Steps on images are grouped by image, not by guest. Five hosts that get one image are one entry, both in a plan
 // and in the report of a run.
 
-// OnImage reports whether a step is about an image, and not about a guest.
-func OnImage(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Subject == action.Image }
+// IsImageStep reports whether a step is about an image, and not about a guest.
+func IsImageStep(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Subject == action.Image }
 
 // imageName returns the name of a step's image, or its short digest if the Spec no longer has the image.
 func imageName(s *homelabv1.Step) string {
@@ -50,7 +50,7 @@ func imageGroups(steps []*homelabv1.Step) [][]*homelabv1.Step {
 	var groups [][]*homelabv1.Step
 	at := map[string]int{}
 	for _, s := range steps {
-		if !OnImage(s) {
+		if !IsImageStep(s) {
 			continue
 		}
 		i, ok := at[imageName(s)]
@@ -122,7 +122,7 @@ func (l imageLine) text() string {
 }
 
 // imageSummary returns the parts of a plan's summary about images: the removals, and the additions.
-func imageSummary(steps []*homelabv1.Step) (away, had []string) {
+func imageSummary(steps []*homelabv1.Step) (removals, additions []string) {
 	fetched := map[string]bool{}
 	var templates, gone, files int
 	for _, s := range steps {
@@ -144,13 +144,13 @@ func imageSummary(steps []*homelabv1.Step) (away, had []string) {
 		}
 		return []string{terminal.Plural(n, one, many)}
 	}
-	away = slices.Concat(some(gone, "template to remove", "templates to remove"), some(files, "image file to remove", "image files to remove"))
-	had = slices.Concat(some(len(fetched), "image to fetch", "images to fetch"), some(templates, "template to create", "templates to create"))
-	return away, had
+	removals = slices.Concat(some(gone, "template to remove", "templates to remove"), some(files, "image file to remove", "image files to remove"))
+	additions = slices.Concat(some(len(fetched), "image to fetch", "images to fetch"), some(templates, "template to create", "templates to create"))
+	return removals, additions
 }
 
-// imageEnd is one line about an image in the report of a run: a success on all its hosts, or a problem on one host.
-type imageEnd struct {
+// imageOutcome is one line about an image in the report of a run: a success on all its hosts, or a problem on one host.
+type imageOutcome struct {
 	image, word, colour, rest string
 	begun, end                time.Time
 }
@@ -166,23 +166,23 @@ var imageResults = []struct {
 	{homelabv1.Action_ACTION_PRUNE, "removed on ", "removed on "},
 }
 
-// imageEnds returns the lines for all images of a run.
-func (s *RunState) imageEnds() []imageEnd {
-	var ends []imageEnd
+// imageOutcomes returns the lines for all images of a run.
+func (s *RunState) imageOutcomes() []imageOutcome {
+	var ends []imageOutcome
 	names := map[string]bool{}
 	for _, key := range s.order {
 		if g := s.guests[key]; g.image != "" && !names[g.image] {
 			names[g.image] = true
-			ends = append(ends, s.endsOf(g.image)...)
+			ends = append(ends, s.outcomesOfImage(g.image)...)
 		}
 	}
 	return ends
 }
 
-func (s *RunState) endsOf(image string) []imageEnd {
-	var ends []imageEnd
+func (s *RunState) outcomesOfImage(image string) []imageOutcome {
+	var ends []imageOutcome
 	for _, d := range imageResults {
-		e := imageEnd{image: image, colour: terminal.Green}
+		e := imageOutcome{image: image, colour: terminal.Green}
 		var hosts []string
 		for _, key := range s.order {
 			g := s.guests[key]
@@ -216,7 +216,7 @@ func (s *RunState) endsOf(image string) []imageEnd {
 		if g.image != image {
 			continue
 		}
-		e := imageEnd{image: image, word: "skipped on " + g.host, colour: terminal.Yellow, rest: g.noteText, begun: g.begun, end: g.end}
+		e := imageOutcome{image: image, word: "skipped on " + g.host, colour: terminal.Yellow, rest: g.noteText, begun: g.begun, end: g.end}
 		switch {
 		case g.failed != "":
 			e.word = "failed on " + g.host

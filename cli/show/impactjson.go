@@ -45,8 +45,8 @@ func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
 	for _, impact := range impacts {
 		doc := ImpactDoc{
 			Nodes: impact.GetOutage().GetNodes(), Drained: impact.GetOutage().GetDrained(), Down: []downDoc{}, Budgets: []budgetDoc{},
-			BarePods: terminal.List(impact.GetBarePods()), ClosedNodes: terminal.List(impact.GetClosedNodes()),
-			Surging: terminal.List(impact.GetSurging()), Jobs: terminal.List(impact.GetJobs()), LostMajorities: []majorityDoc{},
+			BarePods: terminal.EmptyIfNil(impact.GetBarePods()), ClosedNodes: terminal.EmptyIfNil(impact.GetClosedNodes()),
+			Surging: terminal.EmptyIfNil(impact.GetSurging()), Jobs: terminal.EmptyIfNil(impact.GetJobs()), LostMajorities: []majorityDoc{},
 		}
 
 		for _, d := range impact.GetDown() {
@@ -73,7 +73,7 @@ type OverrideDoc struct {
 
 func overridesJSON(overrides []*homelabv1.Override) (docs []OverrideDoc) {
 	for _, o := range overrides {
-		docs = append(docs, OverrideDoc{o.GetGuest(), terminal.List(o.GetPods()), terminal.List(o.GetBudgets())})
+		docs = append(docs, OverrideDoc{o.GetGuest(), terminal.EmptyIfNil(o.GetPods()), terminal.EmptyIfNil(o.GetBudgets())})
 	}
 	return docs
 }
@@ -87,7 +87,7 @@ type CrowdedDoc struct {
 }
 
 func crowdedJSON(states []*homelabv1.WorkloadState) (docs []CrowdedDoc) {
-	for _, s := range workload.Crowded(states) {
+	for _, s := range workload.Colocated(states) {
 		w := s.GetWorkload()
 		docs = append(docs, CrowdedDoc{w.GetKind(), w.GetNamespace(), w.GetName(), s.GetOnlyNode()})
 	}

@@ -17,11 +17,11 @@ import (
 type JSONLines struct {
 	Out   io.Writer
 	YAML  bool
-	story *RunState // nil if the plan is unknown
+	state *RunState // nil if the plan is unknown
 }
 
-// Line prints one document.
-func (j *JSONLines) Line(v any) {
+// PrintDoc prints one document.
+func (j *JSONLines) PrintDoc(v any) {
 	if j.YAML {
 		_, _ = io.WriteString(j.Out, "--- ")
 	}
@@ -44,7 +44,7 @@ type eventDoc struct {
 	Note    string   `json:"note"`
 	Call    *callDoc `json:"call"`
 	Seconds *float64 `json:"seconds"`
-	Limit   *float64 `json:"limitSeconds"`
+	Timeout *float64 `json:"limitSeconds"`
 	// Impacts are those of the plan, in the event that starts its run.
 	Impacts []ImpactDoc `json:"impacts,omitempty"`
 }
@@ -69,10 +69,10 @@ func eventJSON(e *homelabv1.Event) eventDoc {
 	}
 	if e.GetLimit() != nil {
 		s := Seconds(e.GetLimit())
-		doc.Limit = &s
+		doc.Timeout = &s
 	}
 	if c := e.GetCall(); c != nil {
-		doc.Call = &callDoc{c.GetProgram(), terminal.List(c.GetArgs()), c.GetExit(), Seconds(c.GetTook()), c.GetMutating(), c.GetError()}
+		doc.Call = &callDoc{c.GetProgram(), terminal.EmptyIfNil(c.GetArgs()), c.GetExit(), Seconds(c.GetTook()), c.GetMutating(), c.GetError()}
 	}
 	return doc
 }
@@ -108,18 +108,18 @@ func SummaryJSON(s *homelabv1.Summary) SummaryDoc {
 // Close implements View.
 func (j *JSONLines) Close() {}
 
-// Event implements View.
-func (j *JSONLines) Event(e *homelabv1.Event, _ bool) {
+// ShowEvent implements View.
+func (j *JSONLines) ShowEvent(e *homelabv1.Event, _ bool) {
 	doc := eventJSON(e)
-	if j.story != nil && e.GetKind() == homelabv1.EventKind_EVENT_KIND_RUN_STARTED {
-		doc.Impacts = ImpactsJSON(j.story.impacts)
+	if j.state != nil && e.GetKind() == homelabv1.EventKind_EVENT_KIND_RUN_STARTED {
+		doc.Impacts = ImpactsJSON(j.state.impacts)
 	}
-	j.Line(doc)
+	j.PrintDoc(doc)
 }
 
-// Summary implements View.
-func (j *JSONLines) Summary(s *homelabv1.Summary, _ time.Duration) {
-	j.Line(map[string]SummaryDoc{"summary": SummaryJSON(s)})
+// ShowSummary implements View.
+func (j *JSONLines) ShowSummary(s *homelabv1.Summary, _ time.Duration) {
+	j.PrintDoc(map[string]SummaryDoc{"summary": SummaryJSON(s)})
 }
 
 // PackagesDoc is what an update does to a guest or a host, in JSON.
@@ -137,7 +137,7 @@ func PackagesJSON(pk *homelabv1.Packages) *PackagesDoc {
 	if !fact.IsYes(pk.GetKnown()) {
 		return nil
 	}
-	return &PackagesDoc{pk.GetUpdates(), pk.GetNames(), pk.GetKernel(), terminal.List(pk.GetRemovals()), pk.GetRebootNeeded() != ""}
+	return &PackagesDoc{pk.GetUpdates(), pk.GetNames(), pk.GetKernel(), terminal.EmptyIfNil(pk.GetRemovals()), pk.GetRebootNeeded() != ""}
 }
 
 // PowerWord returns the power state of a VM for JSON, or nil if it is unknown.

@@ -22,13 +22,13 @@ import (
 // destroys, fails or lasts long. A step on a host or a download gets a line when it starts, and more if it lasts. With
 // verbose, every step gets all its lines.
 type Lines struct {
-	Printer  Printer
-	Story    *RunState
-	whole    *RunState // has the columns and the hosts of guests if State is one of several phases; else nil
-	mu       sync.Mutex
-	throttle Throttle
-	said     map[string]string      // by step: its last progress line, without durations
-	delayed  map[string]*time.Timer // by step: the timer that prints its next progress line
+	Printer      Printer
+	State        *RunState
+	whole        *RunState // has the columns and the hosts of guests if State is one of several phases; else nil
+	mu           sync.Mutex
+	throttle     Throttle
+	lastProgress map[string]string      // by step: its last progress line, without durations
+	delayed      map[string]*time.Timer // by step: the timer that prints its next progress line
 }
 
 // Close implements View.
@@ -40,8 +40,8 @@ func (l *Lines) Close() {
 	}
 }
 
-// Event implements View.
-func (l *Lines) Event(e *homelabv1.Event, changed bool) {
+// ShowEvent implements View.
+func (l *Lines) ShowEvent(e *homelabv1.Event, changed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -50,8 +50,8 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 		l.printProgress(e)
 		return
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
-		l.throttle.Begin(e)
-		if l.isQuietStep(l.Story.steps[e.GetStep()]) {
+		l.throttle.RecordLine(e)
+		if l.isQuietStep(l.State.steps[e.GetStep()]) {
 			l.printProgress(e)
 			return
 		}
@@ -62,8 +62,8 @@ func (l *Lines) Event(e *homelabv1.Event, changed bool) {
 	if word, text := l.line(e, changed); word != "" {
 		l.print(e, word, text)
 	}
-	if word, took := l.Story.resultAt(e); word != "" && !l.Printer.verbose {
-		l.print(e, word, terminal.Clock(took))
+	if word, took := l.State.resultAt(e); word != "" && !l.Printer.verbose {
+		l.print(e, word, terminal.FormatElapsed(took))
 	}
 }
 
@@ -81,25 +81,25 @@ const longStep = 30 * time.Second
 // replaces it, because a step that is stuck may send nothing more.
 func (l *Lines) printProgress(e *homelabv1.Event) {
 	id := e.GetStep()
-	step := l.Story.steps[e.GetStep()]
+	step := l.State.steps[e.GetStep()]
 	word := cmp.Or(e.GetPhase(), actionInfo(step).Phase) + imageSuffix(step)
 	state := withoutDurations(word + e.GetText())
 	say := func(e *homelabv1.Event) {
-		l.said[id] = state
-		l.throttle.Begin(e)
+		l.lastProgress[id] = state
+		l.throttle.RecordLine(e)
 		l.print(e, word, e.GetText())
 	}
 
 	l.cancelDelayedProgress(id)
-	wait := l.throttle.Left(e)
+	wait := l.throttle.Remaining(e)
 	if l.isQuietStep(step) {
 		wait = l.throttle.timeLeft(longStep, e)
 	}
 
 	switch {
-	case state == l.said[id]:
+	case state == l.lastProgress[id]:
 	case step == nil && !l.Printer.verbose: // a detail of another step, such as the copy of a snapshot
-	case wait <= 0, l.Printer.verbose && !OnImage(step):
+	case wait <= 0, l.Printer.verbose && !IsImageStep(step):
 		say(e)
 	default:
 		late := proto.CloneOf(e)
@@ -127,7 +127,7 @@ func (l *Lines) cancelDelayedProgress(step string) {
 func (l *Lines) print(e *homelabv1.Event, word, text string) {
 	start := e.GetTime().AsTime().Local().Format("15:04:05") + "  "
 	if e.GetHost() != "" || e.GetGuest() != "" {
-		wide := cmp.Or(l.whole, l.Story).columnWidths()
+		wide := cmp.Or(l.whole, l.State).columnWidths()
 		start += fmt.Sprintf("%-*s  %-*s  ", wide[0], e.GetGuest(), wide[1], l.host(e))
 	}
 	l.Printer.Println(LogLine(l.Printer.Terminal, e, start+word+"  ", text))
@@ -139,7 +139,7 @@ func LogLine(term *terminal.Terminal, e *homelabv1.Event, start, text string) st
 	if kind := e.GetKind(); kind == homelabv1.EventKind_EVENT_KIND_CALL || kind == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 		return strings.TrimRight(strings.ReplaceAll(start+text, "\n", "\n    "), " ")
 	}
-	return strings.TrimRight(term.After(start, text), " ")
+	return strings.TrimRight(term.WrapAfter(start, text), " ")
 }
 
 // host returns the host of an event's guest. A step on a guest's cluster membership runs through another node, often on
@@ -148,12 +148,12 @@ func (l *Lines) host(e *homelabv1.Event) string {
 	if e.GetGuest() == "" || e.GetKind() == homelabv1.EventKind_EVENT_KIND_CALL {
 		return e.GetHost()
 	}
-	return cmp.Or(l.whole, l.Story).hostOfGuest(e.GetGuest(), e.GetHost())
+	return cmp.Or(l.whole, l.State).hostOfGuest(e.GetGuest(), e.GetHost())
 }
 
 // imageSuffix names the image or template of a step, after a blank. It returns "" for other steps.
 func imageSuffix(step *homelabv1.Step) string {
-	if OnImage(step) {
+	if IsImageStep(step) {
 		return " " + imageObject(step)
 	}
 	return ""
@@ -161,10 +161,10 @@ func imageSuffix(step *homelabv1.Step) string {
 
 // line returns the word and the text for an event. The word is "" if the event is not shown.
 func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
-	step := l.Story.steps[e.GetStep()]
+	step := l.State.steps[e.GetStep()]
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
-		if hasOnlyDownloads(slices.Collect(maps.Values(l.Story.steps))) {
+		if hasOnlyDownloads(slices.Collect(maps.Values(l.State.steps))) {
 			return "downloading the updates", ""
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
@@ -172,12 +172,12 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 			text = "through " + by + "  "
 		}
 		if d := e.GetExpected().AsDuration(); d >= throttleInterval || (l.Printer.verbose && d >= time.Second) {
-			text += "(" + terminal.Clock(d) + " last time)"
+			text += "(" + terminal.FormatElapsed(d) + " last time)"
 		}
 		return actionInfo(step).Phase + imageSuffix(step), text
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE:
 		if took := e.GetTook().AsDuration(); (took >= throttleInterval && !l.isQuietStep(step)) || l.Printer.verbose {
-			return actionInfo(step).Done + imageSuffix(step), terminal.Clock(took)
+			return actionInfo(step).Done + imageSuffix(step), terminal.FormatElapsed(took)
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return "failed", e.GetText()
@@ -218,30 +218,32 @@ type Throttle struct {
 // throttleInterval is the minimum time between two progress lines of a step.
 const throttleInterval = 10 * time.Second
 
-// Begin notes that a line of the step is printed now.
-func (t *Throttle) Begin(e *homelabv1.Event) {
+// RecordLine notes that a line of the step is printed now.
+func (t *Throttle) RecordLine(e *homelabv1.Event) {
 	if t.last == nil {
 		t.last = map[string]time.Time{}
 	}
 	t.last[e.GetStep()] = terminal.Time(e.GetTime())
 }
 
-// Left returns how long it is from an event until its step may print another progress line.
-func (t *Throttle) Left(e *homelabv1.Event) time.Duration { return t.timeLeft(throttleInterval, e) }
+// Remaining returns how long it is from an event until its step may print another progress line.
+func (t *Throttle) Remaining(e *homelabv1.Event) time.Duration {
+	return t.timeLeft(throttleInterval, e)
+}
 
 func (t *Throttle) timeLeft(interval time.Duration, e *homelabv1.Event) time.Duration {
 	return interval - min(interval, terminal.Time(e.GetTime()).Sub(t.last[e.GetStep()]))
 }
 
-// Summary implements View.
-func (l *Lines) Summary(s *homelabv1.Summary, took time.Duration) {
-	l.Printer.printReport(l.Story, s, took)
+// ShowSummary implements View.
+func (l *Lines) ShowSummary(s *homelabv1.Summary, took time.Duration) {
+	l.Printer.printReport(l.State, s, took)
 }
 
 // CallLine formats a call for --verbose. The agent has masked its secrets.
 func CallLine(c *homelabv1.Call) string {
 	var b strings.Builder
-	b.WriteString("$ " + sh.Typed(append([]string{c.GetProgram()}, c.GetArgs()...)))
+	b.WriteString("$ " + sh.ReadableLine(append([]string{c.GetProgram()}, c.GetArgs()...)))
 	fmt.Fprintf(&b, "   exit %d, %.1f s", c.GetExit(), c.GetTook().AsDuration().Seconds())
 	if c.GetError() != "" {
 		b.WriteString(": " + c.GetError())

@@ -24,7 +24,7 @@ func TestGuestGetsItsResultAndALineForALongStep(t *testing.T) {
 			view := printerTo(&out).NewView(s)
 			send := func(kind homelabv1.EventKind, text string) {
 				e := &homelabv1.Event{Kind: kind, Step: "boot/a", Guest: "a", Text: text, Time: timestamppb.Now(), Took: durationpb.New(lasts)}
-				view.Event(e, s.Event(e, time.Now()))
+				view.ShowEvent(e, s.RecordEvent(e, time.Now()))
 			}
 
 			send(homelabv1.EventKind_EVENT_KIND_STEP_STARTED, "")

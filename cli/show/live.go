@@ -20,7 +20,7 @@ import (
 // erases the lines when it is closed.
 type liveView struct {
 	printer Printer
-	story   *RunState
+	state   *RunState
 	screen  *mpb.Progress // nil until there is something to show
 	bars    []*mpb.Bar
 	closed  bool
@@ -31,7 +31,7 @@ const redrawInterval = 200 * time.Millisecond
 
 // open starts the display, with one line for each guest and one for the total, as far as the screen has room.
 func (l *liveView) open() {
-	lines := len(l.story.order) + 1
+	lines := len(l.state.order) + 1
 	if f, ok := l.printer.Out.(interface{ Fd() uintptr }); ok {
 		// One row stays for the cursor.
 		if _, rows, err := term.GetSize(int(f.Fd())); err == nil && rows > 2 {
@@ -49,7 +49,7 @@ func (l *liveView) open() {
 
 // render returns all lines, each at most width wide.
 func (l *liveView) render(width, lines int) []string {
-	s := l.story
+	s := l.state
 	now := l.printer.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -103,7 +103,7 @@ const PhaseWidth = 10
 
 // guestLine returns a guest's line: name, host, phase, what it waits for, and the time.
 func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
-	s := l.story
+	s := l.state
 	phase := g.phase
 	text := g.text
 	clock := ""
@@ -112,13 +112,13 @@ func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 	case g.failed != "" || s.isFinished(g):
 		phase, colour, text = g.outcome()
 		if !g.begun.IsZero() {
-			clock = terminal.Clock(g.end.Sub(g.begun))
+			clock = terminal.FormatElapsed(g.end.Sub(g.begun))
 		}
 	case phase == "":
 		phase = "waiting"
 		text = s.waitText(g)
 	case g.image != "": // a transfer's text has its own estimate
-		clock = terminal.Clock(now.Sub(g.since))
+		clock = terminal.FormatElapsed(now.Sub(g.since))
 	default:
 		clock = elapsedText(now.Sub(g.since), g.expected, g.timeout)
 	}
@@ -134,13 +134,13 @@ func (l *liveView) guestLine(g *Progress, now time.Time, width int) string {
 
 // elapsedText formats the elapsed time with the duration from an earlier run. If that is unknown or exceeded, it shows
 // the timeout instead.
-func elapsedText(elapsed, expected, limit time.Duration) string {
-	clock := terminal.Clock(elapsed)
+func elapsedText(elapsed, expected, timeout time.Duration) string {
+	clock := terminal.FormatElapsed(elapsed)
 	switch {
 	case expected >= max(elapsed, time.Second):
-		return clock + " / ~" + terminal.Clock(expected)
-	case limit > 0:
-		return clock + " / max " + terminal.Clock(limit)
+		return clock + " / ~" + terminal.FormatElapsed(expected)
+	case timeout > 0:
+		return clock + " / max " + terminal.FormatElapsed(timeout)
 	}
 	return clock
 }
@@ -149,7 +149,7 @@ func (s *RunState) summaryLine(now time.Time, hidden, width int) string {
 	line := "--"
 	clock := ""
 	if !s.started.IsZero() {
-		line += fmt.Sprintf(" %d of %d steps, %s", len(s.ended), len(s.steps), terminal.Clock(now.Sub(s.started)))
+		line += fmt.Sprintf(" %d of %d steps, %s", len(s.ended), len(s.steps), terminal.FormatElapsed(now.Sub(s.started)))
 		if hidden > 0 {
 			line += ", " + terminal.Plural(hidden, "more guest", "more guests")
 		}
@@ -177,10 +177,10 @@ func fitLine(left, right string, width int) string {
 	return string(runes) + strings.Repeat(" ", max(1, width-len(runes)-len([]rune(right)))) + right
 }
 
-// Event implements View.
-func (l *liveView) Event(e *homelabv1.Event, _ bool) {
+// ShowEvent implements View.
+func (l *liveView) ShowEvent(e *homelabv1.Event, _ bool) {
 	// A run without steps ends before anything could be read, unless it waits.
-	worth := len(l.story.steps) > 0 || e.GetKind() == homelabv1.EventKind_EVENT_KIND_WAITING
+	worth := len(l.state.steps) > 0 || e.GetKind() == homelabv1.EventKind_EVENT_KIND_WAITING
 	if l.screen == nil && worth && !l.closed {
 		l.open()
 	}
@@ -206,7 +206,7 @@ func (l *liveView) Close() {
 	}
 }
 
-// Summary implements View.
-func (l *liveView) Summary(s *homelabv1.Summary, took time.Duration) {
-	l.printer.printReport(l.story, s, took)
+// ShowSummary implements View.
+func (l *liveView) ShowSummary(s *homelabv1.Summary, took time.Duration) {
+	l.printer.printReport(l.state, s, took)
 }

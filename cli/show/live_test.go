@@ -28,7 +28,7 @@ func TestClockShowsTheExpectedTimeAndThenTheTimeout(t *testing.T) {
 func TestLiveLineOfAStorageNamesItsHostOnce(t *testing.T) {
 	allow := &homelabv1.Step{Id: "allow", Action: homelabv1.Action_ACTION_ALLOW, Host: "pve1", Storage: "local"}
 	state := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{allow}})
-	view := &liveView{story: state}
+	view := &liveView{state: state}
 
 	line := view.guestLine(state.guests[state.order[0]], time.Time{}, 80)
 	if got := strings.Count(line, "pve1"); got != 1 {

@@ -27,35 +27,35 @@ type Maintenance struct {
 
 // NewMaintenance returns the Maintenance for a confirmed plan.
 func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
-	shown := Joined(phasesOf(p))
-	turns := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
-	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: turns})
-	if slices.ContainsFunc(phasesOf(p), func(part *homelabv1.Plan) bool { return part.GetSpec() != p.GetSpec() }) {
+	shown := MergePhases(phasesOf(p))
+	updateSteps := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
+	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: updateSteps})
+	if slices.ContainsFunc(phasesOf(p), func(phase *homelabv1.Plan) bool { return phase.GetSpec() != p.GetSpec() }) {
 		whole.spec = ""
 	}
 	whole.Shown = shown
-	whole.Named = true
+	whole.IsOperation = true
 	return &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}
 }
 
 // View returns the view of a phase. It prints lines on a terminal too, because a live display leaves no trace of earlier phases.
-func (m *Maintenance) View(part *RunState) View {
-	lines := m.printer.newLines(part)
+func (m *Maintenance) View(phase *RunState) View {
+	lines := m.printer.newLines(phase)
 	lines.whole = m.whole
 	return lines
 }
 
 // AddPhase records a phase that has ended. sum is nil if the phase was interrupted: then only what it has done counts.
-func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
-	succeeded := sum.GetContinues() || (sum != nil && ApplyExit(sum) == nil)
+func (m *Maintenance) AddPhase(phase *RunState, sum *homelabv1.Summary) {
+	succeeded := sum.GetContinues() || (sum != nil && ApplyExitError(sum) == nil)
 	if succeeded && m.rebooting != nil {
 		m.rebooted[m.rebooting] = true
 		m.rebooting = nil
 	}
 
 	whole := m.whole
-	for _, key := range part.order {
-		g := part.guests[key]
+	for _, key := range phase.order {
+		g := phase.guests[key]
 		machine := whole.guestProgress(g.Guest, g.host)
 		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), isDownload)...)
 		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || firstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
@@ -74,22 +74,22 @@ func (m *Maintenance) Add(part *RunState, sum *homelabv1.Summary) {
 		}
 	}
 
-	for _, n := range part.warnings {
+	for _, n := range phase.warnings {
 		if !hasNote(whole.warnings, n) {
 			whole.warnings = append(whole.warnings, n)
 		}
 	}
-	maps.Copy(whole.steps, part.steps)
-	whole.unchanged = append(whole.unchanged, part.unchanged...)
-	whole.runNotes = append(whole.runNotes, part.runNotes...)
-	whole.acted = whole.acted || part.acted
+	maps.Copy(whole.steps, phase.steps)
+	whole.unchanged = append(whole.unchanged, phase.unchanged...)
+	whole.runNotes = append(whole.runNotes, phase.runNotes...)
+	whole.acted = whole.acted || phase.acted
 }
 
 // Report prints the result of each machine, and the totals. sum is the summary of the phase that gives the exit code.
 func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration) {
 	m.reported = true
 	m.formatResults()
-	if ApplyExit(sum) != nil && !sum.GetContinues() {
+	if ApplyExitError(sum) != nil && !sum.GetContinues() {
 		m.noteUnfinished()
 	}
 	total := proto.CloneOf(sum)
@@ -123,7 +123,7 @@ func (m *Maintenance) formatResults() {
 	for _, g := range m.whole.guests {
 		var results []string
 		if slices.ContainsFunc(g.Done, isInstall) {
-			results = append(results, installing.Did)
+			results = append(results, installing.PastTense)
 		}
 		switch {
 		case m.rebooted[g]:
@@ -133,7 +133,7 @@ func (m *Maintenance) formatResults() {
 		case g.wasLeftStopped():
 			results = append(results, action.Of(homelabv1.Action_ACTION_STOP).Done)
 		case slices.Contains(g.Done, homelabv1.Action_ACTION_STOP):
-			results = append(results, words.Restart.Did)
+			results = append(results, words.Restart.PastTense)
 		}
 		g.result = human.Enumerate(results)
 	}

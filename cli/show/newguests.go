@@ -127,7 +127,7 @@ func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
 	for _, r := range t.rows {
 		rows = append(rows, r.cells())
 	}
-	pr.Table([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
+	pr.PrintTable([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
 
 	lines := []string{t.imagesAndStoragesText(), t.clusterText()}
 	for _, s := range t.storages {

@@ -33,12 +33,12 @@ func generalizeNotes(notes []*homelabv1.Note) []*homelabv1.Note {
 // generalText returns the text of a note, with GUEST in place of its guest in the commands.
 func generalText(n *homelabv1.Note) string {
 	text := n.GetText()
-	for _, way := range remediation.Of(n.GetWaysOut()) {
-		if i := slices.Index(way.Args, n.GetGuest()); i >= 0 {
-			general := way
-			general.Args = slices.Clone(way.Args)
+	for _, fix := range remediation.FromProtos(n.GetWaysOut()) {
+		if i := slices.Index(fix.Args, n.GetGuest()); i >= 0 {
+			general := fix
+			general.Args = slices.Clone(fix.Args)
 			general.Args[i] = "GUEST"
-			text = strings.ReplaceAll(text, way.String(), general.String())
+			text = strings.ReplaceAll(text, fix.String(), general.String())
 		}
 	}
 	return text

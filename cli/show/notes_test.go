@@ -19,7 +19,7 @@ func planWithNotes(kind homelabv1.NoteKind, guests ...string) *homelabv1.Plan {
 	return p
 }
 
-func TestANoteOfSeveralGuestsIsPrintedOnce(t *testing.T) {
+func TestSharedNoteIsPrintedOnce(t *testing.T) {
 	const info, refused = homelabv1.NoteKind_NOTE_KIND_INFO, homelabv1.NoteKind_NOTE_KIND_REFUSED
 	for _, c := range []struct {
 		plan *homelabv1.Plan

@@ -66,15 +66,15 @@ func groupByGuest(p *homelabv1.Plan) []*group {
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
 
-	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), OnImage)
+	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), IsImageStep)
 	// A guest's place is that of the step that must wait for the updates of other guests, if it has one.
-	turn := func(s *homelabv1.Step) bool { return isDisruptive(s) || action.Of(s.GetAction()).Joins }
-	hasTurn := map[string]bool{}
+	isNodeUpdate := func(s *homelabv1.Step) bool { return isDisruptive(s) || action.Of(s.GetAction()).Joins }
+	hasNodeUpdate := map[string]bool{}
 	for _, s := range steps {
-		hasTurn[s.GetGuest()] = hasTurn[s.GetGuest()] || turn(s)
+		hasNodeUpdate[s.GetGuest()] = hasNodeUpdate[s.GetGuest()] || isNodeUpdate(s)
 	}
 	for _, s := range steps {
-		if placesGuest := !hasTurn[s.GetGuest()] && !checksAll(s.GetAction()); turn(s) || placesGuest {
+		if placesGuest := !hasNodeUpdate[s.GetGuest()] && !checksAll(s.GetAction()); isNodeUpdate(s) || placesGuest {
 			of(s)
 		}
 	}
@@ -190,7 +190,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 
 	pr.showAssignedValues(table.otherChoices(p.GetChoices()))
 	pr.showNewGuests(table, p.GetChoices())
-	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, OnImage)) {
+	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, IsImageStep)) {
 		pr.Println()
 	}
 	pr.showImages(images)
@@ -239,7 +239,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 
 // effectSummary counts the groups by their effect, for the summary of a plan.
 func effectSummary(all []*group) (sum []string) {
-	for _, d := range append(slices.Clone(words.All), words.Rename, words.TakeBack, awaiting) {
+	for _, d := range append(slices.Clone(words.All), words.Rename, words.Reclaim, awaiting) {
 		switch d {
 		case changing:
 			continue
@@ -269,7 +269,7 @@ func (pr Printer) showNextPhase(p *homelabv1.Plan) {
 		return
 	}
 
-	pr.Printf("\n%s:\n\n", words.NextPart(p))
+	pr.Printf("\n%s:\n\n", words.NextPhase(p))
 	pr.ShowPlan(preview, "")
 }
 
@@ -295,7 +295,7 @@ const markWidth = 16
 func (pr Printer) showChain(g *group, d *words.Effect) {
 	pr.printSentence(d.Mark, d.Word, colourOf(d), leadingStep(g.steps, d).GetReason(), chainLossText(g, d))
 	for _, line := range pr.chainLines(g, d) {
-		pr.Printf("      %s\n", pr.Beside(line.text, line.why, "", 6, 8))
+		pr.Printf("      %s\n", pr.WrapBeside(line.text, line.why, "", 6, 8))
 	}
 }
 
@@ -342,7 +342,7 @@ func stopStep(steps []*homelabv1.Step) *homelabv1.Step {
 
 // printSentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
 func (pr Printer) printSentence(mark, word, colour, text, lost string) {
-	fmt.Fprint(pr.Out, pr.markedLine(mark, word, colour, pr.Beside(text, lost, colour, markWidth, markWidth)))
+	fmt.Fprint(pr.Out, pr.markedLine(mark, word, colour, pr.WrapBeside(text, lost, colour, markWidth, markWidth)))
 }
 
 func (pr Printer) markedLine(mark, word, colour, text string) string {
@@ -357,7 +357,7 @@ func (pr Printer) noteText(n *homelabv1.Note) string {
 	if n.GetUntil() == nil {
 		return n.GetText()
 	}
-	return strings.TrimSuffix(n.GetText(), ".") + "; until " + terminal.UpTo(n.GetUntil().AsTime(), pr.Now())
+	return strings.TrimSuffix(n.GetText(), ".") + "; until " + terminal.FormatFuture(n.GetUntil().AsTime(), pr.Now())
 }
 
 // lossText describes what a step destroys, or returns "".

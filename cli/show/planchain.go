@@ -36,7 +36,7 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 		steps = steps[boot+1:]
 	}
 
-	for _, link := range links {
+	for _, link := range chainLinks {
 		var line chainLine
 		var texts []string
 		for _, s := range steps {
@@ -86,7 +86,7 @@ func (pr Printer) unlinkedLines(g *group) (before, after []chainLine) {
 func chainLossText(g *group, d *words.Effect) string {
 	var text string
 	last := firstStepWith(g.steps, words.Delete.Needs[0])
-	until := terminal.Day(last.GetKept().GetUntil().AsTime(), false)
+	until := terminal.FormatDate(last.GetKept().GetUntil().AsTime(), false)
 	if len(last.GetKept().GetClaims()) > 0 {
 		until += " at least"
 	}

@@ -18,9 +18,9 @@ func phasesOf(p *homelabv1.Plan) []*homelabv1.Plan {
 }
 
 // MergePhases returns the steps, notes, decisions and impacts of several phases as one plan.
-func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
+func MergePhases(phases []*homelabv1.Plan) *homelabv1.Plan {
 	all := new(homelabv1.Plan)
-	for _, p := range parts {
+	for _, p := range phases {
 		all.Steps = append(all.Steps, p.GetSteps()...)
 		all.Notes = append(all.Notes, p.GetNotes()...)
 		all.Decisions = append(all.Decisions, p.GetDecisions()...)
@@ -31,16 +31,16 @@ func Joined(parts []*homelabv1.Plan) *homelabv1.Plan {
 
 // showPhases prints the phases of an update or a reboot as one plan, with one summary.
 func (pr Printer) showPhases(p *homelabv1.Plan) {
-	parts := phasesOf(proto.CloneOf(p))
+	phases := phasesOf(proto.CloneOf(p))
 	if !pr.verbose {
-		shortenRepeatedUpdates(parts)
+		shortenRepeatedUpdates(phases)
 	}
 
 	var counted []*group
-	for _, part := range parts {
-		all := groupByGuest(part)
-		if hasOnlyDownloads(part.GetSteps()) && len(part.GetNotes()) == 0 && !pr.verbose {
-			pr.showDownloads(part)
+	for _, phase := range phases {
+		all := groupByGuest(phase)
+		if hasOnlyDownloads(phase.GetSteps()) && len(phase.GetNotes()) == 0 && !pr.verbose {
+			pr.showDownloads(phase)
 			continue
 		}
 
@@ -49,7 +49,7 @@ func (pr Printer) showPhases(p *homelabv1.Plan) {
 		if len(blocks) == 0 {
 			continue
 		}
-		pr.Printf("%s:\n", part.GetTitle())
+		pr.Printf("%s:\n", phase.GetTitle())
 		for _, b := range blocks {
 			pr.showBlock(b)
 		}
@@ -60,16 +60,16 @@ func (pr Printer) showPhases(p *homelabv1.Plan) {
 	if len(sum) == 0 {
 		sum = []string{"nothing to do now"}
 	}
-	sum = append(sum, CountNotes(Joined(parts)).summaryParts()...)
+	sum = append(sum, CountNotes(MergePhases(phases)).summaryParts()...)
 	pr.Println(pr.Wrap(strings.Join(sum, ", ")+".", 0))
 }
 
-func (pr Printer) showDownloads(part *homelabv1.Plan) {
+func (pr Printer) showDownloads(phase *homelabv1.Plan) {
 	var machines []string
-	for _, s := range part.GetSteps() {
+	for _, s := range phase.GetSteps() {
 		machines = append(machines, subjectName(s.GetGuest(), s.GetHost(), nil))
 	}
-	pr.Printf("%s\n\n", pr.Wrap(part.GetTitle()+": "+human.Enumerate(machines)+".", 2))
+	pr.Printf("%s\n\n", pr.Wrap(phase.GetTitle()+": "+human.Enumerate(machines)+".", 2))
 }
 
 func isDownload(a homelabv1.Action) bool {
@@ -85,11 +85,11 @@ func hasOnlyDownloads(steps []*homelabv1.Step) bool {
 }
 
 // shortenRepeatedUpdates replaces a list of packages that an earlier phase has shown. A removal is always spelled out.
-func shortenRepeatedUpdates(parts []*homelabv1.Plan) {
+func shortenRepeatedUpdates(phases []*homelabv1.Plan) {
 	shownFor := map[string]string{}
-	for _, part := range parts {
+	for _, phase := range phases {
 		earlier := maps.Clone(shownFor) // guests of one phase share a block
-		for _, s := range part.GetSteps() {
+		for _, s := range phase.GetSteps() {
 			if !isInstall(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
 				continue
 			}

@@ -61,8 +61,8 @@ func summaryPart(d *words.Effect, n int) []string {
 // noteStyle is how a note's kind is shown.
 type noteStyle struct{ mark, Word, colour string }
 
-// Notes holds the style of each kind of note. Unchanged guests have no style, because they are only counted.
-var Notes = map[homelabv1.NoteKind]noteStyle{
+// NoteStyles holds the style of each kind of note. Unchanged guests have no style, because they are only counted.
+var NoteStyles = map[homelabv1.NoteKind]noteStyle{
 	homelabv1.NoteKind_NOTE_KIND_SKIPPED: {"-", "skipped", terminal.Yellow},
 	homelabv1.NoteKind_NOTE_KIND_REFUSED: {"!", "refused", terminal.Red},
 	homelabv1.NoteKind_NOTE_KIND_BUSY:    {"-", "busy", terminal.Yellow},
@@ -71,9 +71,9 @@ var Notes = map[homelabv1.NoteKind]noteStyle{
 	homelabv1.NoteKind_NOTE_KIND_WAITING: {"-", "waiting", terminal.Yellow},
 }
 
-// links are the lines of a chain, each with its actions. A line shows the reason of its last step whose
+// chainLinks are the lines of a chain, each with its actions. A line shows the reason of its last step whose
 // action is in tells.
-var links = []struct{ actions, tells []homelabv1.Action }{
+var chainLinks = []struct{ actions, tells []homelabv1.Action }{
 	{
 		actionList(homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_STOP,
 			homelabv1.Action_ACTION_LEAVE),
@@ -91,7 +91,7 @@ var links = []struct{ actions, tells []homelabv1.Action }{
 
 // isInChain reports whether an action is on one of the lines of a chain.
 func isInChain(a homelabv1.Action) bool {
-	for _, link := range links {
+	for _, link := range chainLinks {
 		if slices.Contains(link.actions, a) {
 			return true
 		}
@@ -175,13 +175,13 @@ func actionInfo(s *homelabv1.Step) action.Info {
 	i := action.Of(s.GetAction())
 	if action.VariantOf(s).Renames() {
 		i.Phase = "renaming"
-		i.Done = words.Rename.Did
+		i.Done = words.Rename.PastTense
 	}
-	if action.VariantOf(s) == action.TakeBack {
+	if action.VariantOf(s) == action.ReclaimVM {
 		i.Phase = "repairing"
-		i.Done = words.TakeBack.Did
+		i.Done = words.Reclaim.PastTense
 	}
-	if OnImage(s) { // the name of the image or template follows
+	if IsImageStep(s) { // the name of the image or template follows
 		i.Phase = i.ColumnPhase()
 	}
 	return i
@@ -232,18 +232,18 @@ func KubectlAdvice(p *homelabv1.Plan) string {
 	return ""
 }
 
-// Renames reports whether a plan renames a guest.
-func Renames(p *homelabv1.Plan) bool {
+// RenamesGuest reports whether a plan renames a guest.
+func RenamesGuest(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s).Renames() })
 }
 
 // ReclaimsGuest reports whether a plan reclaims a guest's VM.
-func TakesBack(p *homelabv1.Plan) bool {
-	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.TakeBack })
+func ReclaimsGuest(p *homelabv1.Plan) bool {
+	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.ReclaimVM })
 }
 
-// Creates reports whether a plan creates a VM.
-func Creates(p *homelabv1.Plan) bool { return firstStepWith(p.GetSteps(), creation.Needs[0]) != nil }
+// CreatesVM reports whether a plan creates a VM.
+func CreatesVM(p *homelabv1.Plan) bool { return firstStepWith(p.GetSteps(), creation.Needs[0]) != nil }
 
 // ChangesManifests reports whether a plan changes the manifests of the servers.
 func ChangesManifests(p *homelabv1.Plan) bool {

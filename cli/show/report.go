@@ -29,7 +29,7 @@ func (pr Printer) printReport(s *RunState, sum *homelabv1.Summary, took time.Dur
 	bad := sum.GetFailed() + sum.GetSkipped() + sum.GetRefused()
 	if len(s.steps)+len(s.guests) == 0 && bad == 0 && !sum.GetApiSilent() {
 		pr.showNotes(s.runNotes)
-		if s.Named {
+		if s.IsOperation {
 			pr.ShowUnchanged(s)
 			pr.Printf("%sNothing to do.  (%.1f s)\n", s.specLabel(), took.Seconds())
 			return
@@ -39,7 +39,7 @@ func (pr Printer) printReport(s *RunState, sum *homelabv1.Summary, took time.Dur
 		return
 	}
 
-	if len(s.steps) == 0 && !s.Named {
+	if len(s.steps) == 0 && !s.IsOperation {
 		pr.showInfoNotes(s)
 	}
 	pr.reportGuests(s)
@@ -48,7 +48,7 @@ func (pr Printer) printReport(s *RunState, sum *homelabv1.Summary, took time.Dur
 		return // the next repair follows, and its run has the totals
 	}
 
-	line := s.specLabel() + fmt.Sprintf("%s in %s.", strings.Join(s.resultCounts(sum), ", "), Brief(took))
+	line := s.specLabel() + fmt.Sprintf("%s in %s.", strings.Join(s.resultCounts(sum), ", "), ShortDuration(took))
 	verdict := verdictText(s, sum)
 	switch {
 	case verdict == "":
@@ -128,13 +128,13 @@ func (pr Printer) reportGuests(s *RunState) {
 	var wide [3]int
 	add := func(r row, begun, end time.Time) {
 		if !begun.IsZero() {
-			r.clock = terminal.Clock(end.Sub(begun))
+			r.clock = terminal.FormatElapsed(end.Sub(begun))
 		}
 		rows = append(rows, r)
 		wide = [3]int{max(wide[0], len(r.name)), max(wide[1], len(r.word)), max(wide[2], len(r.clock))}
 	}
 
-	for _, e := range s.imageEnds() {
+	for _, e := range s.imageOutcomes() {
 		add(row{name: "image " + e.image, word: e.word, colour: e.colour, rest: e.rest}, e.begun, e.end)
 	}
 	for _, key := range s.order {
@@ -237,7 +237,7 @@ func (s *RunState) resultCounts(sum *homelabv1.Summary) []string {
 // verdictText says whether the run was partial or failed, and what to do next.
 func verdictText(s *RunState, sum *homelabv1.Summary) string {
 	var text string
-	switch exit.Code(ApplyExit(sum)) {
+	switch exit.Code(ApplyExitError(sum)) {
 	case exit.Partial:
 		text = "Partial"
 	case exit.Failed:
@@ -254,7 +254,7 @@ func verdictText(s *RunState, sum *homelabv1.Summary) string {
 		return text + ": run the command again when " + human.Enumerate(hosts) + " " + IsAre(len(hosts)) + " back."
 	case s.failedAtCheck(sum):
 		return "No VM was changed. Fix what is listed above, then run the same command again."
-	case s.Named && len(s.steps) == 0 && sum.GetRefused() > 0:
+	case s.IsOperation && len(s.steps) == 0 && sum.GetRefused() > 0:
 		return "No VM was changed."
 	case s.onlyWaits():
 		return text + ": run the command again later."
@@ -310,8 +310,8 @@ func (s *RunState) onlyWaits() bool {
 	return waits
 }
 
-// ApplyExit returns the exit code of apply for a summary.
-func ApplyExit(s *homelabv1.Summary) error {
+// ApplyExitError returns the exit code of apply for a summary.
+func ApplyExitError(s *homelabv1.Summary) error {
 	switch {
 	case s.GetApiSilent():
 		return &exit.Error{Code: exit.Partial}

@@ -39,11 +39,11 @@ type RunState struct {
 	runNotes  []*homelabv1.Note // the notes that steps have sent during the run
 	// planNotesLeft is how many notes of the plan the run has yet to repeat.
 	planNotesLeft int
-	Named         bool      // the run is an operation, not an apply
+	IsOperation   bool      // the run is an operation, not an apply
 	started       time.Time // zero until the run has started
 	wait          wait      // of the whole run
 	acted         bool      // a step has begun that does more than check or wait
-	heard         bool      // the controller has sent an event
+	gotEvent      bool      // the controller has sent an event
 	recorded      bool      // the plan is unknown
 	widths        [2]int    // the widths of the longest guest or image name, and of the longest host name
 }
@@ -103,7 +103,7 @@ func NewRunState(p *homelabv1.Plan) *RunState {
 	homes := hostsByGuest(p)
 	for _, step := range p.GetSteps() {
 		s.steps[step.GetId()] = step
-		if OnImage(step) {
+		if IsImageStep(step) {
 			continue
 		}
 		host := homes[step.GetGuest()]
@@ -129,7 +129,7 @@ func (s *RunState) addPlanNote(n *homelabv1.Note) {
 	case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY,
 		homelabv1.NoteKind_NOTE_KIND_WAITING:
 		g := s.guestProgress(n.GetGuest(), n.GetHost())
-		g.note = Notes[n.GetKind()].Word
+		g.note = NoteStyles[n.GetKind()].Word
 		g.noteText = n.GetText()
 		g.cause = oldtext.NoteCause(n)
 		if n.GetUntil() != nil {
@@ -232,17 +232,17 @@ func (s *RunState) progressForEvent(e *homelabv1.Event) *Progress {
 		return s.guestProgress(e.GetGuest(), e.GetHost())
 	case step == nil || step.GetGuest() != "":
 		return nil
-	case OnImage(step):
+	case IsImageStep(step):
 		return s.imageProgress(imageName(step), step.GetHost())
 	}
 	return s.guestProgress("", guestlessStepHeading(step))
 }
 
-// Event records an event, and reports whether anything visible changed.
-func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
+// RecordEvent records an event, and reports whether anything visible changed.
+func (s *RunState) RecordEvent(e *homelabv1.Event, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.heard = true
+	s.gotEvent = true
 	if s.recorded {
 		s.addStepOrNote(e)
 	}
@@ -299,7 +299,7 @@ func (s *RunState) Event(e *homelabv1.Event, now time.Time) bool {
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
 		s.ended[e.GetStep()] = true
-		if e.GetNote() == action.Needless {
+		if e.GetNote() == action.SkippedNote {
 			return false
 		}
 		if g := s.progressForEvent(e); g != nil {
@@ -375,11 +375,11 @@ func (s *RunState) FailedRepairs() map[string][]string {
 	return tried
 }
 
-// Begun reports whether the controller has sent any event of the run.
-func (s *RunState) Begun() bool {
+// HasBegun reports whether the controller has sent any event of the run.
+func (s *RunState) HasBegun() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.heard
+	return s.gotEvent
 }
 
 // longestSteps lists the two steps that account for most of a guest's time, such as "(boot 0:31, join 0:22)". It
@@ -396,7 +396,7 @@ func (p *Progress) longestSteps() string {
 		if l.d > total*9/10 {
 			return ""
 		}
-		all = append(all, action.Name(l.action)+" "+terminal.Clock(l.d))
+		all = append(all, action.Name(l.action)+" "+terminal.FormatElapsed(l.d))
 	}
 	if len(all) == 0 {
 		return ""
@@ -443,7 +443,7 @@ func (s *RunState) resultAt(e *homelabv1.Event) (word string, took time.Duration
 		return s.recordedResult(e)
 	}
 
-	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.Needless
+	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.SkippedNote
 	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
 	g := s.guests[s.steps[e.GetStep()].GetGuest()]
 	if !ends || g == nil || !s.isFinished(g) {
@@ -465,7 +465,7 @@ func (s *RunState) waitText(g *Progress) string {
 			first := s.steps[id]
 			switch {
 			case first == nil || s.ended[id]:
-			case OnImage(first):
+			case IsImageStep(first):
 				return "for " + awaitedImage(first)
 			case first.GetGuest() == g.Guest || first.GetGuest() == "":
 			default:
@@ -491,13 +491,13 @@ func (p *Progress) Effects() string {
 		if namedBelow || (d == rollback && made) || !d.In(p.Done) {
 			continue
 		}
-		word = d.Did
+		word = d.PastTense
 		minor = d.Minor
-		if whole := words.OfSteps(p.Steps); (whole == words.Rename || whole == words.TakeBack) && slices.Equal(d.Needs, words.Rename.Needs) {
-			word = whole.Did
+		if whole := words.OfSteps(p.Steps); (whole == words.Rename || whole == words.Reclaim) && slices.Equal(d.Needs, words.Rename.Needs) {
+			word = whole.PastTense
 		}
 		if d == updating && !p.restarts() && !changing.In(p.Done) {
-			word = changing.Did // a label or a manifest
+			word = changing.PastTense // a label or a manifest
 		}
 		if d == words.Delete && words.OfSteps(p.Steps) != words.Delete {
 			word = onlyDestroyed
@@ -510,7 +510,7 @@ func (p *Progress) Effects() string {
 	}
 	var all []string
 	if changing.In(p.Done) {
-		all = append(all, changing.Did)
+		all = append(all, changing.PastTense)
 	}
 
 	// A node that only restarts or migrates never left the cluster.
@@ -519,12 +519,12 @@ func (p *Progress) Effects() string {
 		all = append(all, word)
 	}
 	if installing.In(p.Done) && words.Restart.In(p.Done) {
-		all = append(all, words.Restart.Did)
+		all = append(all, words.Restart.PastTense)
 	} else if installing.In(p.Done) && slices.Contains(p.Done, homelabv1.Action_ACTION_STOP) {
 		all = append(all, action.Of(homelabv1.Action_ACTION_STOP).Done)
 	}
 	if joined {
-		all = append(all, joining.Did)
+		all = append(all, joining.PastTense)
 	}
 	return human.Enumerate(all)
 }
@@ -548,9 +548,9 @@ func (p *Progress) outcome() (word, colour, text string) {
 		return p.note, terminal.Yellow, p.noteText
 	case effects == "":
 		return "done", terminal.Green, ""
-	case effects == words.Delete.Did && losesData(p.Steps):
+	case effects == words.Delete.PastTense && losesData(p.Steps):
 		return effects, terminal.Green, "with its data disks"
-	case effects == words.Delete.Did && p.retainedAt != "":
+	case effects == words.Delete.PastTense && p.retainedAt != "":
 		return effects, terminal.Green, p.retainedAt
 	}
 	return effects, terminal.Green, ""

@@ -10,7 +10,7 @@ import (
 )
 
 // Two progress texts that differ only in a duration describe the same state.
-func TestOneStateIsOneLine(t *testing.T) {
+func TestProgressThatOnlyLastsLongerGetsNoNewLine(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "soak/pve1/k3s-1", Guest: "k3s-1", Host: "pve1", Action: homelabv1.Action_ACTION_SOAK}}})
 	for _, tc := range []struct {
 		text string
@@ -20,7 +20,7 @@ func TestOneStateIsOneLine(t *testing.T) {
 		{"its Node is not Ready", true}, {"k3s waits for a quorum: 1 of 3 voters", true}, {"k3s waits for a quorum: 2 of 3 voters", true},
 	} {
 		e := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Step: "soak/pve1/k3s-1", Guest: "k3s-1", Host: "pve1", Text: tc.text}
-		if got := s.Event(e, time.Now()); got != tc.want {
+		if got := s.RecordEvent(e, time.Now()); got != tc.want {
 			t.Errorf("%s: another line: %t", tc.text, got)
 		}
 	}
@@ -30,7 +30,7 @@ func TestRunThatFailsInACheckSaysThatNothingWasChanged(t *testing.T) {
 	for do, want := range map[homelabv1.Action]string{homelabv1.Action_ACTION_CHECK: "No VM was changed.", homelabv1.Action_ACTION_UPDATE: "Partial:"} {
 		s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "step", Action: do, Guest: "k3s-1", Host: "pve1"}}})
 		for _, kind := range []homelabv1.EventKind{homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_FAILED} {
-			s.Event(&homelabv1.Event{Kind: kind, Step: "step", Guest: "k3s-1", Host: "pve1", Text: "no space"}, time.Now())
+			s.RecordEvent(&homelabv1.Event{Kind: kind, Step: "step", Guest: "k3s-1", Host: "pve1", Text: "no space"}, time.Now())
 		}
 		if got := verdictText(s, &homelabv1.Summary{Failed: 1, SomethingHealthy: true}); !strings.HasPrefix(got, want) {
 			t.Errorf("verdict after a failed %s = %q, want the prefix %q", do, got, want)
@@ -41,7 +41,7 @@ func TestRunThatFailsInACheckSaysThatNothingWasChanged(t *testing.T) {
 func TestSuccessfulRestoreIsNotToBeRepeated(t *testing.T) {
 	s := NewRunState(&homelabv1.Plan{Steps: []*homelabv1.Step{{Id: "step", Action: homelabv1.Action_ACTION_RESTORE, Guest: "k3s-1", Host: "pve1"}}})
 	s.Snapshot = "first"
-	s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: "step", Guest: "k3s-1", Host: "pve1"}, time.Now())
+	s.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: "step", Guest: "k3s-1", Host: "pve1"}, time.Now())
 	if got, want := verdictText(s, &homelabv1.Summary{Done: 1, Refused: 1}), "Partial: fix what is listed above, then: hlctl apply"; got != want {
 		t.Errorf("verdict = %q, want %q", got, want)
 	}
@@ -68,8 +68,8 @@ func TestGuestTimeBeginsWithItsOwnUpdate(t *testing.T) {
 	}})
 	for i, step := range []string{"check", "update"} {
 		at := time.Unix(int64(100*(i+1)), 0)
-		s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: step, Guest: "k3s-2"}, at)
-		s.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: step, Guest: "k3s-2"}, at.Add(time.Second))
+		s.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: step, Guest: "k3s-2"}, at)
+		s.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: step, Guest: "k3s-2"}, at.Add(time.Second))
 	}
 	if g := s.guests["k3s-2"]; g.end.Sub(g.begun) != time.Second {
 		t.Errorf("it took %s", g.end.Sub(g.begun))

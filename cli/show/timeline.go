@@ -13,23 +13,23 @@ import (
 
 // Timeline collects when the steps of a run ran, and draws a bar for each.
 type Timeline struct {
-	steps []timed
+	steps []timedStep
 }
 
-type timed struct {
+type timedStep struct {
 	id, about, verb string
 	start, end      time.Time
 }
 
-// Event records an event of the run.
-func (t *Timeline) Event(e *homelabv1.Event) {
+// RecordEvent records an event of the run.
+func (t *Timeline) RecordEvent(e *homelabv1.Event) {
 	at := e.GetTime().AsTime()
-	i := slices.IndexFunc(t.steps, func(s timed) bool { return s.id == e.GetStep() })
+	i := slices.IndexFunc(t.steps, func(s timedStep) bool { return s.id == e.GetStep() })
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		verb, rest, _ := strings.Cut(e.GetStep(), "/")
 		if i < 0 {
-			t.steps = append(t.steps, timed{id: e.GetStep(), about: cmp.Or(e.GetGuest(), strings.ReplaceAll(rest, "/", " ")), verb: verb, start: at})
+			t.steps = append(t.steps, timedStep{id: e.GetStep(), about: cmp.Or(e.GetGuest(), strings.ReplaceAll(rest, "/", " ")), verb: verb, start: at})
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		if i >= 0 {
@@ -41,11 +41,11 @@ func (t *Timeline) Event(e *homelabv1.Event) {
 
 // Print draws the bars within columns, and names the slowest step. It prints nothing for a single step.
 func (t *Timeline) Print(out io.Writer, columns int) {
-	steps := slices.DeleteFunc(slices.Clone(t.steps), func(s timed) bool { return s.end.IsZero() })
+	steps := slices.DeleteFunc(slices.Clone(t.steps), func(s timedStep) bool { return s.end.IsZero() })
 	if len(steps) < 2 {
 		return
 	}
-	slices.SortStableFunc(steps, func(a, b timed) int { return a.start.Compare(b.start) })
+	slices.SortStableFunc(steps, func(a, b timedStep) int { return a.start.Compare(b.start) })
 
 	begin := steps[0].start
 	end := steps[0].end
@@ -68,7 +68,7 @@ func (t *Timeline) Print(out io.Writer, columns int) {
 	for _, s := range steps {
 		from := min(column(s.start), room-1)
 		bar := strings.Repeat(" ", from) + strings.Repeat("=", max(1, column(s.end)-from))
-		fmt.Fprintf(out, "%-*s  %-*s  %s\n", wide, s.about+" "+s.verb, room, bar, Brief(s.end.Sub(s.start)))
+		fmt.Fprintf(out, "%-*s  %-*s  %s\n", wide, s.about+" "+s.verb, room, bar, ShortDuration(s.end.Sub(s.start)))
 	}
-	fmt.Fprintf(out, "slowest: %s %s, %s\n", slowest.verb, slowest.about, Brief(slowest.end.Sub(slowest.start)))
+	fmt.Fprintf(out, "slowest: %s %s, %s\n", slowest.verb, slowest.about, ShortDuration(slowest.end.Sub(slowest.start)))
 }

@@ -14,8 +14,8 @@ func TestEachStepOfARunHasABar(t *testing.T) {
 	noon := time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 	var line Timeline
 	step := func(id, guest string, from, to int) {
-		line.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: id, Guest: guest, Time: timestamppb.New(noon.Add(time.Duration(from) * time.Second))})
-		line.Event(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: id, Guest: guest, Time: timestamppb.New(noon.Add(time.Duration(to) * time.Second))})
+		line.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Step: id, Guest: guest, Time: timestamppb.New(noon.Add(time.Duration(from) * time.Second))})
+		line.RecordEvent(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Step: id, Guest: guest, Time: timestamppb.New(noon.Add(time.Duration(to) * time.Second))})
 	}
 
 	step("fetch/pve1/lab", "", 0, 10)

@@ -9,8 +9,8 @@ import (
 // View shows a run: as JSON lines, as plain lines, or as a live display. ShowEvent gets each event after the RunState has recorded it,
 // and whether the event changed anything visible.
 type View interface {
-	Event(e *homelabv1.Event, changed bool)
-	Summary(s *homelabv1.Summary, took time.Duration)
+	ShowEvent(e *homelabv1.Event, changed bool)
+	ShowSummary(s *homelabv1.Summary, took time.Duration)
 	// Close stops any animation. It may be called twice.
 	Close()
 }
@@ -19,13 +19,13 @@ type View interface {
 func (pr Printer) NewView(s *RunState) View {
 	switch {
 	case pr.Format != "table":
-		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml", story: s}
+		return &JSONLines{Out: pr.Out, YAML: pr.Format == "yaml", state: s}
 	case pr.OutIsTerm && !pr.verbose:
-		return &liveView{printer: pr, story: s}
+		return &liveView{printer: pr, state: s}
 	}
 	return pr.newLines(s)
 }
 
 func (pr Printer) newLines(s *RunState) *Lines {
-	return &Lines{Printer: pr, Story: s, said: map[string]string{}, delayed: map[string]*time.Timer{}}
+	return &Lines{Printer: pr, State: s, lastProgress: map[string]string{}, delayed: map[string]*time.Timer{}}
 }

@@ -26,7 +26,7 @@ func (t *Terminal) ReadFile(ctx context.Context, name string, limit int64) ([]by
 		return t.stream, nil
 	}
 
-	data, err := UntilDone(ctx, func() ([]byte, error) {
+	data, err := RunInterruptibly(ctx, func() ([]byte, error) {
 		if isStdin(name) {
 			return textfile.ReadFrom(t.In, "standard input", limit)
 		}

@@ -75,8 +75,8 @@ func (t *Terminal) Paint(code, text string) string {
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-// Used formats a part of a size, such as "9.1/31 GiB".
-func Used(b, of int64) string {
+// FormatUsage formats a part of a size, such as "9.1/31 GiB".
+func FormatUsage(b, of int64) string {
 	number, unit, _ := strings.Cut(human.Size(b), " ")
 	total, totalUnit, _ := strings.Cut(human.Size(of), " ")
 	if unit == totalUnit {
@@ -85,8 +85,8 @@ func Used(b, of int64) string {
 	return human.Size(b) + "/" + human.Size(of)
 }
 
-// List replaces a nil slice with an empty one, so that JSON shows [] and not null.
-func List[T any](in []T) []T {
+// EmptyIfNil replaces a nil slice with an empty one, so that JSON shows [] and not null.
+func EmptyIfNil[T any](in []T) []T {
 	if in == nil {
 		return []T{}
 	}

@@ -31,7 +31,7 @@ func (t *Terminal) SecretPrompt() func(ctx context.Context, question string) (st
 
 		fmt.Fprint(t.ErrOut, question)
 		defer fmt.Fprintln(t.ErrOut)
-		return UntilDone(ctx, func() (string, error) {
+		return RunInterruptibly(ctx, func() (string, error) {
 			text, err := term.ReadPassword(fd)
 			return string(text), err
 		})
@@ -51,7 +51,7 @@ func (t *Terminal) ReadLine(ctx context.Context) (string, error) {
 	if t.lines == nil {
 		t.lines = bufio.NewReader(t.In)
 	}
-	return UntilDone(ctx, func() (string, error) {
+	return RunInterruptibly(ctx, func() (string, error) {
 		line, err := t.lines.ReadString('\n')
 		if errors.Is(err, io.EOF) {
 			err = nil
@@ -60,9 +60,9 @@ func (t *Terminal) ReadLine(ctx context.Context) (string, error) {
 	})
 }
 
-// UntilDone calls a function that cannot be interrupted, and returns when it is done or ctx ends. In the second
+// RunInterruptibly calls a function that cannot be interrupted, and returns when it is done or ctx ends. In the second
 // case, the function keeps running until the process exits.
-func UntilDone[T any](ctx context.Context, do func() (T, error)) (T, error) {
+func RunInterruptibly[T any](ctx context.Context, do func() (T, error)) (T, error) {
 	type result struct {
 		value T
 		err   error

@@ -9,9 +9,9 @@ import (
 // sentenceHeadings are the headings of columns that hold sentences.
 var sentenceHeadings = []string{"", "WHY", "HOLDS", "WHAT, STEPS"}
 
-// Table prints aligned rows under their headings. Columns are two spaces apart, or one if the table would be too
+// PrintTable prints aligned rows under their headings. Columns are two spaces apart, or one if the table would be too
 // wide. If the last heading is in sentenceHeadings, a sentence that does not fit is printed below its row.
-func (t *Terminal) Table(heading []string, rows [][]Cell) {
+func (t *Terminal) PrintTable(heading []string, rows [][]Cell) {
 	columns := len(heading)
 	sentences := slices.Contains(sentenceHeadings, heading[columns-1])
 	if sentences {

@@ -10,32 +10,32 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Day formats a local date, with the time of day if minutes is set.
-func Day(t time.Time, minutes bool) string {
+// FormatDate formats a local date, with the time of day if minutes is set.
+func FormatDate(t time.Time, minutes bool) string {
 	if minutes {
 		return t.Local().Format("2006-01-02 15:04")
 	}
 	return t.Local().Format(time.DateOnly)
 }
 
-// Ago formats a past time as "13:58 (4 min)", with the date if it is not today.
-func Ago(t, now time.Time) string {
+// FormatPast formats a past time as "13:58 (4 min)", with the date if it is not today.
+func FormatPast(t, now time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%s (%s)", OnClock(t, now), human.Span(now.Sub(t)))
+	return fmt.Sprintf("%s (%s)", FormatTime(t, now), human.Span(now.Sub(t)))
 }
 
-// UpTo formats a future time as "14:05 (in 3 min)".
-func UpTo(t, now time.Time) string {
+// FormatFuture formats a future time as "14:05 (in 3 min)".
+func FormatFuture(t, now time.Time) string {
 	if !t.After(now) {
-		return OnClock(t, now)
+		return FormatTime(t, now)
 	}
-	return fmt.Sprintf("%s (in %s)", OnClock(t, now), human.Span(t.Sub(now)))
+	return fmt.Sprintf("%s (in %s)", FormatTime(t, now), human.Span(t.Sub(now)))
 }
 
-// OnClock formats a time as "13:58", with the date if it is not today.
-func OnClock(t, now time.Time) string {
+// FormatTime formats a time as "13:58", with the date if it is not today.
+func FormatTime(t, now time.Time) string {
 	if SameDay(t, now) {
 		return t.Local().Format("15:04")
 	}
@@ -48,13 +48,13 @@ func SameDay(a, b time.Time) bool {
 	return a.YearDay() == b.YearDay() && a.Year() == b.Year()
 }
 
-// Short formats a duration for a table: 3d, 5h, 12m.
-func Short(d time.Duration) string {
+// FormatCompactDuration formats a duration for a table: 3d, 5h, 12m.
+func FormatCompactDuration(d time.Duration) string {
 	return strings.NewReplacer(" days", "d", " min", "m", " ", "").Replace(human.Span(d))
 }
 
-// Clock formats a duration as "1:07", with hours if needed.
-func Clock(d time.Duration) string {
+// FormatElapsed formats a duration as "1:07", with hours if needed.
+func FormatElapsed(d time.Duration) string {
 	s := int(d.Round(time.Second).Seconds())
 	if s >= 3600 {
 		return fmt.Sprintf("%d:%02d:%02d", s/3600, s/60%60, s%60)

@@ -36,9 +36,9 @@ func (t *Terminal) Wrap(text string, indent int) string {
 	return b.String()
 }
 
-// After returns start followed by text. A text that does not fit is wrapped: beside start if that leaves room, else
+// WrapAfter returns start followed by text. A text that does not fit is wrapped: beside start if that leaves room, else
 // below it.
-func (t *Terminal) After(start, text string) string {
+func (t *Terminal) WrapAfter(start, text string) string {
 	switch indent := len([]rune(start)); {
 	case indent+len([]rune(text)) <= t.Columns && !strings.Contains(text, "\n"):
 		return start + text
@@ -48,8 +48,8 @@ func (t *Terminal) After(start, text string) string {
 	return strings.TrimRight(start, " ") + "\n    " + t.Wrap(text, 4)
 }
 
-// Beside returns text followed by more: on the same line if both fit, else on the next.
-func (t *Terminal) Beside(text, more, colour string, indent, below int) string {
+// WrapBeside returns text followed by more: on the same line if both fit, else on the next.
+func (t *Terminal) WrapBeside(text, more, colour string, indent, below int) string {
 	fits := indent+len([]rune(text))+3+len([]rune(more)) <= t.Columns && !strings.Contains(text+more, "\n")
 	switch {
 	case more == "":

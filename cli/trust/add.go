@@ -25,12 +25,12 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// access is a request for a folder with which another person or machine runs hlctl.
-type access struct {
-	id     pki.Identity
-	life   time.Duration
-	folder accessFolder
-	root   rootFiles // empty for the files beside the configuration
+// accessRequest is a request for a folder with which another person or machine runs hlctl.
+type accessRequest struct {
+	id       pki.Identity
+	lifetime time.Duration
+	folder   accessFolder
+	root     rootFiles // empty for the files beside the configuration
 }
 
 // accessDoc is the result in JSON.
@@ -48,7 +48,7 @@ type accessDoc struct {
 }
 
 func trustAddCommand(env *command.Env) *cobra.Command {
-	var a access
+	var a accessRequest
 	var valid, out string
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Create credentials for another user or for CI", Args: cobra.ExactArgs(1),
@@ -67,7 +67,7 @@ To revoke all certificates of a user: hlctl trust revoke viewer@NAME`,
 		Example: "  hlctl trust add ci\n  hlctl trust add kim --role admin --valid 365d\n  hlctl --config ci/hlctl.yaml status",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var err error
-			if a.life, err = parseValid(valid); err != nil {
+			if a.lifetime, err = parseValid(valid); err != nil {
 				return err
 			}
 			c, err := env.LoadContext()
@@ -105,7 +105,7 @@ func parseValid(s string) (time.Duration, error) {
 }
 
 // writeAccessFolder writes the folder, and says what to do with it. It leaves no files unless a controller accepts them.
-func (a access) writeAccessFolder(ctx context.Context, env *command.Env, c client.Context) error {
+func (a accessRequest) writeAccessFolder(ctx context.Context, env *command.Env, c client.Context) error {
 	if err := a.checkRequest(c); err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (a access) writeAccessFolder(ctx context.Context, env *command.Env, c clien
 	if err != nil {
 		return err
 	}
-	pair, err := ca.Issue(a.id, a.life, time.Now())
+	pair, err := ca.Issue(a.id, a.lifetime, time.Now())
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (a access) writeAccessFolder(ctx context.Context, env *command.Env, c clien
 }
 
 // checkRequest refuses a request that cannot succeed, before the user types a passphrase.
-func (a access) checkRequest(c client.Context) error {
+func (a accessRequest) checkRequest(c client.Context) error {
 	if err := checkRole(a.id.Role); err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (a access) checkRequest(c client.Context) error {
 
 // callController calls a controller with the new folder. That proves that the folder works, and makes the controller
 // record the certificate: only then can it be revoked by name, and does a rotation of the root wait for it.
-func (a access) callController(ctx context.Context, env *command.Env, c client.Context) (doc accessDoc, until time.Time, err error) {
+func (a accessRequest) callController(ctx context.Context, env *command.Env, c client.Context) (doc accessDoc, until time.Time, err error) {
 	handed := &client.Client{Config: a.folder.config(), Warnings: env.ErrOut}
 	theirs, err := handed.LoadContext()
 	if err != nil {
@@ -211,12 +211,12 @@ func awaitRecord(ctx context.Context, c *client.Controller, serial string) bool 
 	return listed
 }
 
-func (a access) show(env *command.Env, doc accessDoc, until time.Time) {
+func (a accessRequest) show(env *command.Env, doc accessDoc, until time.Time) {
 	may := "can view and plan"
 	if doc.Role == pki.RoleAdmin {
 		may = "can change and delete everything"
 	}
-	env.Println(env.Wrap(fmt.Sprintf("%s %s until %s.", a.id, may, terminal.Day(until, true)), 0))
+	env.Println(env.Wrap(fmt.Sprintf("%s %s until %s.", a.id, may, terminal.FormatDate(until, true)), 0))
 	env.Println(env.Wrap("Hand over the folder "+doc.Folder+" as carefully as a password, because it contains a private key.", 0))
-	env.Printf("  to use it: hlctl --config %s status\n  to revoke it: hlctl trust revoke %s\n", sh.Typed([]string{doc.Config}), doc.Revoke)
+	env.Printf("  to use it: hlctl --config %s status\n  to revoke it: hlctl trust revoke %s\n", sh.ReadableLine([]string{doc.Config}), doc.Revoke)
 }

@@ -21,7 +21,7 @@ const (
 	accessConfig = "hlctl.yaml"
 	accessRoots  = "ca.pem"
 	accessCert   = "access.pem"
-	accessKey    = client.HandedKey
+	accessKey    = client.AccessKeyFile
 )
 
 // accessFolder is the path of a folder with all that hlctl needs to reach the controllers.
@@ -42,7 +42,7 @@ func (f accessFolder) checkFree(id pki.Identity) error {
 		err = fmt.Errorf("the folder %s is not empty", f)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; nothing was written\n  to use another folder: hlctl trust add %s --role %s --out %s", err, id.Name, id.Role, sh.Typed([]string{filepath.Clean(string(f)) + "-new"}))
+		return fmt.Errorf("%w; nothing was written\n  to use another folder: hlctl trust add %s --role %s --out %s", err, id.Name, id.Role, sh.ReadableLine([]string{filepath.Clean(string(f)) + "-new"}))
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (f accessFolder) write(fleet string, controllers []string, roots []byte, pa
 		return undo, err
 	}
 
-	existed, err := Exists(string(f))
+	existed, err := FileExists(string(f))
 	if err != nil {
 		return undo, err
 	}

@@ -122,7 +122,7 @@ func showAudit(env *command.Env, entries []*controllerv1.AuditEntry) {
 			{Text: e.GetResult(), Colour: colour}, terminal.Plain(text),
 		})
 	}
-	env.Table([]string{"TIME", "WHO", "WHAT", "RESULT", ""}, rows)
+	env.PrintTable([]string{"TIME", "WHO", "WHAT", "RESULT", ""}, rows)
 }
 
 // callText returns the call and its details without repeating a word, such as "create token for agent@pve9".

@@ -55,7 +55,7 @@ Without the root key, run as root on the controller's host: hl-controller issue-
 				}
 			case known && asked.Name != own.Name:
 				fmt.Fprintf(env.ErrOut, "You are still %s. This does the same as: hlctl trust add %s --role %s\n", own, id.Name, id.Role)
-				return access{id: id, life: life, folder: accessFolder(id.Name), root: root}.writeAccessFolder(cmd.Context(), env, c)
+				return accessRequest{id: id, lifetime: life, folder: accessFolder(id.Name), root: root}.writeAccessFolder(cmd.Context(), env, c)
 			}
 
 			ca, err := root.load(cmd.Context(), env, c)
@@ -82,7 +82,7 @@ Without the root key, run as root on the controller's host: hl-controller issue-
 	root.addFlags(cmd)
 	cmd.Flags().StringVar(&asked.Name, "name", "", "your name, if your certificate is lost")
 	cmd.Flags().StringVar(&asked.Role, "role", pki.RoleAdmin, "admin or viewer; without --name, the default is your current role")
-	cmd.Flags().DurationVar(&life, "life", AdminLife, "lifetime of the certificate")
+	cmd.Flags().DurationVar(&life, "life", AdminLifetime, "lifetime of the certificate")
 	return cmd
 }
 
@@ -131,7 +131,7 @@ func renewWith(env *command.Env, ca *pki.CA, id pki.Identity, life time.Duration
 	}
 	until := terminal.TimeOrNull(creds.NotAfter())
 	return env.Print(map[string]any{"cert": c.Cert, "key": c.Key, "notAfter": until}, func() {
-		env.Printf("%s has a new certificate, valid until %s: %s\n", id, terminal.Day(creds.NotAfter(), false), c.Cert)
+		env.Printf("%s has a new certificate, valid until %s: %s\n", id, terminal.FormatDate(creds.NotAfter(), false), c.Cert)
 	})
 }
 

@@ -29,9 +29,9 @@ const (
 
 // Lifetimes of certificates that hlctl signs.
 const (
-	RootLife    = 20 * 365 * 24 * time.Hour
-	IssuingLife = 10 * 365 * 24 * time.Hour
-	AdminLife   = 365 * 24 * time.Hour
+	RootLifetime    = 20 * 365 * 24 * time.Hour
+	IssuingLifetime = 10 * 365 * 24 * time.Hour
+	AdminLifetime   = 365 * 24 * time.Hour
 )
 
 // rootHint ends an error about the root's files.
@@ -51,23 +51,23 @@ func (f rootFiles) load(ctx context.Context, env *command.Env, c client.Context)
 // LoadRoot reads the root's certificate and key. The passphrase of the key is the first line
 // of passphraseFile. Without such a file LoadRoot asks for it when the key has one.
 func LoadRoot(ctx context.Context, env *command.Env, cert, key, passphraseFile string) (*pki.CA, error) {
-	ca, _, err := unseal(ctx, env, key, passphraseFile, func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
+	ca, _, err := loadWithPassphrase(ctx, env, key, passphraseFile, func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
 	return ca, err
 }
 
 // LoadRootKey is like LoadRoot, but reads only the key.
 func LoadRootKey(ctx context.Context, env *command.Env, key, passphraseFile string) (pki.RootKey, error) {
-	k, _, err := unseal(ctx, env, key, passphraseFile, func(passphrase []byte) (pki.RootKey, error) { return pki.LoadRootKey(key, passphrase) })
+	k, _, err := loadWithPassphrase(ctx, env, key, passphraseFile, func(passphrase []byte) (pki.RootKey, error) { return pki.LoadRootKey(key, passphrase) })
 	return k, err
 }
 
 // unsealRoot reads the root, and asks for the passphrase of its key. It also returns the passphrase.
 func unsealRoot(ctx context.Context, env *command.Env, cert, key string) (*pki.CA, []byte, error) {
-	return unseal(ctx, env, key, "", func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
+	return loadWithPassphrase(ctx, env, key, "", func(passphrase []byte) (*pki.CA, error) { return pki.LoadCA(cert, key, passphrase) })
 }
 
-// unseal calls load with the passphrase of a key, and returns that too. It is nil for a key without one.
-func unseal[T any](ctx context.Context, env *command.Env, key, passphraseFile string, load func(passphrase []byte) (T, error)) (loaded T, passphrase []byte, err error) {
+// loadWithPassphrase calls load with the passphrase of a key, and returns that too. It is nil for a key without one.
+func loadWithPassphrase[T any](ctx context.Context, env *command.Env, key, passphraseFile string, load func(passphrase []byte) (T, error)) (loaded T, passphrase []byte, err error) {
 	if passphraseFile != "" {
 		if passphrase, err = readPassphrase(passphraseFile); err != nil {
 			return loaded, nil, err
@@ -138,8 +138,8 @@ func readPassphrase(file string) ([]byte, error) {
 	return []byte(line), nil
 }
 
-// Exists reports whether a file exists. It returns an error if it cannot tell.
-func Exists(path string) (bool, error) {
+// FileExists reports whether a file exists. It returns an error if it cannot tell.
+func FileExists(path string) (bool, error) {
 	_, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil

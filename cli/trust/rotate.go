@@ -49,9 +49,9 @@ type rotation struct {
 // rotationDoc is the result in JSON.
 type rotationDoc struct {
 	Root        rootDoc      `json:"root"`
-	Kept        []string     `json:"kept"`
+	Archived    []string     `json:"kept"`
 	Controllers []string     `json:"controllers"`
-	Holders     []subjectDoc `json:"holders"`
+	Users       []subjectDoc `json:"holders"`
 	Certificate *certFile    `json:"certificate"`
 	// Dropped means that only the new root is trusted. WaitsFor names the subjects that still need the old root.
 	Dropped  bool     `json:"dropped"`
@@ -67,7 +67,7 @@ type rootDoc struct {
 }
 
 type subjectDoc struct {
-	Holder   string  `json:"holder"`
+	User     string  `json:"holder"`
 	State    string  `json:"state"`
 	NotAfter *string `json:"notAfter"`
 }
@@ -129,7 +129,7 @@ func (r *rotation) run(ctx context.Context) error {
 	if err := r.finishInterruptedSwap(); err != nil {
 		return err
 	}
-	begun, err := Exists(r.files.nextPaths().cert)
+	begun, err := FileExists(r.files.nextPaths().cert)
 	if err != nil {
 		return err
 	}
@@ -154,8 +154,8 @@ func (r *rotation) run(ctx context.Context) error {
 	}
 
 	r.doc.Controllers = []string{}
-	r.doc.Kept = []string{}
-	r.doc.Holders = []subjectDoc{}
+	r.doc.Archived = []string{}
+	r.doc.Users = []subjectDoc{}
 	if ending && !begun && len(pki.RootsOf(creds.Leaf(), creds.PresentedChain()[1:], []*x509.Certificate{root})) == 0 {
 		return fmt.Errorf("%s was not signed by the new root, so the last step would lock you out; first run: hlctl trust renew", r.c.Cert)
 	}
@@ -226,7 +226,7 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 		return nil, err
 	}
 	root := next.Certificate()
-	r.printLine("1. The new root is %q, valid until %s: %s", root.Subject.CommonName, terminal.Day(root.NotAfter, false), r.files.nextPaths().cert)
+	r.printLine("1. The new root is %q, valid until %s: %s", root.Subject.CommonName, terminal.FormatDate(root.NotAfter, false), r.files.nextPaths().cert)
 
 	issuing, err := r.offerRoot(ctx, c, root, voucher)
 	if err != nil {
@@ -238,7 +238,7 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 	for _, i := range issuing {
 		cert, err := parseCert(i.GetCertificate())
 		if err == nil {
-			cert, err = next.CrossSign(cert, IssuingLife, time.Now())
+			cert, err = next.CrossSign(cert, IssuingLifetime, time.Now())
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the issuing CA of controller %s: %w", i.GetController(), err)
@@ -259,12 +259,12 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 	if err := r.renewUserCertificate(ctx, next, added.GetRoots()); err != nil {
 		return nil, err
 	}
-	kept, err := r.swapRootFiles(old)
+	archivedFiles, err := r.swapRootFiles(old)
 	if err != nil {
 		return nil, err
 	}
-	r.printLine("   The new root is in %s and %s. The old root is in %s", r.files.cert, r.files.key, strings.Join(kept, " and "))
-	r.doc.Kept = kept
+	r.printLine("   The new root is in %s and %s. The old root is in %s", r.files.cert, r.files.key, strings.Join(archivedFiles, " and "))
+	r.doc.Archived = archivedFiles
 	return root, nil
 }
 
@@ -272,7 +272,7 @@ func (r *rotation) introduceRoot(ctx context.Context, c *client.Controller, old 
 // endorsement, which is nil if the old key is lost.
 func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA, []byte, error) {
 	var was *pki.CA
-	there, err := Exists(r.files.key)
+	there, err := FileExists(r.files.key)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -292,14 +292,14 @@ func (r *rotation) newRoot(ctx context.Context, old *x509.Certificate) (*pki.CA,
 	}
 
 	files := r.files.nextPaths()
-	begun, err := Exists(files.cert)
+	begun, err := FileExists(files.cert)
 	if err != nil {
 		return nil, nil, err
 	}
 	var next *pki.CA
 	if begun {
 		next, err = pki.LoadCA(files.cert, files.key, r.secret)
-	} else if next, err = pki.NextCA(old, RootLife, time.Now()); err == nil {
+	} else if next, err = pki.NextCA(old, RootLifetime, time.Now()); err == nil {
 		if len(r.secret) > 0 {
 			err = next.WriteEncrypted(files.cert, files.key, r.secret)
 		} else {
@@ -358,12 +358,12 @@ var stateWords = map[controllerv1.TrustState]string{
 // reportSubjects prints the state of each subject, and records it for the result.
 func (r *rotation) reportSubjects(subjects []*controllerv1.TrustHolder) {
 	by := make(map[string][]string)
-	r.doc.Holders = []subjectDoc{}
+	r.doc.Users = []subjectDoc{}
 	r.doc.WaitsFor = []string{}
 	for _, h := range subjects {
 		state := stateWords[h.GetState()]
 		by[state] = append(by[state], h.GetHolder())
-		r.doc.Holders = append(r.doc.Holders, subjectDoc{h.GetHolder(), state, terminal.TimestampOrNull(h.GetNotAfter())})
+		r.doc.Users = append(r.doc.Users, subjectDoc{h.GetHolder(), state, terminal.TimestampOrNull(h.GetNotAfter())})
 		if state == "late" || state == "person" {
 			r.doc.WaitsFor = append(r.doc.WaitsFor, h.GetHolder())
 		}
@@ -392,7 +392,7 @@ func (r *rotation) renewUserCertificate(ctx context.Context, next *pki.CA, bundl
 	}
 
 	id := creds.Identity()
-	cert, err := next.Sign(creds.PublicKey(), pki.Identity{Role: id.Role, Name: id.Name}, nil, AdminLife, time.Now())
+	cert, err := next.Sign(creds.PublicKey(), pki.Identity{Role: id.Role, Name: id.Name}, nil, AdminLifetime, time.Now())
 	if err != nil {
 		return err
 	}
@@ -409,7 +409,7 @@ func (r *rotation) renewUserCertificate(ctx context.Context, next *pki.CA, bundl
 	fresh.Log = slog.New(slog.DiscardHandler)
 	// The revocation list still chains to the old root, which these credentials do not trust. Use the saved list,
 	// which the old credentials have verified.
-	if err := r.c.KeepRevocations(fresh); err != nil {
+	if err := r.c.PersistRevocations(fresh); err != nil {
 		return err
 	}
 
@@ -435,7 +435,7 @@ func (r *rotation) renewUserCertificate(ctx context.Context, next *pki.CA, bundl
 		return err
 	}
 	r.doc.Certificate = &certFile{r.c.Cert, terminal.TimeOrNull(fresh.NotAfter())}
-	r.printLine("4. You have a new certificate, valid until %s: %s", terminal.Day(fresh.NotAfter(), false), r.c.Cert)
+	r.printLine("4. You have a new certificate, valid until %s: %s", terminal.FormatDate(fresh.NotAfter(), false), r.c.Cert)
 	return errors.Join(os.Remove(tried), os.Remove(root))
 }
 

@@ -38,9 +38,9 @@ func insertBeforeExtension(file, word string) string {
 // swapRootFiles copies the old root's files to names with a part of its hash, and moves the new root's files into their
 // place. It moves the certificate last, so that finishInterruptedSwap can detect an interrupted swap.
 func (r *rotation) swapRootFiles(old *x509.Certificate) ([]string, error) {
-	kept := r.files.archivedPaths(old)
+	archivedFiles := r.files.archivedPaths(old)
 	files := []string{}
-	for from, to := range map[string]string{r.files.cert: kept.cert, r.files.key: kept.key} {
+	for from, to := range map[string]string{r.files.cert: archivedFiles.cert, r.files.key: archivedFiles.key} {
 		data, err := textfile.ReadRaw(from)
 		if errors.Is(err, os.ErrNotExist) {
 			continue // the key may be lost
@@ -64,11 +64,11 @@ func (r *rotation) swapRootFiles(old *x509.Certificate) ([]string, error) {
 // finishInterruptedSwap finishes an interrupted swap. It also removes a new key without a certificate, which has signed nothing.
 func (r *rotation) finishInterruptedSwap() error {
 	next := r.files.nextPaths()
-	cert, err := Exists(next.cert)
+	cert, err := FileExists(next.cert)
 	if err != nil {
 		return err
 	}
-	key, err := Exists(next.key)
+	key, err := FileExists(next.key)
 	switch {
 	case err != nil || cert == key:
 		return err

@@ -82,7 +82,7 @@ HOST is the host's name in the Spec. If the host already has a certificate, add
 				Command string `json:"command"`
 			}{tokenJSON(resp.GetStatus()), resp.GetToken(), resp.GetEnrol(), line}
 			return env.Print(doc, func() {
-				env.Printf("Run this on %s as root. The token expires on %s.\n\n  %s\n%s", args[0], terminal.Day(terminal.Time(resp.GetStatus().GetExpires()), true), line+start, before)
+				env.Printf("Run this on %s as root. The token expires on %s.\n\n  %s\n%s", args[0], terminal.FormatDate(terminal.Time(resp.GetStatus().GetExpires()), true), line+start, before)
 			})
 		},
 	}
@@ -130,11 +130,11 @@ func showTokens(env *command.Env, tokens []*controllerv1.TokenStatus) {
 			state = terminal.Cell{Text: "expired", Colour: terminal.Yellow}
 		}
 		rows = append(rows, []terminal.Cell{
-			terminal.Plain(t.GetId()), terminal.Plain(t.GetRole() + "@" + t.GetName()), state, terminal.Plain(terminal.Day(terminal.Time(t.GetExpires()), true)), terminal.Plain(t.GetBy()),
+			terminal.Plain(t.GetId()), terminal.Plain(t.GetRole() + "@" + t.GetName()), state, terminal.Plain(terminal.FormatDate(terminal.Time(t.GetExpires()), true)), terminal.Plain(t.GetBy()),
 			terminal.Plain(strings.Join(t.GetAddresses(), " ")),
 		})
 	}
-	env.Table([]string{"ID", "FOR", "STATE", "EXPIRES", "BY", "ADDRESSES"}, rows)
+	env.PrintTable([]string{"ID", "FOR", "STATE", "EXPIRES", "BY", "ADDRESSES"}, rows)
 }
 
 func tokenRevokeCommand(env *command.Env) *cobra.Command {

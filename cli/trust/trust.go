@@ -78,7 +78,7 @@ func showTrust(env *command.Env, resp *controllerv1.TrustResponse) {
 	for _, s := range append(resp.GetAuthorities(), resp.GetCertificates()...) {
 		rows = append(rows, []terminal.Cell{terminal.Plain(s.GetRole()), terminal.Plain(shortName(s)), terminal.Plain(shortSerial(s.GetSerial())), expiryCell(env, s), terminal.Plain(s.GetHow())})
 	}
-	env.Table([]string{"ROLE", "NAME", "SERIAL", "EXPIRES", "SOURCE"}, rows)
+	env.PrintTable([]string{"ROLE", "NAME", "SERIAL", "EXPIRES", "SOURCE"}, rows)
 	if n := resp.GetRevocations(); n > 0 {
 		env.Printf("\nThe revocation list is at version %d.\n", n)
 	}
@@ -104,13 +104,13 @@ func expiryCell(env *command.Env, s *controllerv1.CertificateStatus) terminal.Ce
 	end := terminal.Time(s.GetNotAfter())
 	switch left := end.Sub(env.Now()); {
 	case s.GetRevoked() != nil:
-		return terminal.Cell{Text: "revoked " + terminal.Day(terminal.Time(s.GetRevoked()), false), Colour: terminal.Red}
+		return terminal.Cell{Text: "revoked " + terminal.FormatDate(terminal.Time(s.GetRevoked()), false), Colour: terminal.Red}
 	case left <= 0:
-		return terminal.Cell{Text: "expired " + terminal.Day(end, false), Colour: terminal.Red}
-	case left < client.EndsSoon && left < end.Sub(terminal.Time(s.GetNotBefore()))/3:
-		return terminal.Cell{Text: terminal.Day(end, true), Colour: terminal.Yellow}
+		return terminal.Cell{Text: "expired " + terminal.FormatDate(end, false), Colour: terminal.Red}
+	case left < client.ExpiryWarningPeriod && left < end.Sub(terminal.Time(s.GetNotBefore()))/3:
+		return terminal.Cell{Text: terminal.FormatDate(end, true), Colour: terminal.Yellow}
 	}
-	return terminal.Plain(terminal.Day(end, false))
+	return terminal.Plain(terminal.FormatDate(end, false))
 }
 
 func rotateGossipCommand(env *command.Env) *cobra.Command {

@@ -32,7 +32,7 @@ func (s *Service) inspectForAdoption(ctx context.Context, sp *spec.Spec, op *ass
 	inspect := func(g *spec.Guest, vmid int32) {
 		host := s.Fleet.Observer.Observe(ctx, []fleet.Target{{Name: g.Host}})[g.Host]
 		unmarked := func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == vmid && vm.GetMark() == "" }
-		if fleet.Answers(host) && slices.ContainsFunc(host.Observation.GetVms(), unmarked) {
+		if fleet.IsReachable(host) && slices.ContainsFunc(host.Observation.GetVms(), unmarked) {
 			found[g.Name] = s.Fleet.InspectK3s(ctx, g.Host, []int32{vmid})[vmid]
 		}
 	}
@@ -43,7 +43,7 @@ func (s *Service) inspectForAdoption(ctx context.Context, sp *spec.Spec, op *ass
 	}
 
 	for _, other := range sp.Guests {
-		if other != g && !other.IsAgent() && sp.Hosts[other.Host].Enabled {
+		if other != g && !other.IsWorker() && sp.Hosts[other.Host].Enabled {
 			inspect(other, int32(other.VMID))
 		}
 	}

@@ -76,7 +76,7 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 		return resp, err
 	}
 
-	resp = status.Only(resp, chosen.Name)
+	resp = status.FilterBySpec(resp, chosen.Name)
 	if resp == nil {
 		return nil, errUnreadable
 	}

@@ -18,10 +18,10 @@ const maxGoalID = 64
 
 // Plan observes all hosts that answer, and returns the plan. It changes nothing.
 func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *controllerv1.PlanResponse, err error) {
-	req, err := s.parseRequest(ctx, in, fleet.Patience{})
-	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
+	req, err := s.parseRequest(ctx, in, fleet.WaitPolicy{})
+	defer func() { err = s.addSpecToError(ctx, req.Spec, err) }()
 	if err == nil {
-		err = s.Chooser.ProbeStated(ctx, &req, false)
+		err = s.Chooser.ProbeExplicitAddresses(ctx, &req, false)
 	}
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (s *Service) prepareHosts(ctx context.Context, p *homelabv1.Plan, all map[s
 		default:
 		}
 	}
-	s.Fleet.AskAll(ctx, hosts, func(ctx context.Context, _ string, client agentv1.AgentServiceClient) error {
+	s.Fleet.QueryHosts(ctx, hosts, func(ctx context.Context, _ string, client agentv1.AgentServiceClient) error {
 		_, err := client.Prepare(ctx, &agentv1.PrepareRequest{})
 		return err
 	})
@@ -79,13 +79,13 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 		ctx = detached
 	}
 
-	patience := s.Timing.Patience(s.Fleet, func(e *homelabv1.Event) {
+	patience := s.Timing.WaitPolicy(s.Fleet, func(e *homelabv1.Event) {
 		_ = stream.Send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}}) // a goal outlasts its caller
 	})
 	req, err := s.parseRequest(ctx, in, patience)
-	defer func() { err = s.nameSpec(ctx, req.Spec, err) }()
+	defer func() { err = s.addSpecToError(ctx, req.Spec, err) }()
 	if err == nil {
-		err = s.Chooser.ProbeStated(ctx, &req, in.GetDigest() != "")
+		err = s.Chooser.ProbeExplicitAddresses(ctx, &req, in.GetDigest() != "")
 	}
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ func (s *Service) ListAudit(ctx context.Context, req *controllerv1.ListAuditRequ
 	resp := new(controllerv1.ListAuditResponse)
 	for _, a := range acts {
 		e := &controllerv1.AuditEntry{
-			Time: timestamppb.New(a.Time), Ended: status.Stamp(a.Ended), Who: a.Who, Method: a.Method, What: a.What, On: a.On,
+			Time: timestamppb.New(a.Time), Ended: status.Timestamp(a.Ended), Who: a.Who, Method: a.Method, What: a.What, On: a.On,
 			Result: a.Result, Text: a.Text, Count: int32(a.Count), Controller: a.Controller,
 		}
 		resp.Entries = append(resp.Entries, e)

@@ -53,7 +53,7 @@ func (s *Service) BeginAudit(ctx context.Context, who, method, what string, on [
 	s.logAudit(a)
 
 	return func(o rpc.Outcome) {
-		defer s.Backups.Check() // every change of records or trust is audited
+		defer s.Backups.RequestBackup() // every change of records or trust is audited
 
 		a.Ended = s.Fleet.Now().UTC()
 		a.Result = rpc.KindName(o.Err)
@@ -93,7 +93,7 @@ func (s *Service) logAudit(a store.AuditEntry) {
 func (s *Service) AuditEnrolment(who, method, what string) {
 	now := s.Fleet.Now().UTC()
 	s.appendAudit(store.AuditEntry{Time: now, Ended: now, Who: who, Method: method, What: what, On: subjectTargets(who), Result: store.ResultOK, Count: 1})
-	s.Backups.Check()
+	s.Backups.RequestBackup()
 }
 
 func (s *Service) appendAudit(a store.AuditEntry) {

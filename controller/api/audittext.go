@@ -34,46 +34,46 @@ func describeRequest(request any) (what string, on []string) {
 	case *controllerv1.ApplyRequest:
 		what, on = operationText(req)
 		if len(req.GetDestroy()) > 0 {
-			what += ", destroying " + cutNames(req.GetDestroy())
+			what += ", destroying " + truncateNames(req.GetDestroy())
 		}
 		if len(req.GetTakeOver()) > 0 {
-			what += ", taking over k3s in " + cutNames(req.GetTakeOver())
+			what += ", taking over k3s in " + truncateNames(req.GetTakeOver())
 		}
 		return truncateText(what, maxAuditText), on
 	case *controllerv1.InspectK3SRequest:
 		return truncateText(fmt.Sprint("k3s in the VMs ", req.GetVmids()), maxAuditText), auditTargets("host", req.GetHost())
 	case *controllerv1.StopGoalRequest:
-		return "goal " + cutName(req.GetGoalId()), nil
+		return "goal " + truncateName(req.GetGoalId()), nil
 	case *controllerv1.ExecRequest:
-		return cutName(rpc.ProgramName(req.GetArgv())), auditTargets("guest", req.GetGuest())
+		return truncateName(rpc.ProgramName(req.GetArgv())), auditTargets("guest", req.GetGuest())
 	case *controllerv1.PauseRequest:
 		return truncateText(req.GetReason(), maxAuditText), nil
 	case *controllerv1.ResumeRequest:
 		if req.GetGuest() == "" {
 			return "all changes", nil
 		}
-		return "guest " + cutName(req.GetGuest()), auditTargets("guest", req.GetGuest())
+		return "guest " + truncateName(req.GetGuest()), auditTargets("guest", req.GetGuest())
 	case *controllerv1.RevokeCertificateRequest:
-		return "certificates " + cutName(cmp.Or(req.GetHolder(), req.GetSerial())), subjectTargets(req.GetHolder())
+		return "certificates " + truncateName(cmp.Or(req.GetHolder(), req.GetSerial())), subjectTargets(req.GetHolder())
 	case *controllerv1.CreateTokenRequest:
 		who := cmp.Or(req.GetRole(), pki.RoleAgent) + "@" + req.GetName()
-		what = "token for " + cutName(who)
+		what = "token for " + truncateName(who)
 		if req.GetReplace() {
 			what += ", which replaces its certificate"
 		}
 		return what, subjectTargets(who)
 	case *controllerv1.RevokeTokenRequest:
-		return "token " + cutName(req.GetId()), nil
+		return "token " + truncateName(req.GetId()), nil
 	case *controllerv1.CreateSessionRequest:
-		return "web pages for " + cutName(req.GetRole()+"@"+req.GetName()), nil
+		return "web pages for " + truncateName(req.GetRole()+"@"+req.GetName()), nil
 	case *controllerv1.RevokeSessionRequest:
-		return "session " + cutName(req.GetId()), nil
+		return "session " + truncateName(req.GetId()), nil
 	case *controllerv1.OfferRootRequest:
 		return "a new root", nil
 	case *controllerv1.AddRootRequest:
-		return "root " + cutName(req.GetSha256()), nil
+		return "root " + truncateName(req.GetSha256()), nil
 	case *controllerv1.DropRootsRequest:
-		what = "no root but " + cutName(req.GetSha256())
+		what = "no root but " + truncateName(req.GetSha256())
 		if req.GetForce() {
 			what += ", even if others are still needed"
 		}
@@ -83,7 +83,7 @@ func describeRequest(request any) (what string, on []string) {
 		for _, snap := range req.GetSnapshots() {
 			names = append(names, snap.GetName())
 		}
-		return truncateText("snapshots "+cutNames(names), maxAuditText), auditTargets("snapshot", names...)
+		return truncateText("snapshots "+truncateNames(names), maxAuditText), auditTargets("snapshot", names...)
 	case *controllerv1.GetSpecRequest:
 		return "the Spec", nil
 	case *controllerv1.CreateBackupRequest:
@@ -104,7 +104,7 @@ func subjectTargets(who string) []string {
 	if role == pki.RoleAgent {
 		return auditTargets("host", name)
 	}
-	return auditTargets(cutName(role), name)
+	return auditTargets(truncateName(role), name)
 }
 
 func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
@@ -112,7 +112,7 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 	if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_UNSPECIFIED {
 		what = "apply"
 		if req.GetSpecName() != "" {
-			what += " " + cutName(path.Base(req.GetSpecName()))
+			what += " " + truncateName(path.Base(req.GetSpecName()))
 		}
 		if req.GetPrune() {
 			what += " --prune"
@@ -128,21 +128,21 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 		what += " all guests"
 	}
 	if op.GetGuest() != "" {
-		what += " guest " + cutName(op.GetGuest())
+		what += " guest " + truncateName(op.GetGuest())
 		on = append(on, auditTargets("guest", op.GetGuest())...)
 	}
 	if op.GetSnapshot() != "" {
-		what += " " + cutName(op.GetSnapshot())
+		what += " " + truncateName(op.GetSnapshot())
 	}
 	if op.GetVmid() != 0 {
 		what += fmt.Sprintf(" VMID %d", op.GetVmid())
 	}
 	if op.GetHost() != "" {
-		what += " on host " + cutName(op.GetHost())
+		what += " on host " + truncateName(op.GetHost())
 		on = append(on, auditTargets("host", op.GetHost())...)
 	}
 	if len(op.GetImages()) > 0 {
-		what += " " + cutNames(op.GetImages())
+		what += " " + truncateNames(op.GetImages())
 		on = append(on, auditTargets("image", op.GetImages()...)...)
 	}
 	if op.GetNewest() {
@@ -156,19 +156,19 @@ func auditTargets(of string, names ...string) []string {
 	var list []string
 	for _, name := range names[:min(len(names), maxAuditWord)] {
 		if name != "" {
-			list = append(list, of+" "+cutName(name))
+			list = append(list, of+" "+truncateName(name))
 		}
 	}
 	return list
 }
 
-// cutName shortens a caller's value that is longer than any valid name.
-func cutName(s string) string { return truncateText(s, maxAuditWord) }
+// truncateName shortens a caller's value that is longer than any valid name.
+func truncateName(s string) string { return truncateText(s, maxAuditWord) }
 
-func cutNames(list []string) string {
+func truncateNames(list []string) string {
 	var short []string
 	for _, s := range list[:min(len(list), maxAuditWord)] {
-		short = append(short, cutName(s))
+		short = append(short, truncateName(s))
 	}
 	return strings.Join(short, ", ")
 }

@@ -15,11 +15,11 @@ import (
 // GetSpec returns a stored Spec.
 func (s *Service) GetSpec(ctx context.Context, req *controllerv1.GetSpecRequest) (*controllerv1.GetSpecResponse, error) {
 	chosen, err := s.Fleet.ChooseSpec(ctx, req.GetGuest())
-	if err != nil || !chosen.Stored() {
+	if err != nil || !chosen.IsStored() {
 		return nil, cmp.Or(err, specs.ErrNone)
 	}
 
-	resp := &controllerv1.GetSpecResponse{File: chosen.File, Text: chosen.Text, By: chosen.By, At: status.Stamp(chosen.At)}
+	resp := &controllerv1.GetSpecResponse{File: chosen.File, Text: chosen.Text, By: chosen.By, At: status.Timestamp(chosen.At)}
 	if !req.GetResolved() {
 		return resp, nil
 	}
@@ -27,7 +27,7 @@ func (s *Service) GetSpec(ctx context.Context, req *controllerv1.GetSpecRequest)
 		return nil, errUnreadable
 	}
 
-	stored, err := s.Fleet.Stored(ctx, chosen.Complete)
+	stored, err := s.Fleet.ReadRecords(ctx, chosen.Complete)
 	if err != nil {
 		return nil, err
 	}

@@ -82,12 +82,12 @@ func (s *Service) guestAgent(ctx context.Context, name string) (*homelabv1.Guest
 	rec, ok := guests[name]
 	if !ok || rec.UUID == "" {
 		// The store may have been lost. The mark on the VM still identifies the guest.
-		w, err := s.Fleet.Look(ctx, sp, true, true)
+		w, err := s.Fleet.ReadState(ctx, sp, true, true)
 		if err != nil {
 			return nil, "", nil, err
 		}
 		if rec, ok = w.Guests[name]; !ok || rec.UUID == "" {
-			return nil, "", nil, s.nameSpec(ctx, sp, errdefs.Errorf(errdefs.ErrNotFound, "guest %s does not exist yet; %v", name, remediation.Apply.To("to create it")))
+			return nil, "", nil, s.addSpecToError(ctx, sp, errdefs.Errorf(errdefs.ErrNotFound, "guest %s does not exist yet; %v", name, remediation.Apply.To("to create it")))
 		}
 	}
 
@@ -115,7 +115,7 @@ func (s *Service) explainUnreachable(ctx context.Context, host, guest string, er
 	}
 	address := s.Fleet.AddressOf(host)
 	switch gossip.StateOf(fleet.CheckReachable(ctx, address)) {
-	case gossip.Silent:
+	case gossip.Unreachable:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "cannot connect to guest %s, because %s is unreachable (no response from %s); %v", guest, host, address, remediation.Hosts.See())
 	case gossip.AgentGone:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "guest %s on %s: %s refuses the connection; %v", guest, host, address, remediation.CheckAgent)

@@ -25,7 +25,7 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
 	}
 
-	w, err := s.Fleet.Look(ctx, sp, true, true)
+	w, err := s.Fleet.ReadState(ctx, sp, true, true)
 	if err != nil {
 		return nil, err
 	}
@@ -33,13 +33,13 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy; %v", remediation.K3sStatus.See())
 	for _, sv := range s.Fleet.HealthyServers(sp, w) {
 		var secret k3s.Secret
-		if secret, err = s.Fleet.Credentials(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG); err != nil {
+		if secret, err = s.Fleet.ReadCredentials(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG); err != nil {
 			continue
 		}
 
 		url := k3s.ServerURL(sv.Address)
 		warning := ""
-		if why := s.Fleet.Assess(sp, w).CheckVIP(); why != "" {
+		if why := s.Fleet.Assess(sp, w).WhyVIPUnusable(); why != "" {
 			warning = fmt.Sprintf("The virtual IP %s %s, so this kubeconfig uses the server %s. Run this command again when the virtual IP works.", sp.K3s.VIP, why, sv.Guest)
 		} else if sp.K3s.Endpoint != "" {
 			url = endpointURL(sp.K3s.Endpoint)
@@ -51,7 +51,7 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		}
 		return &controllerv1.KubeconfigResponse{Kubeconfig: text, Warning: warning}, nil
 	}
-	return nil, s.nameSpec(ctx, sp, err)
+	return nil, s.addSpecToError(ctx, sp, err)
 }
 
 // endpointURL returns the URL of the cluster's VIP or load balancer. It adds the API's port if endpoint has none.

@@ -27,7 +27,7 @@ func isMaintenance(op *controllerv1.Operation) bool {
 
 // translateMaintenance translates an update or a reboot. The request covers all Specs, unless the call names one. Even then,
 // the guests of all Specs are stopped with their host.
-func (s *Service) translateMaintenance(ctx context.Context, in planFields, patience fleet.Patience) (request.Request, error) {
+func (s *Service) translateMaintenance(ctx context.Context, in planFields, waitPolicy fleet.WaitPolicy) (request.Request, error) {
 	var req request.Request
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s *Service) translateMaintenance(ctx context.Context, in planFields, patie
 		all = meant
 	}
 
-	req.Patience = patience
+	req.WaitPolicy = waitPolicy
 	req.Command = typedCommand(in, rpc.SpecOf(ctx))
 	return s.Planner.WithStages(ctx, req, ask, all)
 }
@@ -88,7 +88,7 @@ func (s *Service) checkDespite(ctx context.Context, names []string) error {
 		host := all[records.HostMachine(name)]
 		hasRecord := all[records.Machine(name)].Run != 0 || all[records.GuestMachine(name)].Run != 0 || host.Run != 0 || len(host.Awaited) > 0
 		if !hasRecord && !isAwaited(all, name) && !s.isStorageOrVMID(name) {
-			return errdefs.Errorf(errdefs.ErrNotFound, "--despite: %s is not a storage, a VMID, or a machine whose update failed; %v", cutName(name), remediation.Status.See())
+			return errdefs.Errorf(errdefs.ErrNotFound, "--despite: %s is not a storage, a VMID, or a machine whose update failed; %v", truncateName(name), remediation.Status.See())
 		}
 	}
 	return nil
@@ -96,7 +96,7 @@ func (s *Service) checkDespite(ctx context.Context, names []string) error {
 
 func isAwaited(all map[records.Machine]records.Maintenance, name string) bool {
 	for _, m := range all {
-		if slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return a.IsAmong([]string{name}) }) {
+		if slices.ContainsFunc(m.Awaited, func(a records.AwaitedVM) bool { return a.IsAmong([]string{name}) }) {
 			return true
 		}
 	}
@@ -137,7 +137,7 @@ func maintenanceOf(op *controllerv1.Operation, all []*spec.Spec) (plan.Maintenan
 	}
 	for _, name := range op.GetNames() {
 		if !slices.Contains(guests, name) && !slices.Contains(hosts, name) {
-			return ask, errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no %s %s; %v", what, cutName(name), remediation.Status.See())
+			return ask, errdefs.Errorf(errdefs.ErrNotFound, "the Spec has no %s %s; %v", what, truncateName(name), remediation.Status.See())
 		}
 	}
 	if ask.Reboots && ask.Everyone {
@@ -175,13 +175,13 @@ func maintenanceText(req *controllerv1.ApplyRequest) string {
 
 	names := op.GetNames()
 	for _, name := range names[:min(len(names), maxAuditWord)] {
-		words = append(words, cutName(name))
+		words = append(words, truncateName(name))
 	}
 	if op.GetAll() {
 		words = append(words, "--hosts")
 	}
 	for _, name := range op.GetDespite() {
-		words = append(words, "--despite", cutName(name))
+		words = append(words, "--despite", truncateName(name))
 	}
 	if req.GetNoRestart() {
 		words = append(words, "--no-restart")

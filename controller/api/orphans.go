@@ -28,7 +28,7 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 
 	hosts := s.Fleet.Observer.Observe(ctx, s.Fleet.Targets(ctx, sp))
 	var mu sync.Mutex
-	resp.Unknown = s.Fleet.AskAll(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+	resp.Unknown = s.Fleet.QueryHosts(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
 		got, err := client.Orphans(ctx, &agentv1.OrphansRequest{})
 		if err != nil {
 			return err
@@ -52,7 +52,7 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 		return cmp.Or(cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetVolid(), b.GetVolid()))
 	})
 
-	mem, err := s.Fleet.Stored(ctx, sp)
+	mem, err := s.Fleet.ReadRecords(ctx, sp)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (s *Service) Orphans(ctx context.Context, _ *controllerv1.OrphansRequest) (
 	if sp != nil {
 		st := s.Fleet.Assess(withHosts(sp, hosts), fleet.State{Stored: mem, Hosts: hosts})
 		resp.Holders = placeholderStatuses(st)
-		resp.Kept = st.KeptDisks()
+		resp.Kept = st.DescribeRetainedDisks()
 		markMovedDisks(resp.GetOrphans(), st)
 	}
 	return resp, nil
@@ -71,7 +71,7 @@ func withHosts(sp *spec.Spec, hosts map[string]fleet.HostState) *spec.Spec {
 	all := *sp
 	all.Hosts = maps.Clone(sp.Hosts)
 	for name, h := range hosts {
-		if all.Hosts[name] == nil && fleet.Answers(h) {
+		if all.Hosts[name] == nil && fleet.IsReachable(h) {
 			all.Hosts[name] = &spec.Host{Name: name, Enabled: true}
 		}
 	}
@@ -86,7 +86,7 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 			continue
 		}
 		for _, name := range slices.Sorted(maps.Keys(guests)) {
-			if g := guests[name]; len(g.DataDisks) > 0 && g.Host == o.GetHost() && (g.VMID == o.GetVmid() || g.Holder.VMID == o.GetVmid()) {
+			if g := guests[name]; len(g.DataDisks) > 0 && g.Host == o.GetHost() && (g.VMID == o.GetVmid() || g.Placeholder.VMID == o.GetVmid()) {
 				o.Guest = name
 				o.Ours = &homelabv1.Fact{Truth: o.GetOurs().GetTruth(), Reason: "it may be a data disk of " + name + "; keep it until that guest has all its disks"}
 			}
@@ -96,9 +96,9 @@ func markPossibleDataDisks(orphans []*homelabv1.Orphan, guests map[string]record
 
 // markMovedDisks does the same by the marks of the VMs that retain disks, so also for system disks and without records.
 func markMovedDisks(orphans []*homelabv1.Orphan, st *assess.State) {
-	keepers := st.Holders()
-	for _, k := range st.Kept {
-		keepers = append(keepers, assess.HolderState{Guest: k.Kept.Guest, Host: k.Host, VM: k.VM})
+	keepers := st.Placeholders()
+	for _, k := range st.RetainedDisks {
+		keepers = append(keepers, assess.PlaceholderVM{Guest: k.RetainedDisk.Guest, Host: k.Host, VM: k.VM})
 	}
 	for _, o := range orphans {
 		for _, k := range keepers {
@@ -114,8 +114,8 @@ func markMovedDisks(orphans []*homelabv1.Orphan, st *assess.State) {
 
 func placeholderStatuses(st *assess.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
-	for _, h := range st.Holders() {
-		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks(), DisksUnknown: !fact.IsYes(h.VM.GetReadable()), Needed: st.NeedsHolder(h)}
+	for _, h := range st.Placeholders() {
+		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks(), DisksUnknown: !fact.IsYes(h.VM.GetReadable()), Needed: st.NeedsPlaceholder(h)}
 		list = append(list, s)
 	}
 	slices.SortFunc(list, func(a, b *controllerv1.HolderStatus) int {

@@ -67,7 +67,7 @@ func (s *Service) retryGuests(ctx context.Context, name, by string) (*controller
 	}
 
 	for _, guest := range set.ExpandPools(name) {
-		if _, _, err := s.Fleet.Store.Guests.Write(ctx, nil, records.Resumed(guest)); err != nil {
+		if _, _, err := s.Fleet.Store.Guests.Write(ctx, nil, records.ClearFailures(guest)); err != nil {
 			return nil, err
 		}
 		s.Fleet.Tracker.MarkResumed(guest)
@@ -80,7 +80,7 @@ func (s *Service) retryGuests(ctx context.Context, name, by string) (*controller
 }
 
 func (s *Service) dismissFailedGoals(ctx context.Context) (*controllerv1.ResumeResponse, error) {
-	dismissed, err := s.Reconciler.DismissFailed(ctx)
+	dismissed, err := s.Reconciler.DismissFailedGoals(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -28,9 +28,9 @@ func (s *Service) AuditRefusal(r authority.Refusal) {
 		}
 	}
 
-	a := store.AuditEntry{Who: "stranger at " + cutName(r.Source), Method: strings.ToLower(r.Call), Text: truncateText(r.Reason, maxAuditText)}
+	a := store.AuditEntry{Who: "stranger at " + truncateName(r.Source), Method: strings.ToLower(r.Call), Text: truncateText(r.Reason, maxAuditText)}
 	if r.Who != "" {
-		a.What = "as " + cutName(r.Who)
+		a.What = "as " + truncateName(r.Who)
 		a.On = subjectTargets(r.Who)
 	}
 	s.refusals.Report(key, write(a), write(store.AuditEntry{Who: "strangers", Method: a.Method, Text: "from too many addresses to list"}))

@@ -102,7 +102,7 @@ type planFields interface {
 }
 
 // parseRequest checks a request, and translates it for the Planner. Without a Spec, it uses a stored one.
-func (s *Service) parseRequest(ctx context.Context, in planFields, patience fleet.Patience) (request.Request, error) {
+func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fleet.WaitPolicy) (request.Request, error) {
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return request.Request{}, err
@@ -110,7 +110,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 	expandPools(set, in.GetOperation())
 
 	if isMaintenance(in.GetOperation()) {
-		return s.translateMaintenance(ctx, in, patience)
+		return s.translateMaintenance(ctx, in, waitPolicy)
 	}
 	op, err := parseOperation(in.GetOperation())
 	if err != nil {
@@ -118,7 +118,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 	}
 
 	req := request.Request{
-		File: in.GetSpecName(), Text: in.GetSpec(), AllParts: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "", Patience: patience,
+		File: in.GetSpecName(), Text: in.GetSpec(), AllPhases: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "", WaitPolicy: waitPolicy,
 		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(set.ExpandPools(in.GetIgnoreBudgets()...)),
 			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
@@ -144,7 +144,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 
 	switch {
 	case err != nil || op == nil:
-	case op.Maintains(op.Host) && req.AllParts:
+	case op.Maintains(op.Host) && req.AllPhases:
 		err = s.addSpecsOnHost(ctx, &req)
 	case op.Kind == assess.OpAdopt:
 		req.Options.Inspection.K3s = s.inspectForAdoption(ctx, req.Spec, op)
@@ -162,7 +162,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, patience flee
 		err = s.checkDespite(ctx, op.Despite)
 	}
 	if err == nil && op.Is(assess.OpDrain) && req.Spec.Hosts[op.Host] != nil {
-		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host, patience)
+		req.Options.Inspection, err = s.inspectForDrain(ctx, op.Host, waitPolicy)
 	}
 	return req, err
 }
@@ -184,9 +184,9 @@ func expandPools(set *specs.Set, op *controllerv1.Operation) {
 
 // inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too
 // old to report its boot. Any other agent must answer.
-func (s *Service) inspectForDrain(ctx context.Context, host string, patience fleet.Patience) (assess.Inspection, error) {
-	found, err := s.Fleet.InspectPatiently(ctx, fleet.Machines{Hosts: []string{host}}, patience)
-	if err == nil && s.Fleet.InspectionIncomplete(host, found) {
+func (s *Service) inspectForDrain(ctx context.Context, host string, waitPolicy fleet.WaitPolicy) (assess.Inspection, error) {
+	found, err := s.Fleet.InspectWithRetries(ctx, fleet.Machines{Hosts: []string{host}}, waitPolicy)
+	if err == nil && s.Fleet.IsInspectionIncomplete(host, found) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "nothing was changed: the host agent of %s did not report whether Proxmox keeps its quorum without that host; %v",
 			host, remediation.Status.See())
 	}

@@ -75,12 +75,12 @@ func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream co
 }
 
 // nextPhasePoll is how often a follower checks whether the next phase of a goal has begun.
-const nextPartPoll = 50 * time.Millisecond
+const nextPhasePoll = 50 * time.Millisecond
 
 // awaitRun waits until the next phase of a goal has a record. It gives up when the run lock is free, because the
 // controller has then stopped between the phases.
 func (s *Service) awaitRun(ctx context.Context, run int64) (begun bool, err error) {
-	wait.Until(ctx, nextPartPoll, wait.Forever, func() bool {
+	wait.Until(ctx, nextPhasePoll, wait.Forever, func() bool {
 		var held bool
 		if _, held, err = s.Fleet.Store.RunLock.Holder(ctx); err != nil {
 			return true

@@ -36,7 +36,7 @@ func (s *Service) ListSnapshots(ctx context.Context, _ *controllerv1.ListSnapsho
 	}
 	clusters, err := s.Fleet.Clusters(ctx)
 	if len(clusters) > 1 {
-		all.Snapshots = clusters.Only(rpc.SpecOf(ctx), all.GetSnapshots())
+		all.Snapshots = clusters.SnapshotsOfSpec(rpc.SpecOf(ctx), all.GetSnapshots())
 	}
 	return all, err
 }
@@ -48,7 +48,7 @@ func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify strin
 	unusable = map[string]string{}
 	var mu sync.Mutex
 	hosts := s.Fleet.Observer.Observe(ctx, s.Fleet.Targets(ctx, sp))
-	resp.Unknown = s.Fleet.AskAll(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+	resp.Unknown = s.Fleet.QueryHosts(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
 		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{Verify: verify})
 		if err != nil {
 			return err
@@ -73,7 +73,7 @@ func (s *Service) listSnapshots(ctx context.Context, sp *spec.Spec, verify strin
 	}
 	resp.Snapshots = append(resp.Snapshots, s.Backups.Snapshots(ctx, resp.GetSnapshots())...)
 	resp.Specs = clusters.SpecNames()
-	clusters.Identify(resp.GetSnapshots())
+	clusters.IdentifySnapshots(resp.GetSnapshots())
 
 	slices.SortFunc(resp.GetSnapshots(), func(a, b *homelabv1.Snapshot) int {
 		return cmp.Or(b.GetAt().AsTime().Compare(a.GetAt().AsTime()), cmp.Compare(a.GetHost(), b.GetHost()), cmp.Compare(a.GetName(), b.GetName()))
@@ -143,7 +143,7 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 // inspectUnmanaged reads the k3s of the servers outside the Spec that run in VMs, and checks the names of --despite. A viewer
 // cannot make an agent run anything in such a VM.
 func (s *Service) inspectUnmanaged(ctx context.Context, sp *spec.Spec, op *assess.Operation) (map[string]*homelabv1.K3SLook, error) {
-	w, err := s.Fleet.Look(ctx, sp, false, false) // findSnapshot has just observed the hosts
+	w, err := s.Fleet.ReadState(ctx, sp, false, false) // findSnapshot has just observed the hosts
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (s *Service) inspectUnmanaged(ctx context.Context, sp *spec.Spec, op *asses
 		known := slices.ContainsFunc(voters, func(v assess.UnmanagedVoter) bool { return v.Name == name })
 		if !known && len(voters) > 0 {
 			return nil, errdefs.Errorf(errdefs.ErrNotFound, "--despite: %s is not a server outside the Spec; %v",
-				cutName(name), remediation.Restore.To("to see those servers", op.Snapshot.GetName(), "--dry-run"))
+				truncateName(name), remediation.Restore.To("to see those servers", op.Snapshot.GetName(), "--dry-run"))
 		}
 	}
 
@@ -178,17 +178,17 @@ func compareClusters(op *assess.Operation, sp *spec.Spec, clusters fleet.Cluster
 		fromItsGuest := snap.GetCluster() == "" && c.Record != nil && c.Spec.Guests[snap.GetGuest()] != nil
 		if c.Spec.Name == sp.Name || c.Spec.Name == sp.Was {
 			own = c
-		} else if c.Has(snap) || fromItsGuest {
+		} else if c.HasSnapshot(snap) || fromItsGuest {
 			op.OtherSpec = c.Spec.Name
 		}
 	}
 
 	switch {
-	case own.Has(snap):
+	case own.HasSnapshot(snap):
 		op.OtherCluster = false
 		op.OtherSpec = ""
 		op.NextCluster = snap.GetCluster()
-	case op.OtherSpec == "" && own.Had(snap):
+	case op.OtherSpec == "" && own.TookSnapshot(snap):
 		op.OtherCluster = snapshot.ClusterID(own.Record) != ""
 		op.NextCluster = snap.GetCluster()
 	default:
@@ -203,7 +203,7 @@ func (s *Service) unpackSnapshot(ctx context.Context, req request.Request) error
 	if op == nil || op.Snapshot.GetHost() != backups.InBackup {
 		return nil
 	}
-	if err := s.Backups.Unpack(ctx, op.Snapshot, req.Spec.HostNames()); err != nil {
+	if err := s.Backups.UnpackSnapshot(ctx, op.Snapshot, req.Spec.HostNames()); err != nil {
 		return err
 	}
 	op.SnapshotOn = nil

@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestRestoreKnowsWhoseSnapshotItUses(t *testing.T) {
+func TestRestoreIdentifiesClusterOfSnapshot(t *testing.T) {
 	home := &spec.Spec{Name: "home", Guests: map[string]*spec.Guest{"server-1": {}}}
 	trial := fleet.Cluster{Spec: &spec.Spec{Name: "trial", Guests: map[string]*spec.Guest{"try-1": {}}}, Record: &homelabv1.ClusterRecord{Id: "t"}}
 	running := fleet.Clusters{{Spec: home, Record: &homelabv1.ClusterRecord{Id: "h"}}, trial}

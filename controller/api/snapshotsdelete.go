@@ -23,7 +23,7 @@ func (s *Service) DeleteSnapshots(ctx context.Context, req *controllerv1.DeleteS
 	if err != nil {
 		return nil, err
 	}
-	err = s.Reconciler.WithoutRuns(ctx, caller.String(), func() error {
+	err = s.Reconciler.WithRunLock(ctx, caller.String(), func() error {
 		resp, err = s.deleteSnapshots(ctx, req.GetSnapshots())
 		return err
 	})
@@ -51,17 +51,17 @@ func (s *Service) deleteSnapshots(ctx context.Context, named []*homelabv1.Snapsh
 		return !slices.ContainsFunc(named, func(n *homelabv1.Snapshot) bool { return snapshot.Same(n, snap) })
 	})
 
-	if err := s.Backups.LeaveOut(ctx, going); err != nil {
+	if err := s.Backups.ExcludeSnapshots(ctx, going); err != nil {
 		return nil, err
 	}
-	defer s.Backups.Check()
+	defer s.Backups.RequestBackup()
 
 	var mu sync.Mutex
 	stays := map[*homelabv1.Snapshot]bool{}
 	for _, snap := range going {
 		stays[snap] = snap.GetHost() != backups.InBackup
 	}
-	left := s.Fleet.AskAll(ctx, s.Fleet.Observer.Observe(ctx, s.Fleet.Targets(ctx, sp)), func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+	left := s.Fleet.QueryHosts(ctx, s.Fleet.Observer.Observe(ctx, s.Fleet.Targets(ctx, sp)), func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
 		for _, snap := range going {
 			if snap.GetHost() != host {
 				continue
@@ -101,7 +101,7 @@ func (s *Service) checkSnapshotDeletion(ctx context.Context, clusters fleet.Clus
 
 	for _, cluster := range clusters {
 		for _, snap := range named {
-			needed := []string{cluster.Record.GetRestoring(), cluster.Record.GetRestoration().GetSnapshot().GetName(), set.Named(cluster.Spec.Name).Restores()}
+			needed := []string{cluster.Record.GetRestoring(), cluster.Record.GetRestoration().GetSnapshot().GetName(), set.ByName(cluster.Spec.Name).RestoringSnapshot()}
 			if snap.GetName() != "" && slices.Contains(needed, snap.GetName()) {
 				return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the unfinished restore of %s needs snapshot %s; %v",
 					cluster.Spec.Name, snap.GetName(), remediation.Status.See())
@@ -111,7 +111,7 @@ func (s *Service) checkSnapshotDeletion(ctx context.Context, clusters fleet.Clus
 
 	reason, err := s.Fleet.PauseReason(ctx)
 	if err == nil && reason != "" {
-		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %v", remediation.Text{Words: reason, Ways: []remediation.Way{remediation.EndPause}})
+		err = errdefs.Errorf(errdefs.ErrRefused, "nothing was done: all changes are paused: %v", remediation.Text{Words: reason, Fixes: []remediation.Fix{remediation.EndPause}})
 	}
 	return err
 }

@@ -25,11 +25,11 @@ func (s *Service) parseRequestSpec(ctx context.Context, req request.Request) (*s
 	if named := rpc.SpecOf(ctx); named != "" && named != sp.Name && named != sp.Was {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed: %s is Spec %s, not %s; leave out --spec, or name the right file with -f", sp.File, sp.Name, named)
 	}
-	mem, err := s.Fleet.Stored(ctx, sp)
+	mem, err := s.Fleet.ReadRecords(ctx, sp)
 	if err != nil {
 		return nil, err
 	}
-	return sp, mem.Specs.RefuseTakeover(sp, req.Options.Op == nil)
+	return sp, mem.Specs.CheckTakeover(sp, req.Options.Op == nil)
 }
 
 // specToUse returns the Spec of a call that changes something or gives access. It refuses a default that somebody else has
@@ -46,7 +46,7 @@ func (s *Service) specToUse(ctx context.Context, guests ...string) (*specs.Spec,
 
 	meansDefault := rpc.SpecOf(ctx) == "" && len(guests) == 0
 	if meansDefault && caller.Role != pki.RoleViewer {
-		if err := set.RefuseMovedDefault(caller.String()); err != nil {
+		if err := set.CheckDefaultUnchanged(caller.String()); err != nil {
 			return nil, err
 		}
 	}
@@ -65,9 +65,9 @@ func changesOneSpec(in planFields, op *assess.Operation) bool {
 
 // storedSpec returns the Spec of a request that carries none. Only an apply gets the Spec as it was written, and assigns new values.
 func (s *Service) storedSpec(ctx context.Context, in planFields, op *assess.Operation) (*spec.Spec, error) {
-	guests := op.On()
+	guests := op.NamedGuests()
 	if op.Is(assess.OpFree) {
-		guests = s.Fleet.GuestsKeptIn(op.Host, op.VMID)
+		guests = s.Fleet.GuestsRetainedIn(op.Host, op.VMID)
 	}
 	choose := s.Fleet.ChooseSpec
 	if changesOneSpec(in, op) {
@@ -88,13 +88,13 @@ func (s *Service) storedSpec(ctx context.Context, in planFields, op *assess.Oper
 
 // addSpecsOnHost makes an operation on a host cover all Specs that have guests there.
 func (s *Service) addSpecsOnHost(ctx context.Context, req *request.Request) error {
-	mem, err := s.Fleet.Stored(ctx, req.Spec)
+	mem, err := s.Fleet.ReadRecords(ctx, req.Spec)
 	if err != nil || len(mem.Others) == 0 {
 		return err
 	}
 
 	host := req.Options.Op.Host
-	all := mem.Specs.On(host)
+	all := mem.Specs.OnHost(host)
 	var used []*specs.Spec
 	for _, one := range all {
 		onHost := func(name string) bool {
@@ -120,11 +120,11 @@ func (s *Service) addSpecsOnHost(ctx context.Context, req *request.Request) erro
 }
 
 // addSpecToError makes the commands in an error name sp, if the fleet has several Specs. sp and err may be nil.
-func (s *Service) nameSpec(ctx context.Context, sp *spec.Spec, err error) error {
+func (s *Service) addSpecToError(ctx context.Context, sp *spec.Spec, err error) error {
 	if err == nil || sp == nil {
 		return err
 	}
-	if set, setErr := s.Fleet.Specs(ctx); setErr == nil && set.Several() && set.Named(sp.Name) != nil {
+	if set, setErr := s.Fleet.Specs(ctx); setErr == nil && set.HasSeveral() && set.ByName(sp.Name) != nil {
 		return remediation.ForSpec(err, sp.Name)
 	}
 	return err

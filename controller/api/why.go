@@ -28,7 +28,7 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 
 	resp := new(controllerv1.WhyResponse)
 	if sp != nil && sp.Guests[name] != nil {
-		w, err := s.Fleet.Look(ctx, sp, true, true)
+		w, err := s.Fleet.ReadState(ctx, sp, true, true)
 		if err != nil {
 			return nil, err
 		}
@@ -40,15 +40,15 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 	}
 
 	// The event log is read after the observation, which may have added to it.
-	story, err := s.Fleet.Store.GuestEvents.Latest(ctx, name, limit)
+	history, err := s.Fleet.Store.GuestEvents.Latest(ctx, name, limit)
 	if err != nil {
 		return nil, err
 	}
-	if resp.GetNow() == nil && len(story) == 0 {
+	if resp.GetNow() == nil && len(history) == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; %v", name, remediation.Guests.See())
 	}
 
-	for _, e := range story {
+	for _, e := range history {
 		resp.Entries = append(resp.Entries, &controllerv1.WhyEntry{Time: timestamppb.New(e.At), Kind: e.Kind, Text: e.Text, Run: e.Run})
 	}
 	return resp, nil

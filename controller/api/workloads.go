@@ -15,7 +15,7 @@ import (
 
 // acceptWorkload accepts the present number of Ready pods of the workload NAMESPACE/NAME as normal.
 func (s *Service) acceptWorkload(ctx context.Context, path string) (*controllerv1.ResumeResponse, error) {
-	owner, err := s.specMissing(ctx, path)
+	owner, err := s.specMissingWorkload(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -26,8 +26,8 @@ func (s *Service) acceptWorkload(ctx context.Context, path string) (*controllerv
 	return &controllerv1.ResumeResponse{Text: "The current number of Ready pods of " + path + " now counts as normal. Later drains protect those pods."}, nil
 }
 
-// specMissing returns the one Spec whose cluster lacks a workload.
-func (s *Service) specMissing(ctx context.Context, path string) (found *specs.Spec, err error) {
+// specMissingWorkload returns the one Spec whose cluster lacks a workload.
+func (s *Service) specMissingWorkload(ctx context.Context, path string) (found *specs.Spec, err error) {
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return nil, err

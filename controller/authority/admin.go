@@ -9,8 +9,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// adminLife is the lifetime of a certificate from IssueAdmin.
-const adminLife = 365 * 24 * time.Hour
+// adminCertLifetime is the lifetime of a certificate from IssueAdmin.
+const adminCertLifetime = 365 * 24 * time.Hour
 
 // IssueAdmin signs an admin's certificate with the issuing CA on this host. It serves a person who has lost their
 // certificate and is root here. The controller need not run.
@@ -19,7 +19,7 @@ func IssueAdmin(cfg Config, name string, now time.Time) (*pki.Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	issuing, err := loadIssuing(cfg, creds.Identity().Fleet)
+	issuing, err := loadIssuingCA(cfg, creds.Identity().Fleet)
 	if err != nil {
 		return nil, err
 	}
@@ -40,5 +40,5 @@ func IssueAdmin(cfg Config, name string, now time.Time) (*pki.Pair, error) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s was not signed by any root in %s", cfg.IssuingCA, cfg.CA)
 	}
 
-	return issuing.Issue(pki.Identity{Role: pki.RoleAdmin, Name: name}, adminLife, now)
+	return issuing.Issue(pki.Identity{Role: pki.RoleAdmin, Name: name}, adminCertLifetime, now)
 }

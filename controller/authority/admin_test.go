@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-func TestRootOnAControllersHostGetsAnAdminsCertificate(t *testing.T) {
+func TestIssueAdmin(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
 	path := func(name string) string { return filepath.Join(f.Dir, name) }
@@ -24,7 +24,7 @@ func TestRootOnAControllersHostGetsAnAdminsCertificate(t *testing.T) {
 		t.Errorf("without an issuing CA: %v", err)
 	}
 
-	if err := c.issuing.full().Write(cfg.IssuingCA, cfg.IssuingKey); err != nil {
+	if err := c.issuing.fullCA().Write(cfg.IssuingCA, cfg.IssuingKey); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := IssueAdmin(cfg, "../me", time.Now()); !errors.Is(err, errdefs.ErrInvalid) {

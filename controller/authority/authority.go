@@ -76,7 +76,7 @@ type Authority struct {
 	key        mark.Key
 	controller Controller
 	timeouts   rotationTimeouts
-	issuing    issuing
+	issuing    issuingCA
 	pusher     *pusher
 	store      *store.Store // set by Open
 
@@ -100,11 +100,11 @@ func New(cfg Config, creds *rpc.Credentials, key mark.Key, now func() time.Time,
 		timeouts: rotationTimeouts{agree: 5 * time.Second, renew: 15 * time.Second}, callers: make(map[string]bool),
 	}
 	a.pusher = newPusher(a)
-	ca, err := loadIssuing(cfg, a.fleet)
+	ca, err := loadIssuingCA(cfg, a.fleet)
 	if err != nil {
 		return nil, err
 	}
-	return a, a.setIssuing(ca)
+	return a, a.setIssuingCA(ca)
 }
 
 // Open adopts the newer keys, roots and revocations from the store. It returns an error if this controller was
@@ -148,7 +148,7 @@ func (a *Authority) Run(ctx context.Context) error {
 	g.Go(func() error { return a.pusher.run(ctx) })
 	if a.enrolment != nil {
 		g.Go(func() error { return a.enrolment.Run(ctx) })
-		renewal := &rpc.Renewal{Credentials: a.creds, Renew: a.renewOwn, Log: a.log}
+		renewal := &rpc.Renewal{Credentials: a.creds, Renew: a.renewOwnCertificate, Log: a.log}
 		g.Go(func() error { return renewal.Run(ctx) })
 	}
 	return g.Wait()

@@ -92,7 +92,7 @@ func (a *Authority) recordCertificates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.store.Certificates.Put(ctx, a.issuedRecord(rpc.PresentedBy(p), id, "seen"))
+	return a.store.Certificates.Put(ctx, a.issuedRecord(rpc.PeerCertificates(p), id, "seen"))
 }
 
 // RecordCaller records the certificate of a caller, once and in the background.
@@ -106,7 +106,7 @@ func (a *Authority) RecordCaller(ctx context.Context) {
 		return
 	}
 
-	seen := a.issuedRecord(rpc.PresentedBy(p), id, "seen")
+	seen := a.issuedRecord(rpc.PeerCertificates(p), id, "seen")
 	key := seen.Serial + " " + strings.Join(seen.Roots, " ")
 	a.mu.Lock()
 	known := a.callers[key]
@@ -128,11 +128,11 @@ func (a *Authority) RecordCaller(ctx context.Context) {
 
 // issuedRecord returns the record of a certificate that was presented with its chain.
 func (a *Authority) issuedRecord(shown []*x509.Certificate, id pki.Identity, how string) store.Certificate {
-	return newIssued(a.creds.RootsOf(shown), shown[0], id, how)
+	return newCertificateRecord(a.creds.RootsOf(shown), shown[0], id, how)
 }
 
-// newIssued returns the record of a certificate that chains to the roots with these hashes.
-func newIssued(roots []string, cert *x509.Certificate, id pki.Identity, how string) store.Certificate {
+// newCertificateRecord returns the record of a certificate that chains to the roots with these hashes.
+func newCertificateRecord(roots []string, cert *x509.Certificate, id pki.Identity, how string) store.Certificate {
 	return store.Certificate{
 		Roots:  roots,
 		Serial: pki.Serial(cert), Name: id.Name, Role: id.Role, Issuer: cert.Issuer.CommonName,
@@ -165,8 +165,8 @@ func (a *Authority) listAndPruneCertificates(ctx context.Context) ([]store.Certi
 	return kept, nil
 }
 
-// notRevoked returns the recorded certificates that are not revoked.
-func (a *Authority) notRevoked(ctx context.Context) ([]store.Certificate, error) {
+// unrevokedCertificates returns the recorded certificates that are not revoked.
+func (a *Authority) unrevokedCertificates(ctx context.Context) ([]store.Certificate, error) {
 	all, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return nil, err
@@ -178,6 +178,6 @@ func (a *Authority) notRevoked(ctx context.Context) ([]store.Certificate, error)
 // usableCertificates returns the certificates of a subject that are not revoked. It includes expired ones, because
 // they can be renewed.
 func (a *Authority) usableCertificates(ctx context.Context, role, name string) ([]store.Certificate, error) {
-	all, err := a.notRevoked(ctx)
+	all, err := a.unrevokedCertificates(ctx)
 	return slices.DeleteFunc(all, func(i store.Certificate) bool { return i.Role != role || i.Name != name }), err
 }

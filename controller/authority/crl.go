@@ -54,7 +54,7 @@ func (a *Authority) updateCRL(ctx context.Context, more map[string]time.Time, ab
 		}
 
 		// No peer would accept a list that names its own signer, nor any later list.
-		if err := a.checkOwn(func(serial string) bool { _, is := all[serial]; return is }); err != nil {
+		if err := a.checkOwnChain(func(serial string) bool { _, is := all[serial]; return is }); err != nil {
 			return nil, err
 		}
 		slices.Sort(added)

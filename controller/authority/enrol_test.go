@@ -30,7 +30,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func (r *running) token(t *testing.T, req *controllerv1.CreateTokenRequest) *controllerv1.CreateTokenResponse {
+func (r *testAuthority) token(t *testing.T, req *controllerv1.CreateTokenRequest) *controllerv1.CreateTokenResponse {
 	t.Helper()
 	resp, err := r.client.CreateToken(t.Context(), req)
 	if err != nil {
@@ -40,16 +40,16 @@ func (r *running) token(t *testing.T, req *controllerv1.CreateTokenRequest) *con
 }
 
 // enrolClient is a caller with a key, and perhaps a token.
-type stranger struct {
+type enrolClient struct {
 	t   *testing.T
 	key crypto.Signer
 }
 
-func newStranger(t *testing.T) stranger {
-	return stranger{t, must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
+func newEnrolClient(t *testing.T) enrolClient {
+	return enrolClient{t, must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))}
 }
 
-func (s stranger) enrol(at string, text string, secret []byte) (*trustv1.EnrolResponse, error) {
+func (s enrolClient) enrol(at string, text string, secret []byte) (*trustv1.EnrolResponse, error) {
 	s.t.Helper()
 	return fleettest.Enrol(s.t.Context(), at, s.key, text, secret)
 }
@@ -127,7 +127,7 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 	clk := &clock{t: time.Now()}
 	f.now = clk.now
 	c := f.startController()
-	one := newStranger(t)
+	one := newEnrolClient(t)
 	token := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	if _, err := one.enrol(token.GetEnrol(), token.GetToken(), []byte("guessed")); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("a guessed secret: %v", err)
@@ -136,12 +136,12 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 	if _, err := one.enrol(token.GetEnrol(), token.GetToken(), nil); err != nil {
 		t.Fatal(err)
 	}
-	_, err := newStranger(t).enrol(token.GetEnrol(), token.GetToken(), nil)
+	_, err := newEnrolClient(t).enrol(token.GetEnrol(), token.GetToken(), nil)
 	expect.Error(t, err, errdefs.ErrDenied, "hlctl token create")
 
 	late := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve8", Ttl: durationpb.New(time.Minute)})
 	clk.add(time.Minute)
-	if _, err := newStranger(t).enrol(late.GetEnrol(), late.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := newEnrolClient(t).enrol(late.GetEnrol(), late.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("an expired token: %v", err)
 	}
 
@@ -149,13 +149,13 @@ func TestEnrolRefusesBadTokensAndRequests(t *testing.T) {
 	if _, err := c.client.RevokeToken(t.Context(), &controllerv1.RevokeTokenRequest{Id: back.GetStatus().GetId()}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := newStranger(t).enrol(back.GetEnrol(), back.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := newEnrolClient(t).enrol(back.GetEnrol(), back.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("a token that was taken back: %v", err)
 	}
 
 	// A key of another kind, and no key at all.
 	sound := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve8"})
-	if _, err := (stranger{t, must(rsa.GenerateKey(rand.Reader, 2048))}).enrol(sound.GetEnrol(), sound.GetToken(), nil); !errors.Is(err, errdefs.ErrInvalid) {
+	if _, err := (enrolClient{t, must(rsa.GenerateKey(rand.Reader, 2048))}).enrol(sound.GetEnrol(), sound.GetToken(), nil); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("an RSA key: %v", err)
 	}
 
@@ -190,11 +190,11 @@ func TestTokenIsSentOnlyToAControllerOfItsRoot(t *testing.T) {
 	theirs := other.startController()
 
 	token := ours.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
-	_, err := newStranger(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
+	_, err := newEnrolClient(t).enrol(theirs.enrolAddress, token.GetToken(), nil)
 	expect.Error(t, err, errdefs.ErrDenied, "nothing was sent to it")
 
 	// An agent at that address has a certificate under the same root, but is not a controller.
-	_, err = newStranger(t).enrol(f.agents["pve1"].Address(), token.GetToken(), nil)
+	_, err = newEnrolClient(t).enrol(f.agents["pve1"].Address(), token.GetToken(), nil)
 	if !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("enrolment with an agent: got %v, want denied", err)
 	}
@@ -205,12 +205,12 @@ func TestNameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
 	c := f.startController()
 	first := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
 	second := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"}) // made before the first was used
-	old := newStranger(t)
+	old := newEnrolClient(t)
 	if _, err := old.enrol(first.GetEnrol(), first.GetToken(), nil); err != nil {
 		t.Fatal(err)
 	}
 
-	if _, err := newStranger(t).enrol(second.GetEnrol(), second.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := newEnrolClient(t).enrol(second.GetEnrol(), second.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("the second: %v", err)
 	}
 	if _, err := c.client.CreateToken(t.Context(), &controllerv1.CreateTokenRequest{Name: "pve7"}); !errors.Is(err, errdefs.ErrExists) {
@@ -221,7 +221,7 @@ func TestNameThatHasACertificateIsReplacedOnlyOnPurpose(t *testing.T) {
 	if n := c.creds.Revocations().Number(); n != 0 {
 		t.Error("revoked before it is used")
 	}
-	fresh := newStranger(t)
+	fresh := newEnrolClient(t)
 	for range 2 {
 		if _, err := fresh.enrol(third.GetEnrol(), third.GetToken(), nil); err != nil {
 			t.Fatal(err)
@@ -269,7 +269,7 @@ func TestRevokedHostCannotReuseItsToken(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
 	token := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7", Ttl: durationpb.New(time.Hour)})
-	host := newStranger(t)
+	host := newEnrolClient(t)
 	if _, err := host.enrol(token.GetEnrol(), token.GetToken(), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -280,14 +280,14 @@ func TestRevokedHostCannotReuseItsToken(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := newStranger(t).enrol(open.GetEnrol(), open.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := newEnrolClient(t).enrol(open.GetEnrol(), open.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("with a token from before: %v", err)
 	}
-	if _, err := newStranger(t).enrol(other.GetEnrol(), other.GetToken(), nil); err != nil {
+	if _, err := newEnrolClient(t).enrol(other.GetEnrol(), other.GetToken(), nil); err != nil {
 		t.Errorf("another host: %v", err)
 	}
 	again := c.token(t, &controllerv1.CreateTokenRequest{Name: "pve7"})
-	if _, err := newStranger(t).enrol(again.GetEnrol(), again.GetToken(), nil); err != nil {
+	if _, err := newEnrolClient(t).enrol(again.GetEnrol(), again.GetToken(), nil); err != nil {
 		t.Errorf("with a token from after: %v", err)
 	}
 	if _, err := host.enrol(token.GetEnrol(), token.GetToken(), nil); !errors.Is(err, errdefs.ErrDenied) {
@@ -374,7 +374,7 @@ func TestOneOfTwoTokensForANameGivesACertificate(t *testing.T) {
 		var all sync.WaitGroup
 		var got atomic.Int32
 		for _, token := range tokens {
-			who := newStranger(t)
+			who := newEnrolClient(t)
 			all.Go(func() {
 				_, err := who.enrol(token.GetEnrol(), token.GetToken(), nil)
 				switch {

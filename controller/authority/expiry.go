@@ -13,8 +13,8 @@ import (
 const (
 	// userExpiryWarning and caExpiryWarning are how long before their expiry personal certificates and CAs are reported.
 	// Only people can renew them.
-	personSoon    = 14 * 24 * time.Hour
-	authoritySoon = 365 * 24 * time.Hour
+	userExpiryWarning = 14 * 24 * time.Hour
+	caExpiryWarning   = 365 * 24 * time.Hour
 )
 
 // ExpiringCertificates returns the certificates that should have been renewed by now.
@@ -28,7 +28,7 @@ func (a *Authority) ExpiringCertificates(ctx context.Context) ([]*controllerv1.C
 	latest := roots[len(roots)-1] // older roots are about to be dropped
 	var list []*controllerv1.CertificateStatus
 	authority := func(ca *x509.Certificate, role string) {
-		if now.Add(authoritySoon).After(ca.NotAfter) {
+		if now.Add(caExpiryWarning).After(ca.NotAfter) {
 			list = append(list, authorityStatus(ca, role))
 		}
 	}
@@ -73,12 +73,12 @@ func overdueCertificates(issued []store.Certificate, revoked func(serial string)
 	var late []store.Certificate
 	for _, i := range last {
 		at := pki.OverdueAt(i.NotBefore, i.NotAfter)
-		if isPerson(i.Role) {
+		if isUserRole(i.Role) {
 			if !now.Before(i.NotAfter) {
 				continue // an expired personal certificate is out of use
 			}
 			// Use the later time, so that a certificate for one day is not reported for its whole life.
-			if soon := i.NotAfter.Add(-personSoon); soon.After(at) {
+			if soon := i.NotAfter.Add(-userExpiryWarning); soon.After(at) {
 				at = soon
 			}
 		}
@@ -89,5 +89,5 @@ func overdueCertificates(issued []store.Certificate, revoked func(serial string)
 	return late
 }
 
-// isPerson reports whether a role is that of a user, and not of a daemon.
-func isPerson(role string) bool { return role != pki.RoleAgent && role != pki.RoleController }
+// isUserRole reports whether a role is that of a user, and not of a daemon.
+func isUserRole(role string) bool { return role != pki.RoleAgent && role != pki.RoleController }

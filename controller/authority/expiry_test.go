@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-func TestWhichCertificatesShouldHaveBeenRenewed(t *testing.T) {
+func TestOverdueCertificates(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Now()
 	cert := func(role, name, serial string, life, left time.Duration) store.Certificate {
@@ -34,10 +34,10 @@ func TestWhichCertificatesShouldHaveBeenRenewed(t *testing.T) {
 	}
 }
 
-func TestStatusTellsWhatEndsSoon(t *testing.T) {
+func TestExpiringCertificates(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now().Add(-time.Hour)}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	still := &clock{t: clk.now()}
 	f.tune = func(a *Authority) { a.creds.Now = still.now } // else it may renew its own certificate before it is asked
 	c := f.startController()

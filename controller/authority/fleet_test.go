@@ -60,7 +60,7 @@ func newFleet(t *testing.T, hosts ...string) *fleet {
 // replaceIssuingCA gives the controller another issuing CA.
 func (f *fleet) replaceIssuingCA(life time.Duration) *pki.CA {
 	f.T.Helper()
-	ca := must(f.CA.NewIssuing("controller-1", life, f.now()))
+	ca := must(f.CA.NewIssuingCA("controller-1", life, f.now()))
 	if err := ca.Write(f.Path("issuing-ca.pem"), f.Path("issuing-ca.key")); err != nil {
 		f.T.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func (c *clock) add(d time.Duration) {
 }
 
 // testAuthority is a running authority with its clients.
-type running struct {
+type testAuthority struct {
 	*Authority
 	end            context.CancelFunc
 	done           chan error
@@ -107,10 +107,10 @@ type running struct {
 }
 
 // startController starts the controller. It runs until the test ends or calls kill.
-func (f *fleet) startController() *running {
+func (f *fleet) startController() *testAuthority {
 	f.T.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{end: cancel, done: make(chan error, 1)}
+	r := &testAuthority{end: cancel, done: make(chan error, 1)}
 	listens := make(chan *Authority, 1)
 	go func() { r.done <- f.serve(ctx, listens) }()
 	f.T.Cleanup(r.kill)
@@ -192,13 +192,13 @@ func (f *fleet) openStore() (*store.Store, error) {
 	return store.Open(f.T.Context(), store.Config{Dir: f.Path("state/store"), Fleet: fleetName, Controller: "controller-1", Log: slog.New(slog.DiscardHandler), NoSync: true})
 }
 
-func (r *running) dial(name string, f *fleet) controllerv1.ControllerServiceClient {
+func (r *testAuthority) dial(name string, f *fleet) controllerv1.ControllerServiceClient {
 	conn := must(rpc.Dial(rpc.Target{Address: r.address, Role: pki.RoleController, Credentials: f.Creds(name), Log: r.log}))
 	f.T.Cleanup(func() { _ = conn.Close() })
 	return controllerv1.NewControllerServiceClient(conn)
 }
 
-func (r *running) kill() {
+func (r *testAuthority) kill() {
 	r.end()
 	if r.done != nil {
 		if err := <-r.done; err != nil {

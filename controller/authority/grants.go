@@ -11,17 +11,17 @@ import (
 
 // revokeGrants revokes the sessions, links and unused tokens that an admin has created, and lists them in resp. Call it after
 // revoking the certificates, so that the admin creates no more. Open pages close when the portal no longer finds their session.
-func (a *Authority) endGrants(ctx context.Context, admin string, resp *controllerv1.RevokeCertificateResponse) (err error) {
+func (a *Authority) revokeGrants(ctx context.Context, admin string, resp *controllerv1.RevokeCertificateResponse) (err error) {
 	resp.Admin = admin
-	if resp.Sessions, err = a.endSessionsBy(ctx, admin); err != nil {
+	if resp.Sessions, err = a.revokeSessionsBy(ctx, admin); err != nil {
 		return err
 	}
-	resp.Tokens, err = a.endTokensBy(ctx, admin)
+	resp.Tokens, err = a.revokeTokensBy(ctx, admin)
 	return err
 }
 
 // revokeGrantsOfSerial calls revokeGrants if a revoked certificate was an admin's last valid one. Grants record only their subject.
-func (a *Authority) endGrantsOfSerial(ctx context.Context, serial string, resp *controllerv1.RevokeCertificateResponse) error {
+func (a *Authority) revokeGrantsOfSerial(ctx context.Context, serial string, resp *controllerv1.RevokeCertificateResponse) error {
 	issued, err := a.listAndPruneCertificates(ctx)
 	if err != nil {
 		return err
@@ -41,10 +41,10 @@ func (a *Authority) endGrantsOfSerial(ctx context.Context, serial string, resp *
 		resp.RemainingAdmin = admin
 		return nil
 	}
-	return a.endGrants(ctx, admin, resp)
+	return a.revokeGrants(ctx, admin, resp)
 }
 
-func (a *Authority) endSessionsBy(ctx context.Context, admin string) (ended []*controllerv1.SessionStatus, err error) {
+func (a *Authority) revokeSessionsBy(ctx context.Context, admin string) (ended []*controllerv1.SessionStatus, err error) {
 	all, err := a.store.Sessions.All(ctx)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (a *Authority) endSessionsBy(ctx context.Context, admin string) (ended []*c
 
 // revokeTokensBy revokes an admin's unused tokens. It also returns the used tokens, whose hosts stay enrolled because the
 // fleet may depend on them.
-func (a *Authority) endTokensBy(ctx context.Context, admin string) (listed []*controllerv1.TokenStatus, err error) {
+func (a *Authority) revokeTokensBy(ctx context.Context, admin string) (listed []*controllerv1.TokenStatus, err error) {
 	all, err := a.listAndPruneTokens(ctx)
 	if err != nil {
 		return nil, err

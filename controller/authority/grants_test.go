@@ -12,7 +12,7 @@ import (
 )
 
 // grantAs stores an admin with certificates, a session, an unused token and a used one.
-func (r *running) grantAs(t *testing.T, name string, serials ...string) {
+func (r *testAuthority) grantAs(t *testing.T, name string, serials ...string) {
 	t.Helper()
 	by := "admin@" + name
 	until := time.Now().Add(time.Hour)
@@ -29,7 +29,7 @@ func (r *running) grantAs(t *testing.T, name string, serials ...string) {
 	}
 }
 
-func TestRevokingAnAdminEndsWhatItHasGranted(t *testing.T) {
+func TestRevokingAdminRevokesSessionsAndTokens(t *testing.T) {
 	t.Parallel()
 	c := newFleet(t).startController()
 	c.grantAs(t, "anna", "a1", "a2")

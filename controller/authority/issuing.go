@@ -20,8 +20,8 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// issuing is this controller's issuing CA.
-type issuing struct {
+// issuingCA is this controller's issuing CA.
+type issuingCA struct {
 	mu sync.Mutex
 	// all has every certificate that the CA ever got, and use only those that chain to roots. Both are nil without
 	// a CA.
@@ -31,20 +31,20 @@ type issuing struct {
 }
 
 // currentCA returns the CA that signs now, or nil.
-func (i *issuing) currentCA() *pki.CA {
+func (i *issuingCA) currentCA() *pki.CA {
 	ca, _ := i.signingCAAndRoots()
 	return ca
 }
 
 // signingCAAndRoots returns the CA that signs now, and the roots to which it chains.
-func (i *issuing) signingCAAndRoots() (*pki.CA, []*x509.Certificate) {
+func (i *issuingCA) signingCAAndRoots() (*pki.CA, []*x509.Certificate) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.use, i.roots
 }
 
 // signWith changes the CA and the roots with which certificates are signed from now on.
-func (i *issuing) signWith(use *pki.CA, roots []*x509.Certificate) (undo func()) {
+func (i *issuingCA) signWith(use *pki.CA, roots []*x509.Certificate) (undo func()) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	wasUse := i.use
@@ -59,15 +59,15 @@ func (i *issuing) signWith(use *pki.CA, roots []*x509.Certificate) (undo func())
 	}
 }
 
-func (i *issuing) full() *pki.CA {
+func (i *issuingCA) fullCA() *pki.CA {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.all
 }
 
-// loadIssuing reads this controller's issuing CA. It returns nil if there is none, as in
+// loadIssuingCA reads this controller's issuing CA. It returns nil if there is none, as in
 // fleets that are older than issuing CAs.
-func loadIssuing(cfg Config, fleet string) (*pki.CA, error) {
+func loadIssuingCA(cfg Config, fleet string) (*pki.CA, error) {
 	if _, err := os.Stat(cfg.IssuingCA); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -81,9 +81,9 @@ func loadIssuing(cfg Config, fleet string) (*pki.CA, error) {
 	return ca, nil
 }
 
-// setIssuing sets the issuing CA. It signs with those of its certificates that chain to our
+// setIssuingCA sets the issuing CA. It signs with those of its certificates that chain to our
 // roots.
-func (a *Authority) setIssuing(ca *pki.CA) error {
+func (a *Authority) setIssuingCA(ca *pki.CA) error {
 	if ca == nil {
 		return nil
 	}
@@ -130,13 +130,13 @@ func (a *Authority) issueCertificate(key crypto.PublicKey, id pki.Identity, addr
 
 	// Record the roots that we sign for, not only those that we trust already. An agent may hear of a new root from
 	// another controller and renew just before we trust that root, and it does not renew twice.
-	return cert, newIssued(pki.RootsOf(leaf, ca.Certificates(), roots), leaf, id, how), nil
+	return cert, newCertificateRecord(pki.RootsOf(leaf, ca.Certificates(), roots), leaf, id, how), nil
 }
 
 // adoptCrossCertificate adds the certificate that a new root has issued for our issuing CA. The old certificate
 // stays, for peers that trust only the old root.
 func (a *Authority) adoptCrossCertificate(ctx context.Context, lastOffer *x509.Certificate) error {
-	ca := a.issuing.full()
+	ca := a.issuing.fullCA()
 	if ca == nil {
 		return nil
 	}
@@ -176,19 +176,19 @@ func (a *Authority) adoptCrossCertificate(ctx context.Context, lastOffer *x509.C
 	}
 
 	a.log.Info("the issuing CA has a certificate of another root", "issuer", cert.Issuer.CommonName)
-	return a.setIssuing(more)
+	return a.setIssuingCA(more)
 }
 
-// publishIssuing tells the other controllers our issuing CA and the number of our bundle, and
+// publishIssuingCA tells the other controllers our issuing CA and the number of our bundle, and
 // makes their issuing CAs known here.
-func (a *Authority) publishIssuing(ctx context.Context, offer string) error {
+func (a *Authority) publishIssuingCA(ctx context.Context, offer string) error {
 	mine, err := a.creds.Roots()
 	if err != nil {
 		return err
 	}
 
 	own := store.IssuingCA{Controller: a.cfg.Name, Offer: offer, Bundle: pki.BundleNumber(mine)}
-	ca := a.issuing.full()
+	ca := a.issuing.fullCA()
 	if ca != nil {
 		own.Certificates = pki.EncodeCertificates(ca.Certificates())
 	}

@@ -192,7 +192,7 @@ func (p *pusher) nextDue(now time.Time) time.Duration {
 // waitForAgents waits until all agents that are alive have the present trust, and returns those that
 // are late. It does not wait for revoked agents, which stay in the gossip until its key
 // changes.
-func (p *pusher) waitForAgents(ctx context.Context, limit time.Duration) (late []string, err error) {
+func (p *pusher) waitForAgents(ctx context.Context, timeout time.Duration) (late []string, err error) {
 	t, err := p.a.trustMessage()
 	if err != nil {
 		return nil, err
@@ -202,7 +202,7 @@ func (p *pusher) waitForAgents(ctx context.Context, limit time.Duration) (late [
 		return nil, err
 	}
 
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
 		p.mu.Lock()
@@ -247,7 +247,7 @@ func (p *pusher) sendTrust(ctx context.Context, host, address string, t *trustv1
 	}
 
 	// Record the agent's certificate. The store lacks it if the root issued it, or if the store was lost.
-	if shown := rpc.PresentedBy(&far); len(shown) > 0 {
+	if shown := rpc.PeerCertificates(&far); len(shown) > 0 {
 		seen := p.a.issuedRecord(shown, pki.Identity{Role: pki.RoleAgent, Name: host}, "seen")
 		if err := p.a.store.Certificates.Put(ctx, seen); err != nil {
 			return err

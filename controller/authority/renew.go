@@ -19,10 +19,10 @@ const renewalGrace = 365 * 24 * time.Hour
 // Renew issues a new certificate for one that may have expired.
 func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trustv1.RenewResponse, error) {
 	old, id, err := a.creds.VerifyCaller(ctx, renewalGrace)
-	if err == nil && isPerson(id.Role) {
+	if err == nil && isUserRole(id.Role) {
 		// A certificate on a stolen laptop must expire some day.
 		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; %v; %v",
-			id, remediation.RenewTrust.To("to renew your own certificate"), remediation.AddPerson.To("for somebody else", "NAME"))
+			id, remediation.RenewTrust.To("to renew your own certificate"), remediation.AddUser.To("for somebody else", "NAME"))
 	}
 	if err != nil {
 		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}
@@ -63,8 +63,10 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 	return &trustv1.RenewResponse{Certificate: cert, Trust: t}, nil
 }
 
-// renewOwn renews this controller's own certificate.
-func (a *Authority) renewOwn(ctx context.Context) error { return a.renewOwnWithRoots(ctx, nil) }
+// renewOwnCertificate renews this controller's own certificate.
+func (a *Authority) renewOwnCertificate(ctx context.Context) error {
+	return a.renewOwnWithRoots(ctx, nil)
+}
 
 // renewOwnWithRoots renews this controller's own certificate, and adopts a root bundle in the same step. A nil
 // bundle keeps the present one.
@@ -107,5 +109,5 @@ func (a *Authority) useOwnIssuingCA(ctx context.Context) error {
 	if err != nil || issuerOf(leaf, roots) >= 0 {
 		return err
 	}
-	return a.renewOwn(ctx)
+	return a.renewOwnCertificate(ctx)
 }

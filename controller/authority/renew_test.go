@@ -22,7 +22,7 @@ import (
 // credentialsExpiringAt returns credentials for a name in the fleet, with a certificate of the given lifetime.
 func (f *fleet) credentialsExpiringAt(role, name string, now time.Time, life time.Duration) *rpc.Credentials {
 	f.T.Helper()
-	pair := must(must(f.CA.NewIssuing("c9", 3*365*24*time.Hour, now)).Issue(pki.Identity{Role: role, Name: name}, life, now))
+	pair := must(must(f.CA.NewIssuingCA("c9", 3*365*24*time.Hour, now)).Issue(pki.Identity{Role: role, Name: name}, life, now))
 	if err := pair.Write(filepath.Join(f.Dir, name+".pem"), filepath.Join(f.Dir, name+".key")); err != nil {
 		f.T.Fatal(err)
 	}
@@ -173,16 +173,16 @@ func TestCertificateIsRenewedTwentyTimesUnderFourCallersWithoutAFailure(t *testi
 	client.Now = clk.now
 	for i := range callers {
 		all.Go(func() {
-			kept := must(rpc.Dial(rpc.Target{Address: s.Addr().String(), Role: pki.RoleAgent, Name: "pve8", Credentials: client, Log: c.log}))
-			defer kept.Close()
+			reused := must(rpc.Dial(rpc.Target{Address: s.Addr().String(), Role: pki.RoleAgent, Name: "pve8", Credentials: client, Log: c.log}))
+			defer reused.Close()
 			for ctx.Err() == nil {
 				// Half of the callers connect anew each time.
-				conn := kept
+				conn := reused
 				if i%2 == 0 {
 					conn = must(rpc.Dial(rpc.Target{Address: s.Addr().String(), Role: pki.RoleAgent, Name: "pve8", Credentials: client, Log: c.log}))
 				}
 				_, err := trustv1.NewTrustServiceClient(conn).Present(ctx, &trustv1.PresentRequest{})
-				if conn != kept {
+				if conn != reused {
 					_ = conn.Close()
 				}
 				if err != nil && ctx.Err() == nil {

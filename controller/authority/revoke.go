@@ -56,7 +56,7 @@ func (a *Authority) revokeSerial(ctx context.Context, typed string, resp *contro
 	if resp.Serials, err = a.revokeSerials(ctx, serial); err != nil {
 		return err
 	}
-	return a.endGrantsOfSerial(ctx, serial, resp)
+	return a.revokeGrantsOfSerial(ctx, serial, resp)
 }
 
 // revokeAdmin revokes admin@NAME and its grants. Grants can be left from certificates that were revoked before.
@@ -65,7 +65,7 @@ func (a *Authority) revokeAdmin(ctx context.Context, admin string, resp *control
 	if err != nil && !errors.Is(err, errdefs.ErrNotFound) {
 		return err
 	}
-	if err := a.endGrants(ctx, admin, resp); err != nil {
+	if err := a.revokeGrants(ctx, admin, resp); err != nil {
 		return remediation.Errorf("%s is revoked, but some of their sessions and tokens are still valid: %w; %v", admin, err, remediation.Revoke.To("to revoke them", admin))
 	}
 	if hasRevokedSessionOrToken(resp) {
@@ -104,9 +104,9 @@ func (a *Authority) revokeSubject(ctx context.Context, subject string) ([]string
 	return serials, err
 }
 
-// fullSerial is the number of hex digits from which a serial number counts as complete. Ours
+// fullSerialDigits is the number of hex digits from which a serial number counts as complete. Ours
 // have 128 random bits.
-const fullSerial = 24
+const fullSerialDigits = 24
 
 // resolveSerial returns the full serial number for the prefix that a person typed. It accepts an unknown number
 // only if that is complete, because it may belong to a certificate that we have never seen. A typo must not look
@@ -138,7 +138,7 @@ func (a *Authority) resolveSerial(ctx context.Context, typed string) (string, er
 	case len(meant) > 1:
 		slices.Sort(names)
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "%s is ambiguous, because it matches %d serial numbers: %s", typed, len(meant), strings.Join(names, ", "))
-	case len(serial) < fullSerial:
+	case len(serial) < fullSerialDigits:
 		return "", errdefs.Errorf(errdefs.ErrNotFound, "no certificate with serial number %s is known; %v", typed, remediation.Trust.See())
 	}
 	return serial, nil
@@ -200,7 +200,7 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 		return nil, "", nil
 	}
 
-	notRevoked, err := a.notRevoked(ctx)
+	notRevoked, err := a.unrevokedCertificates(ctx)
 	if err != nil {
 		return nil, "", err
 	}
@@ -222,10 +222,10 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 	return serials, "", err
 }
 
-// Removed returns the hosts whose agents have only revoked certificates. The controller no longer observes them. A
+// RemovedHosts returns the hosts whose agents have only revoked certificates. The controller no longer observes them. A
 // host without a known certificate does not count: the store may have been lost, and an agent with a revoked
 // certificate is denied anyway.
-func (a *Authority) Removed(ctx context.Context) map[string]bool {
+func (a *Authority) RemovedHosts(ctx context.Context) map[string]bool {
 	list := a.creds.Revocations()
 	if list.Number() == 0 {
 		return nil
@@ -306,7 +306,7 @@ func (a *Authority) checkRevocable(serial string) error {
 // RevokeOtherControllers revokes the certificates of all other controllers. A controller that was set up from a backup
 // calls it: agents of older versions know no retired CAs, and a change of roots would wait for the others.
 func (a *Authority) RevokeOtherControllers(ctx context.Context) error {
-	all, err := a.notRevoked(ctx)
+	all, err := a.unrevokedCertificates(ctx)
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (a *Authority) syncRoots(ctx context.Context) error {
 			}
 		}
 		if is >= have {
-			return a.publishIssuing(ctx, o.ID)
+			return a.publishIssuingCA(ctx, o.ID)
 		}
 		if _, err := a.putRoots(ctx, mine, version); err != nil {
 			return err
@@ -122,7 +122,7 @@ func (a *Authority) adoptRoots(ctx context.Context, bundle []byte) error {
 		return err
 	}
 
-	ca := a.issuing.full()
+	ca := a.issuing.fullCA()
 	if ca == nil {
 		_, err = a.creds.SetRoots(bundle)
 	} else {

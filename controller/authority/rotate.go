@@ -94,7 +94,7 @@ func (a *Authority) checkEndorsed(root *x509.Certificate, voucher []byte) error 
 		return err
 	}
 	for _, old := range roots {
-		if old.Equal(root) || pki.Endorsed(old, root, voucher) {
+		if old.Equal(root) || pki.IsEndorsed(old, root, voucher) {
 			return nil
 		}
 	}
@@ -154,7 +154,7 @@ func (a *Authority) awaitCrossSigned(ctx context.Context, root *x509.Certificate
 
 // controllerNames returns the names of all controllers that are known and not revoked.
 func (a *Authority) controllerNames(ctx context.Context) ([]string, error) {
-	all, err := a.notRevoked(ctx)
+	all, err := a.unrevokedCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -351,7 +351,7 @@ func (a *Authority) dropRoots(ctx context.Context, but *x509.Certificate) error 
 
 // subjectStates returns all subjects of certificates, and whether theirs chain to a root.
 func (a *Authority) subjectStates(ctx context.Context, root *x509.Certificate) ([]*controllerv1.TrustHolder, error) {
-	all, err := a.notRevoked(ctx)
+	all, err := a.unrevokedCertificates(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -367,7 +367,7 @@ func (a *Authority) subjectStates(ctx context.Context, root *x509.Certificate) (
 func trustStates(all []store.Certificate, root string, alive map[string]bool, now time.Time) []*controllerv1.TrustHolder {
 	var subjects []*controllerv1.TrustHolder
 	for _, i := range all {
-		person := isPerson(i.Role)
+		person := isUserRole(i.Role)
 		if person && !now.Before(i.NotAfter) {
 			continue
 		}

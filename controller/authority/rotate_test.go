@@ -28,7 +28,7 @@ import (
 
 // useTwoLevelPKI gives each agent and the controller its own root bundle and a certificate from the issuing CA. The CA is
 // stored in files, as in a fleet that init has created.
-func (f *fleet) twoLevels(clk *clock) {
+func (f *fleet) useTwoLevelPKI(clk *clock) {
 	f.now = clk.now
 	issuing := f.replaceIssuingCA(3 * 365 * 24 * time.Hour)
 	own := func(role, name string) {
@@ -81,7 +81,7 @@ func (a admin) addRoot(c controllerv1.ControllerServiceClient, offered *controll
 	return c.AddRoot(a.f.T.Context(), req)
 }
 
-func trustStatesByHolder(all []*controllerv1.TrustHolder) map[string]string {
+func trustStatesBySubject(all []*controllerv1.TrustHolder) map[string]string {
 	m := make(map[string]string)
 	for _, h := range all {
 		m[h.GetHolder()] = strings.ToLower(strings.TrimPrefix(h.GetState().String(), "TRUST_STATE_"))
@@ -90,17 +90,17 @@ func trustStatesByHolder(all []*controllerv1.TrustHolder) map[string]string {
 }
 
 // issueUserCertificate gives a user a certificate from a root, and the root bundle.
-func (f *fleet) person(ca *pki.CA, role, name string, roots []byte, now time.Time) {
+func (f *fleet) issueUserCertificate(ca *pki.CA, role, name string, roots []byte, now time.Time) {
 	f.Issue(ca, role, name, now, time.Hour)
 	f.Write(name+".roots", roots)
 }
 
-func TestRootRotationLosesNobody(t *testing.T) {
+func TestRootRotationLocksNobodyOut(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2", "pve3")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
-	c.revokeNow(t, unknown)
+	c.revokeNow(t, unknownSerial)
 	f.waitForRevocationList(1, "pve1", "pve2", "pve3")
 
 	f.stopAgent("pve3")
@@ -128,7 +128,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := trustStatesByHolder(added.GetHolders())
+		got := trustStatesBySubject(added.GetHolders())
 		want := map[string]string{"controller@controller-1": "renewed", "agent@pve1": "renewed", "agent@pve2": "renewed", "agent@pve3": "off", "admin@admin-1": "person", "viewer@viewer-1": "person"}
 		for who, state := range want {
 			if got[who] != state {
@@ -146,7 +146,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 		t.Fatal("dropped.Dropped = true, want false")
 	}
 
-	f.person(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
+	f.issueUserCertificate(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
 	me := c.dial("admin-1", f)
 	dropped, err = me.DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash()})
 	if err != nil {
@@ -155,16 +155,16 @@ func TestRootRotationLosesNobody(t *testing.T) {
 	if dropped.GetDropped() {
 		t.Fatal("with a viewer left: dropped.Dropped = true, want false")
 	}
-	if got := trustStatesByHolder(dropped.GetHolders())["admin@admin-1"]; got != "renewed" {
+	if got := trustStatesBySubject(dropped.GetHolders())["admin@admin-1"]; got != "renewed" {
 		t.Fatalf("with a viewer left: states(dropped.Holders)[admin@admin-1] = %q, want renewed", got)
 	}
 
 	dropped, err = me.DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash(), Force: true})
 	if err != nil {
-		t.Fatalf("me.DropRoots: %v\n%v", err, trustStatesByHolder(dropped.GetHolders()))
+		t.Fatalf("me.DropRoots: %v\n%v", err, trustStatesBySubject(dropped.GetHolders()))
 	}
 	if !dropped.GetDropped() {
-		t.Fatalf("dropped.Dropped = false, want true\n%v", trustStatesByHolder(dropped.GetHolders()))
+		t.Fatalf("dropped.Dropped = false, want true\n%v", trustStatesBySubject(dropped.GetHolders()))
 	}
 	if err := errors.Join(f.observeAgent(c, "pve1"), f.observeAgent(c, "pve2")); err != nil {
 		t.Error(err)
@@ -175,7 +175,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 
 	// The agent returns after the rotation, and after its certificate has expired.
 	clk.add(40 * 24 * time.Hour)
-	if err := c.renewOwn(t.Context()); err != nil {
+	if err := c.renewOwnCertificate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	lost.Now = clk.now
@@ -203,7 +203,7 @@ func TestRootRotationLosesNobody(t *testing.T) {
 	}
 }
 
-func (f *fleet) observeAgent(c *running, host string) error {
+func (f *fleet) observeAgent(c *testAuthority, host string) error {
 	client, err := c.controller.Client(host, f.agents[host].Address())
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (f *fleet) observeAgent(c *running, host string) error {
 func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	a := f.newRotatingAdmin(clk)
 	c := f.startController()
 	again := func() { c.kill(); c = f.startController() }
@@ -227,7 +227,7 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 		t.Fatal(err)
 	}
 	again()
-	if n := len(c.issuing.full().Certificates()); n != 2 {
+	if n := len(c.issuing.fullCA().Certificates()); n != 2 {
 		t.Errorf("the issuing CA has %d certificates", n)
 	}
 
@@ -235,7 +235,7 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
-	f.person(a.next, pki.RoleAdmin, "admin-1", must(c.creds.Roots()), clk.now())
+	f.issueUserCertificate(a.next, pki.RoleAdmin, "admin-1", must(c.creds.Roots()), clk.now())
 	again()
 	if !c.creds.ChainsToAllRoots() {
 		t.Error("the controller's certificate does not chain to both roots")
@@ -252,7 +252,7 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 		if !resp.GetDropped() {
 			t.Fatal("resp.Dropped = false, want true")
 		}
-		f.person(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
+		f.issueUserCertificate(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
 		again()
 	}
 	if err := errors.Join(f.observeAgent(c, "pve1"), f.observeAgent(c, "pve2")); err != nil {
@@ -283,11 +283,11 @@ func TestRotationResumesWhereverTheControllerWasKilled(t *testing.T) {
 func TestRecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing.T) {
 	f := newFleet(t)
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 	a := f.newRotatingAdmin(clk)
 	offered := must(a.offerRoot(c.client)).GetIssuing()[0]
-	offered.Certificate = must(f.CA.NewIssuing("controller-1", time.Hour, clk.now())).Cert()
+	offered.Certificate = must(f.CA.NewIssuingCA("controller-1", time.Hour, clk.now())).Cert()
 	if err := errors.Join(c.store.Trust.PutNewIssuingCert(t.Context(), "controller-1", a.certifyIssuingCA(offered, clk)), c.syncTrust(t.Context())); err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestRecoveredControllerIgnoresWhatARotationLeftForItsPredecessor(t *testing
 func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 	f.stopAgent("pve1")
 
@@ -340,15 +340,15 @@ func TestRenewWaitsUntilTheControllerKnowsANewRoot(t *testing.T) {
 	}
 }
 
-func TestCertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *testing.T) {
+func TestCertificateIssuedDuringRotationIsRecordedUnderBothRoots(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 	a := f.newRotatingAdmin(clk)
-	given := must(a.next.CrossSign(c.issuing.full().Certificate(), 365*24*time.Hour, clk.now()))
+	given := must(a.next.CrossSign(c.issuing.fullCA().Certificate(), 365*24*time.Hour, clk.now()))
 	both := []*x509.Certificate{f.CA.Certificate(), a.next.Certificate()}
-	undo := c.issuing.signWith(must(c.issuing.full().WithCertificate(given)).ChainingTo(both), both)
+	undo := c.issuing.signWith(must(c.issuing.fullCA().WithCertificate(given)).ChainingTo(both), both)
 
 	id := pki.Identity{Role: pki.RoleAgent, Name: "pve1"}
 	_, i, err := c.issueCertificate(c.creds.PublicKey(), id, nil, "test")
@@ -377,10 +377,10 @@ func TestCertificateThatIsSignedWhileTheRootsChangeIsRememberedBelowBoth(t *test
 func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 	a := f.newRotatingAdmin(clk)
-	c.revokeNow(t, unknown)
+	c.revokeNow(t, unknownSerial)
 	known := func(when string) {
 		t.Helper()
 		for who, creds := range map[string]*rpc.Credentials{"the old root": f.Creds("admin-1"), "the new one": f.Creds("viewer-1")} {
@@ -392,7 +392,7 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 	if _, err := a.addRoot(c.client, must(a.offerRoot(c.client)), clk); err != nil {
 		t.Fatal(err)
 	}
-	f.person(a.next, pki.RoleViewer, "viewer-1", a.next.Cert(), clk.now())
+	f.issueUserCertificate(a.next, pki.RoleViewer, "viewer-1", a.next.Cert(), clk.now())
 	known("what was revoked before")
 	c.revokeNow(t, f.Serial("pve2"))
 	known("what was revoked meanwhile")
@@ -402,7 +402,7 @@ func TestRevocationDuringARotationIsValidUnderBothRoots(t *testing.T) {
 func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	f.Write("controller-1.roots", f.CA.Cert())
 	before := make(map[string][]byte)
 	for _, name := range []string{"controller-1.pem", "controller-1.roots"} {
@@ -416,7 +416,7 @@ func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	other := must(f.CA.NewIssuing("controller-2", time.Hour, clk.now()))
+	other := must(f.CA.NewIssuingCA("controller-2", time.Hour, clk.now()))
 	list := must(other.SignRevocations(1, map[string]time.Time{revoked: clk.now()}, clk.now()))
 	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatalf("PutRevocations = %t, %v; want true", ok, err)
@@ -449,7 +449,7 @@ func TestRevokedControllerStaysRevokedInARotation(t *testing.T) {
 func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 
 	// Before the rotation, the thief can impersonate anybody, but cannot start a rotation.
@@ -467,7 +467,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	if _, err := c.client.DropRoots(t.Context(), was); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("the new root is dropped: %v", err)
 	}
-	f.person(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
+	f.issueUserCertificate(a.next, pki.RoleAdmin, "admin-1", a.next.Cert(), clk.now())
 	resp, err := c.dial("admin-1", f).DropRoots(t.Context(), &controllerv1.DropRootsRequest{Sha256: a.hash(), Force: true})
 	if err != nil {
 		t.Fatalf("DropRoots: %v", err)
@@ -486,7 +486,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 	}
 
 	// An issuing CA that looks like the controller's in all but its key.
-	posing := must(f.CA.NewIssuing("controller-1", time.Hour, clk.now()))
+	posing := must(f.CA.NewIssuingCA("controller-1", time.Hour, clk.now()))
 	for name, creds := range map[string]*rpc.Credentials{
 		"an agent of the root":           forge(f.CA, pki.RoleAgent, "pve1"),
 		"an agent of a forged CA":        forge(posing, pki.RoleAgent, "pve1"),
@@ -524,7 +524,7 @@ func TestOldRootKeyIsUselessAfterARotation(t *testing.T) {
 func TestRootWithLostKeyIsReplacedByFileOnControllerHost(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	c := f.startController()
 	a := f.newRotatingAdmin(clk)
 	root := a.next.Certificate()
@@ -551,7 +551,7 @@ func TestRootWithLostKeyIsReplacedByFileOnControllerHost(t *testing.T) {
 func TestRotationWithoutAllControllersIsRefusedBeforeAnything(t *testing.T) {
 	f := newFleet(t, "pve1")
 	clk := &clock{t: time.Now()}
-	f.twoLevels(clk)
+	f.useTwoLevelPKI(clk)
 	f.tune = func(a *Authority) { a.timeouts.agree = 300 * time.Millisecond }
 	c := f.startController()
 	two := store.Certificate{Serial: "2c", Name: "controller-2", Role: pki.RoleController, NotBefore: clk.now(), NotAfter: clk.now().Add(time.Hour)}
@@ -599,7 +599,7 @@ func TestTrustStatesShowEachSubjectsProgress(t *testing.T) {
 
 	var lines []string
 	for _, h := range got {
-		lines = append(lines, fmt.Sprintf("%s %s %s", h.GetHolder(), trustStatesByHolder(got)[h.GetHolder()], h.GetNotAfter().AsTime().Sub(now.UTC()).Round(time.Minute)))
+		lines = append(lines, fmt.Sprintf("%s %s %s", h.GetHolder(), trustStatesBySubject(got)[h.GetHolder()], h.GetNotAfter().AsTime().Sub(now.UTC()).Round(time.Minute)))
 	}
 	want := []string{"admin@me renewed 1h0m0s", "agent@pve1 late 1h0m0s", "agent@pve2 renewed 1h0m0s", "agent@pve3 off -1h0m0s", "controller@c1 late 1h0m0s", "viewer@me person 1h0m0s"}
 	if !slices.Equal(lines, want) {

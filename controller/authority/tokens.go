@@ -22,9 +22,9 @@ import (
 const (
 	// defaultTokenLifetime and maxTokenLifetime say how long a token is valid. tokenRetention is how long an expired token
 	// is still listed.
-	tokenLife      = 15 * time.Minute
-	maxTokenLife   = 7 * 24 * time.Hour
-	tokenRetention = 24 * time.Hour
+	defaultTokenLifetime = 15 * time.Minute
+	maxTokenLifetime     = 7 * 24 * time.Hour
+	tokenRetention       = 24 * time.Hour
 	// maxTokens bounds the number of stored tokens.
 	maxTokens = 1000
 )
@@ -42,7 +42,7 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 	id := pki.Identity{Fleet: a.fleet, Role: cmp.Or(req.GetRole(), pki.RoleAgent), Name: req.GetName()}
 	if id.Role != pki.RoleAgent && id.Role != pki.RoleController {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "role %q: a token is for agent or controller; %v",
-			id.Role, remediation.AddPerson.To("to give a person or CI access", "NAME"))
+			id.Role, remediation.AddUser.To("to give a person or CI access", "NAME"))
 	}
 	if !spec.IsName(id.Name) {
 		// No Spec could name a host that enrolled under this name.
@@ -61,12 +61,12 @@ func (a *Authority) CreateToken(ctx context.Context, req *controllerv1.CreateTok
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "too many addresses (%d); the limit is 16", len(req.GetAddresses()))
 	}
 
-	ttl := tokenLife
+	ttl := defaultTokenLifetime
 	if req.GetTtl() != nil {
 		ttl = req.GetTtl().AsDuration()
 	}
-	if ttl <= 0 || ttl > maxTokenLife {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "a token cannot be valid for %s: choose up to %[2]s (--ttl 1h)", ttl, maxTokenLife)
+	if ttl <= 0 || ttl > maxTokenLifetime {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "a token cannot be valid for %s: choose up to %[2]s (--ttl 1h)", ttl, maxTokenLifetime)
 	}
 
 	existing, err := a.usableCertificates(ctx, id.Role, id.Name)

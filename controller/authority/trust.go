@@ -29,8 +29,8 @@ func (a trustService) Present(context.Context, *trustv1.PresentRequest) (*trustv
 	return &trustv1.PresentResponse{Trust: t}, nil
 }
 
-// PresentTrust returns the roots, revocations and gossip keys.
-func (a *Authority) PresentTrust() (*trustv1.Trust, error) { return a.trustMessage() }
+// CurrentTrust returns the roots, revocations and gossip keys.
+func (a *Authority) CurrentTrust() (*trustv1.Trust, error) { return a.trustMessage() }
 
 // trustMessage returns the message that this controller sends to agents.
 func (a *Authority) trustMessage() (*trustv1.Trust, error) {
@@ -59,17 +59,17 @@ func (a *Authority) checkRemoved(ctx context.Context) error {
 			lists = append(lists, list)
 		}
 	}
-	return a.checkOwn(func(serial string) bool {
+	return a.checkOwnChain(func(serial string) bool {
 		return slices.ContainsFunc(lists, func(list *pki.Revocations) bool { return list.Has(serial) })
 	})
 }
 
-// checkOwn returns an error if revoked holds for our own certificate or issuing CA.
-func (a *Authority) checkOwn(revoked func(serial string) bool) error {
+// checkOwnChain returns an error if revoked holds for our own certificate or issuing CA.
+func (a *Authority) checkOwnChain(revoked func(serial string) bool) error {
 	own := []*x509.Certificate{a.creds.Leaf()}
 	if ca := a.issuing.currentCA(); ca != nil {
 		own = append(own, ca.Certificate())
-		if revoked(pki.Retirement(ca.Certificate())) {
+		if revoked(pki.RetirementEntry(ca.Certificate())) {
 			return errdefs.Errorf(errdefs.ErrInvalid, "%s was replaced by hlctl recover, so it does not start; %v",
 				a.creds.Identity(), remediation.OnHost("", "on this host", "systemctl disable --now hl-controller"))
 		}

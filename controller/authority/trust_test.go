@@ -22,12 +22,12 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// unknown is the serial number of a certificate that nobody has seen.
-const unknown = "abcabcabcabcabcabcabcabcabc"
+// unknownSerial is the serial number of a certificate that nobody has seen.
+const unknownSerial = "abcabcabcabcabcabcabcabcabc"
 
 // waitAfterPush waits for a condition that becomes true some time after an agent has received the current trust, and the
 // controller has processed the response.
-func (a *Authority) toldUntil(holds func() bool) {
+func (a *Authority) waitAfterPush(holds func() bool) {
 	for {
 		a.pusher.mu.Lock()
 		took := a.pusher.changed
@@ -39,7 +39,7 @@ func (a *Authority) toldUntil(holds func() bool) {
 	}
 }
 
-func (r *running) revokeNow(t *testing.T, serial string) *controllerv1.RevokeCertificateResponse {
+func (r *testAuthority) revokeNow(t *testing.T, serial string) *controllerv1.RevokeCertificateResponse {
 	t.Helper()
 	resp, err := r.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Serial: serial})
 	if err != nil {
@@ -130,7 +130,7 @@ func TestControllerCannotRevokeItsOwnChain(t *testing.T) {
 	if n := c.creds.Revocations().Number(); n != 0 {
 		t.Errorf("revocation list number = %d, want 0", n)
 	}
-	c.revokeNow(t, unknown)
+	c.revokeNow(t, unknownSerial)
 	f.waitForRevocationList(1, "pve1")
 }
 
@@ -140,7 +140,7 @@ func TestRevokedControllerStopsAndCannotRestart(t *testing.T) {
 	c := f.startController()
 
 	// Revoke the controller as another controller would, through the shared store.
-	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
+	other := must(f.CA.NewIssuingCA("controller-2", time.Hour, time.Now()))
 	list := must(other.SignRevocations(1, map[string]time.Time{f.Serial("controller-1"): time.Now()}, time.Now()))
 	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatalf("PutRevocations = %t, %v; want true", ok, err)
@@ -183,14 +183,14 @@ func TestRevokedControllerSignsNoList(t *testing.T) {
 	defer c.store.Close()
 
 	now := time.Now()
-	other := must(f.CA.NewIssuing("controller-2", time.Hour, now))
+	other := must(f.CA.NewIssuingCA("controller-2", time.Hour, now))
 	gone := map[string]time.Time{f.Serial("controller-1"): now, pki.Serial(c.issuing.currentCA().Certificate()): now}
 	list := must(other.SignRevocations(1, gone, now))
 	if ok, err := c.store.Trust.PutRevocations(t.Context(), list.PEM(), 0); !ok || err != nil {
 		t.Fatalf("PutRevocations = %t, %v; want true", ok, err)
 	}
 
-	_, err := c.revokeSerials(t.Context(), unknown)
+	_, err := c.revokeSerials(t.Context(), unknownSerial)
 	expect.Error(t, err, errdefs.ErrInvalid, "was revoked")
 	text, _, err := c.store.Trust.Revocations(t.Context())
 	if err != nil {
@@ -202,10 +202,10 @@ func TestRevokedControllerSignsNoList(t *testing.T) {
 }
 
 // Whoever has the key of a removed controller's issuing CA makes certificates for anybody.
-func TestIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
+func TestIssuingCAOfRemovedControllerIsRevokedOnceUnused(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
-	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
+	other := must(f.CA.NewIssuingCA("controller-2", time.Hour, time.Now()))
 	ca := pki.Serial(other.Certificate())
 	told := store.IssuingCA{Controller: "controller-2", Certificates: other.Cert()}
 	now := time.Now().UTC()
@@ -261,7 +261,7 @@ func TestIssuingCAOfARemovedControllerGoesWhenNobodyNeedsIt(t *testing.T) {
 func TestControllerEnrolledByAnotherUsesItsOwnIssuingCA(t *testing.T) {
 	f := newFleet(t, "pve1")
 	id := pki.Identity{Role: pki.RoleController, Name: "controller-1"}
-	other := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
+	other := must(f.CA.NewIssuingCA("controller-2", time.Hour, time.Now()))
 	if err := must(other.Issue(id, time.Hour, time.Now())).Write(filepath.Join(f.Dir, "controller-1.pem"), filepath.Join(f.Dir, "controller-1.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +271,7 @@ func TestControllerEnrolledByAnotherUsesItsOwnIssuingCA(t *testing.T) {
 	}
 }
 
-func TestAgentThatWasOffIsToldAsSoonAsItAnswers(t *testing.T) {
+func TestAgentReceivesTrustAsSoonAsItIsReachable(t *testing.T) {
 	f := newFleet(t, "pve1", "pve2")
 	c := f.startController()
 	f.stopAgent("pve2")
@@ -294,11 +294,11 @@ func TestRevocationListSurvivesLossOfStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			two := f.startController()
-			two.toldUntil(func() bool { return two.creds.Revocations().Number() > 0 }) // its own file, or the agent's answer
+			two.waitAfterPush(func() bool { return two.creds.Revocations().Number() > 0 }) // its own file, or the agent's answer
 
 			// The next revocation is added to the earlier ones.
-			two.revokeNow(t, unknown)
-			if got := two.creds.Revocations(); !got.Has(unknown) || !got.Has(f.Serial("viewer-1")) {
+			two.revokeNow(t, unknownSerial)
+			if got := two.creds.Revocations(); !got.Has(unknownSerial) || !got.Has(f.Serial("viewer-1")) {
 				t.Errorf("list %d = %v, want both the old and the new revocation", got.Number(), got.Serials())
 			}
 			f.waitForRevocationList(two.creds.Revocations().Number(), "pve1")
@@ -308,20 +308,20 @@ func TestRevocationListSurvivesLossOfStore(t *testing.T) {
 
 func TestControllerThatLostItsListAddsToWhatTheAgentsHave(t *testing.T) {
 	f := newFleet(t, "pve1")
-	issuing := must(f.CA.NewIssuing("controller-2", time.Hour, time.Now()))
+	issuing := must(f.CA.NewIssuingCA("controller-2", time.Hour, time.Now()))
 	theirs := must(issuing.SignRevocations(7, map[string]time.Time{"def": time.Now()}, time.Now()))
 	must(f.agents["pve1"].Creds().SetRevocations(theirs.PEM()))
 	f.stopAgent("pve1")
 	c := f.startController()
-	c.revokeNow(t, unknown) // list number 1, which is older than the agent's list
+	c.revokeNow(t, unknownSerial) // list number 1, which is older than the agent's list
 	f.startAgent("pve1")
 	f.waitForRevocationList(8, "pve1")
-	if got := f.agents["pve1"].Creds().Revocations(); !got.Has(unknown) || !got.Has("def") {
+	if got := f.agents["pve1"].Creds().Revocations(); !got.Has(unknownSerial) || !got.Has("def") {
 		t.Errorf("list %d = %v, want the revocations of both the agent and the controller", got.Number(), got.Serials())
 	}
 }
 
-func TestOnlyAgentsAreToldTheGossipKeys(t *testing.T) {
+func TestGossipKeysAreSentOnlyToAgents(t *testing.T) {
 	f := newFleet(t, "pve1")
 	c := f.startController()
 	for _, name := range []string{"admin-1", "viewer-1", "controller-1"} {

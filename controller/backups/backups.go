@@ -44,8 +44,8 @@ const (
 	hostCopies = 2
 	// renewAfter is the age at which a backup is written although nothing has changed. That reveals a broken destination.
 	renewAfter = 24 * time.Hour
-	// settle is the delay that combines the changes of one command into one backup.
-	settle = 200 * time.Millisecond
+	// debounceDelay is the delay that combines the changes of one command into one backup.
+	debounceDelay = 200 * time.Millisecond
 	// The pause after a failure doubles from firstRetry to idleCheck, which is also the pause between two checks.
 	firstRetry = 30 * time.Second
 	idleCheck  = time.Hour
@@ -78,7 +78,7 @@ type Backups struct {
 	forced  atomic.Bool // the next check writes a backup in any case
 
 	mu        sync.Mutex
-	answering map[string]string // the agents' addresses and versions at the last HandleObservation, by host
+	reachable map[string]string // the agents' addresses and versions at the last HandleObservation, by host
 }
 
 // New returns the backups of a fleet. It does no I/O.
@@ -90,30 +90,30 @@ func New(cfg Config, f *fleet.Fleet) *Backups {
 	return b
 }
 
-// Check asks for a backup if its content would differ from the last one's. It returns at once.
-func (b *Backups) Check() { b.workers[onController].wake() }
+// RequestBackup asks for a backup if its content would differ from the last one's. It returns at once.
+func (b *Backups) RequestBackup() { b.workers[onController].wake() }
 
-// RunEnded asks for a backup if the run has changed something. It returns at once.
-func (b *Backups) RunEnded(record *controllerv1.RunRecord) {
+// HandleRunEnd asks for a backup if the run has changed something. It returns at once.
+func (b *Backups) HandleRunEnd(record *controllerv1.RunRecord) {
 	if sum := record.GetSummary(); sum.GetDone() > 0 || sum.GetMutatingCalls() > 0 {
 		b.forced.Store(true)
 	}
-	b.Check()
+	b.RequestBackup()
 }
 
 // HandleObservation calls RequestBackup if the reachable agents have changed since its last call.
-func (b *Backups) Observed() {
+func (b *Backups) HandleObservation() {
 	now := map[string]string{}
 	for name, h := range b.fleet.Observer.All() {
-		if fleet.Answers(h) {
+		if fleet.IsReachable(h) {
 			now[name] = h.Address + " " + h.Version
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !maps.Equal(now, b.answering) {
-		b.answering = now
-		b.Check()
+	if !maps.Equal(now, b.reachable) {
+		b.reachable = now
+		b.RequestBackup()
 	}
 }
 
@@ -125,7 +125,7 @@ func (b *Backups) Run(ctx context.Context) error {
 	}
 
 	b.workers[onController].run(ctx, func() error {
-		if !b.awaitQuiet(ctx) {
+		if !b.waitUntilIdle(ctx) {
 			return nil
 		}
 		err := b.writeIfDue(ctx)
@@ -139,10 +139,10 @@ func (b *Backups) Run(ctx context.Context) error {
 	return nil
 }
 
-// awaitQuiet waits until no run is in progress, so that a backup never competes with one. It reports whether ctx is
+// waitUntilIdle waits until no run is in progress, so that a backup never competes with one. It reports whether ctx is
 // still alive.
-func (b *Backups) awaitQuiet(ctx context.Context) bool {
-	for sleep.For(ctx, settle) {
+func (b *Backups) waitUntilIdle(ctx context.Context) bool {
+	for sleep.For(ctx, debounceDelay) {
 		if _, held, err := b.fleet.Store.RunLock.Holder(ctx); err != nil || !held {
 			return true
 		}
@@ -153,7 +153,7 @@ func (b *Backups) awaitQuiet(ctx context.Context) bool {
 // Create writes a backup now, and waits for its copies. The response says which of them failed.
 func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupResponse, error) {
 	resp := new(controllerv1.CreateBackupResponse)
-	defer b.Check() // the workers repeat what fails here
+	defer b.RequestBackup() // the workers repeat what fails here
 
 	err := b.workers[onController].runExclusively(ctx, func() error {
 		d, err := b.collectDraft(ctx)
@@ -183,9 +183,9 @@ func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupRespons
 func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, error) {
 	status, err := b.fleet.Store.Backups.Get(ctx)
 	var all []*controllerv1.BackupStatus
-	for _, k := range slices.Sorted(maps.Keys(status.Places)) {
+	for _, k := range slices.Sorted(maps.Keys(status.Destinations)) {
 		for _, p := range status.Of(k) {
-			s := &controllerv1.BackupStatus{Kind: k, Place: p.Place, Name: p.Name, Hosts: p.Hosts, Failed: p.Failed}
+			s := &controllerv1.BackupStatus{Kind: k, Place: p.Location, Name: p.Name, Hosts: p.Hosts, Failed: p.Failed}
 			if !p.At.IsZero() {
 				s.At = timestamppb.New(p.At)
 			}
@@ -197,7 +197,7 @@ func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, err
 
 // recordAttempt stores the state of a destination with the result of an attempt, and returns that result. A cancelled
 // attempt says nothing about the destination.
-func (b *Backups) recordAttempt(ctx context.Context, k kind, p store.BackupPlace, result error) error {
+func (b *Backups) recordAttempt(ctx context.Context, k kind, p store.BackupDestination, result error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -210,7 +210,7 @@ func (b *Backups) recordAttempt(ctx context.Context, k kind, p store.BackupPlace
 
 	if _, err := b.fleet.Store.Backups.Change(ctx, func(s *store.BackupStatus) {
 		places := s.Of(k)
-		if i := slices.IndexFunc(places, func(old store.BackupPlace) bool { return old.Place == p.Place }); i >= 0 {
+		if i := slices.IndexFunc(places, func(old store.BackupDestination) bool { return old.Location == p.Location }); i >= 0 {
 			places[i] = p
 		} else {
 			places = append(places, p)

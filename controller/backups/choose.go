@@ -7,8 +7,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// triedCopies is how many of the hosts' files a backup tries for one cluster: both copies of the newest two snapshots.
-const triedCopies = 4
+// maxCopiesToTry is how many of the hosts' files a backup tries for one cluster: both copies of the newest two snapshots.
+const maxCopiesToTry = 4
 
 // candidates are copies of one cluster's snapshots. A backup holds the first that can be read.
 type candidates []snapshotCopy
@@ -21,7 +21,7 @@ func snapshotCandidates(clusters fleet.Clusters, copies []snapshotCopy) (all []c
 	for i, c := range copies {
 		described[i] = c.Snapshot
 	}
-	clusters.Identify(described)
+	clusters.IdentifySnapshots(described)
 
 	// Of equal copies, that in an earlier backup comes first, because it needs no transfer.
 	rest := slices.Concat(filterCopies(copies, snapshotCopy.inBackup), filterCopies(copies, snapshotCopy.onHost))
@@ -37,7 +37,7 @@ func snapshotCandidates(clusters fleet.Clusters, copies []snapshotCopy) (all []c
 			if c.onHost() {
 				fromHosts++
 			}
-			if c.inBackup() || fromHosts <= triedCopies {
+			if c.inBackup() || fromHosts <= maxCopiesToTry {
 				found = append(found, c)
 			}
 			return true
@@ -50,15 +50,15 @@ func snapshotCandidates(clusters fleet.Clusters, copies []snapshotCopy) (all []c
 
 	var without fleet.Clusters
 	for _, c := range clusters {
-		if !take(c.Has) {
+		if !take(c.HasSnapshot) {
 			without = append(without, c)
 		}
 	}
 
 	for _, c := range without {
-		if i := slices.IndexFunc(rest, func(s snapshotCopy) bool { return c.Had(s.Snapshot) }); i >= 0 {
+		if i := slices.IndexFunc(rest, func(s snapshotCopy) bool { return c.TookSnapshot(s.Snapshot) }); i >= 0 {
 			id := rest[i].GetCluster()
-			take(func(s *homelabv1.Snapshot) bool { return s.GetCluster() == id && (id != "" || c.Had(s)) })
+			take(func(s *homelabv1.Snapshot) bool { return s.GetCluster() == id && (id != "" || c.TookSnapshot(s)) })
 		}
 	}
 

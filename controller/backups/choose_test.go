@@ -35,7 +35,7 @@ func TestBackupTakesTheNewestSnapshotOfEachSpecsCluster(t *testing.T) {
 		var copies []snapshotCopy
 		for word := range strings.FieldsSeq(tc.copies) {
 			at := timestamppb.New(time.Date(2026, 1, 1, int(word[1]-'0'), 0, 0, 0, time.UTC))
-			copies = append(copies, snapshotCopy{Snapshot: &homelabv1.Snapshot{Name: word[:2], Cluster: word[:1], At: at}, origin: word, carried: len(word) > 2})
+			copies = append(copies, snapshotCopy{Snapshot: &homelabv1.Snapshot{Name: word[:2], Cluster: word[:1], At: at}, origin: word, fromBackup: len(word) > 2})
 		}
 
 		var got []string
@@ -54,8 +54,8 @@ func TestBackupsReachEveryDestinationOfASpec(t *testing.T) {
 		specs = append(specs, fleet.Cluster{Spec: &spec.Spec{Backups: b}})
 	}
 	got := ""
-	for _, o := range append(offSites(specs, inFolder), offSites(specs, inS3)...) {
-		got += fmt.Sprintf("%s keeps %d, %d ways; ", o.where, o.keep, len(o.ways))
+	for _, o := range append(offSiteDestinations(specs, inFolder), offSiteDestinations(specs, inS3)...) {
+		got += fmt.Sprintf("%s keeps %d, %d ways; ", o.where, o.keep, len(o.configs))
 	}
 	if want := "/nas keeps 14, 1 ways; /usb keeps 2, 1 ways; https://s3 keeps 14, 2 ways; "; got != want {
 		t.Errorf("%s\nwant %s", got, want)

@@ -19,10 +19,10 @@ import (
 )
 
 // minTransferRate is the lowest speed of a transfer, including its verification, in bytes per second.
-const slowestRate = 50 << 10
+const minTransferRate = 50 << 10
 
 func transferTimeout(bytes int64) time.Duration {
-	return 30*time.Second + time.Duration(bytes/slowestRate)*time.Second
+	return 30*time.Second + time.Duration(bytes/minTransferRate)*time.Second
 }
 
 // host is a host whose agent answers.
@@ -39,7 +39,7 @@ func (b *Backups) reachableHosts(ctx context.Context) []host {
 	removed := b.cfg.Removed(ctx)
 
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if !fleet.Answers(all[name]) || removed[name] {
+		if !fleet.IsReachable(all[name]) || removed[name] {
 			continue
 		}
 
@@ -77,14 +77,14 @@ func (b *Backups) copyLatest(ctx context.Context, k kind) error {
 	if k != onHosts {
 		return b.copyOffSite(ctx, k, status)
 	}
-	if file, here := b.ownFile(ctx, status.Places[onController].Name); here {
-		return b.copyToHosts(ctx, file, status.Places[onHosts])
+	if file, here := b.ownFile(ctx, status.Destinations[onController].Name); here {
+		return b.copyToHosts(ctx, file, status.Destinations[onHosts])
 	}
 	return nil
 }
 
 // copyToHosts sends a backup to the first hostCopies hosts that accept it. It skips agents that are too old.
-func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.BackupPlace) error {
+func (b *Backups) copyToHosts(ctx context.Context, file backup.File, last store.BackupDestination) error {
 	var keepers []string
 	var failure error
 	for _, h := range b.reachableHosts(ctx) {
@@ -124,5 +124,5 @@ func (b *Backups) sendBackup(ctx context.Context, to backup.Agent, file backup.F
 		return err
 	}
 	defer data.Close()
-	return to.Keep(ctx, file, data, keep)
+	return to.Store(ctx, file, data, keep)
 }

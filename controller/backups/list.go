@@ -18,11 +18,11 @@ import (
 
 // listing is the content of one destination.
 type listing struct {
-	kind   kind
-	place  string
-	source backup.Source
-	files  []backup.File
-	err    error
+	kind        kind
+	destination string
+	source      backup.Source
+	files       []backup.File
+	err         error
 }
 
 func (l *listing) read(ctx context.Context, from backup.Source) (err error) {
@@ -43,7 +43,7 @@ func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 	var all []*listing
 	var wg sync.WaitGroup
 	start := func(k kind, place string, read func(*listing) error) {
-		l := &listing{kind: k, place: place}
+		l := &listing{kind: k, destination: place}
 		all = append(all, l)
 		wg.Go(func() { l.err = read(l) })
 	}
@@ -54,7 +54,7 @@ func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 		start(onHosts, h.name, func(l *listing) error { return l.read(ctx, backup.Agent{Client: h.client}) })
 	}
 	for name, h := range b.fleet.Observer.All() {
-		if !fleet.Answers(h) && h.State != homelabv1.HostState_HOST_STATE_DISABLED {
+		if !fleet.IsReachable(h) && h.State != homelabv1.HostState_HOST_STATE_DISABLED {
 			start(onHosts, name, func(*listing) error {
 				return fleet.UnavailableError(h)
 			})
@@ -62,7 +62,7 @@ func (b *Backups) listDestinations(ctx context.Context) ([]*listing, error) {
 	}
 
 	for _, k := range copyKinds {
-		for _, o := range offSites(specs, k) {
+		for _, o := range offSiteDestinations(specs, k) {
 			start(k, o.where, func(l *listing) error {
 				_, err := o.tryHosts(hosts, func(a backup.Agent) error { return l.read(ctx, a) })
 				return err
@@ -80,11 +80,11 @@ func (b *Backups) List(ctx context.Context) (*controllerv1.ListBackupsResponse, 
 	resp := new(controllerv1.ListBackupsResponse)
 	for _, l := range all {
 		if l.err != nil && !rpc.IsUnknownCall(l.err) {
-			resp.Unknown = append(resp.Unknown, &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Host: l.place, Text: l.err.Error()})
+			resp.Unknown = append(resp.Unknown, &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_SKIPPED, Host: l.destination, Text: l.err.Error()})
 		}
 		for _, f := range l.files {
 			if name, _ := backup.ParseName(f.Name); name.Fleet == b.fleet.Name {
-				resp.Copies = append(resp.Copies, &controllerv1.BackupCopy{File: f.Proto(), Kind: l.kind, Place: l.place})
+				resp.Copies = append(resp.Copies, &controllerv1.BackupCopy{File: f.Proto(), Kind: l.kind, Place: l.destination})
 			}
 		}
 	}

@@ -15,36 +15,36 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
-// offSite is a folder or a bucket that at least one Spec names.
-type offSite struct {
-	where string                   // for people
-	ways  []*homelabv1.BackupPlace // as each of those Specs names it; their credentials can differ
-	keep  int                      // the highest retention among those Specs
+// offSiteDestination is a folder or a bucket that at least one Spec names.
+type offSiteDestination struct {
+	where   string                   // for people
+	configs []*homelabv1.BackupPlace // as each of those Specs names it; their credentials can differ
+	keep    int                      // the highest retention among those Specs
 }
 
 // keepAll is ten years of daily backups.
 const keepAll = 3650
 
 // offSiteDestinations returns the destinations of the given kind. Each gets every backup, so no Spec can stop the copies of another.
-func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
+func offSiteDestinations(specs fleet.Clusters, k kind) (all []*offSiteDestination) {
 	for _, c := range specs {
-		var way *homelabv1.BackupPlace
+		var config *homelabv1.BackupPlace
 		switch want := c.Spec.Backups; {
 		case want == nil:
 			continue
 		case k == inFolder && want.Folder != "":
-			way = &homelabv1.BackupPlace{Folder: want.Folder}
+			config = &homelabv1.BackupPlace{Folder: want.Folder}
 		case k == inS3 && want.S3URL != "":
-			way = &homelabv1.BackupPlace{S3Url: want.S3URL, S3Credentials: want.S3Credentials}
+			config = &homelabv1.BackupPlace{S3Url: want.S3URL, S3Credentials: want.S3Credentials}
 		default:
 			continue
 		}
 
-		where := cmp.Or(way.GetFolder(), way.GetS3Url())
-		i := slices.IndexFunc(all, func(o *offSite) bool { return o.isSameDestination(where) })
+		where := cmp.Or(config.GetFolder(), config.GetS3Url())
+		i := slices.IndexFunc(all, func(o *offSiteDestination) bool { return o.isSameDestination(where) })
 		if i < 0 {
 			i = len(all)
-			all = append(all, &offSite{where: where})
+			all = append(all, &offSiteDestination{where: where})
 		}
 
 		o := all[i]
@@ -52,23 +52,23 @@ func offSites(specs fleet.Clusters, k kind) (all []*offSite) {
 		if c.Recovered {
 			o.keep = max(o.keep, keepAll)
 		}
-		sameCredentials := func(w *homelabv1.BackupPlace) bool { return w.GetS3Credentials() == way.GetS3Credentials() }
-		if !slices.ContainsFunc(o.ways, sameCredentials) {
-			o.ways = append(o.ways, way)
+		sameCredentials := func(w *homelabv1.BackupPlace) bool { return w.GetS3Credentials() == config.GetS3Credentials() }
+		if !slices.ContainsFunc(o.configs, sameCredentials) {
+			o.configs = append(o.configs, config)
 		}
 	}
 	return all
 }
 
 // isSameDestination also matches another spelling, whose lower keep would otherwise delete the backups there.
-func (o *offSite) isSameDestination(where string) bool {
+func (o *offSiteDestination) isSameDestination(where string) bool {
 	return path.Clean(o.where) == path.Clean(where)
 }
 
 // tryHosts calls use with one host after the other, until a host is set up for the destination. It returns that host.
-func (o *offSite) tryHosts(hosts []host, use func(backup.Agent) error) (by string, failure error) {
-	for _, way := range o.ways {
-		by, err := throughAHost(hosts, way, use)
+func (o *offSiteDestination) tryHosts(hosts []host, use func(backup.Agent) error) (by string, failure error) {
+	for _, config := range o.configs {
+		by, err := useThroughAnyHost(hosts, config, use)
 		if err == nil {
 			return by, nil
 		}
@@ -77,10 +77,10 @@ func (o *offSite) tryHosts(hosts []host, use func(backup.Agent) error) (by strin
 	return "", failure
 }
 
-func throughAHost(hosts []host, place *homelabv1.BackupPlace, use func(backup.Agent) error) (string, error) {
+func useThroughAnyHost(hosts []host, place *homelabv1.BackupPlace, use func(backup.Agent) error) (string, error) {
 	var refused error
 	for _, h := range hosts {
-		switch err := use(backup.Agent{Client: h.client, Place: place}); {
+		switch err := use(backup.Agent{Client: h.client, Destination: place}); {
 		case err == nil:
 			return h.name, nil
 		case errors.Is(err, errdefs.ErrRefused) || rpc.IsUnknownCall(err):
@@ -100,9 +100,9 @@ func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupSt
 		return err
 	}
 
-	places := offSites(specs, k)
-	left := func(p store.BackupPlace) bool {
-		return !slices.ContainsFunc(places, func(o *offSite) bool { return o.where == p.Place })
+	places := offSiteDestinations(specs, k)
+	left := func(p store.BackupDestination) bool {
+		return !slices.ContainsFunc(places, func(o *offSiteDestination) bool { return o.where == p.Location })
 	}
 	if slices.ContainsFunc(status.Of(k), left) {
 		forget := func(s *store.BackupStatus) { s.Set(k, slices.DeleteFunc(s.Of(k), left)) }
@@ -111,15 +111,15 @@ func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupSt
 		}
 	}
 
-	file, here := b.ownFile(ctx, status.Places[onController].Name)
+	file, here := b.ownFile(ctx, status.Destinations[onController].Name)
 	if !here {
 		return nil
 	}
 
 	var failure error
 	for _, o := range places {
-		last := store.BackupPlace{Place: o.where}
-		if i := slices.IndexFunc(status.Of(k), func(p store.BackupPlace) bool { return p.Place == o.where }); i >= 0 {
+		last := store.BackupDestination{Location: o.where}
+		if i := slices.IndexFunc(status.Of(k), func(p store.BackupDestination) bool { return p.Location == o.where }); i >= 0 {
 			last = status.Of(k)[i]
 		}
 		if last.Name == file.Name && last.Failed == "" {

@@ -8,12 +8,12 @@ import (
 	"github.com/homeiac/homelab/internal/backup"
 )
 
-// hasSaved reports whether this controller's newest backup has these settings. They are not part of the digest, which all
+// hasSavedSettings reports whether this controller's newest backup has these settings. They are not part of the digest, which all
 // controllers share: each would replace the other's backup at every check.
-func (b *Backups) hasSaved(ctx context.Context, settings *backup.Settings) bool {
+func (b *Backups) hasSavedSettings(ctx context.Context, settings *backup.Settings) bool {
 	files, _ := b.own.List(ctx)
 	if len(files) == 0 {
-		return len(settings.On()) == 0
+		return len(settings.Enabled()) == 0
 	}
 	f, err := b.own.Get(ctx, files[0].Name)
 	if err != nil {

@@ -21,7 +21,7 @@ func TestChangedSettingsNeedABackup(t *testing.T) {
 	}
 	present := with("new")
 	for i, saved := range []*backup.Settings{nil, with("old"), present} {
-		if b.hasSaved(t.Context(), present) {
+		if b.hasSavedSettings(t.Context(), present) {
 			t.Errorf("saved after %d backups", i)
 		}
 		name := backup.Name{Fleet: "home", At: time.Unix(int64(i), 0), Series: backup.NewSeries()}
@@ -29,7 +29,7 @@ func TestChangedSettingsNeedABackup(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !b.hasSaved(t.Context(), present) {
+	if !b.hasSavedSettings(t.Context(), present) {
 		t.Error("they would be saved again")
 	}
 }

@@ -28,13 +28,13 @@ const InBackup = "(backup)"
 // snapshotCopy is an etcd snapshot on a host, or in one of the controller's backups. Its Host and Path are empty.
 type snapshotCopy struct {
 	*homelabv1.Snapshot
-	origin  string // the name of the host, or of the backup
-	carried bool   // it is in a backup
-	open    func(context.Context) (io.ReadCloser, k3s.Tokens, error)
+	origin     string // the name of the host, or of the backup
+	fromBackup bool   // it is in a backup
+	open       func(context.Context) (io.ReadCloser, k3s.Tokens, error)
 }
 
-func (c snapshotCopy) inBackup() bool { return c.carried }
-func (c snapshotCopy) onHost() bool   { return !c.carried }
+func (c snapshotCopy) inBackup() bool { return c.fromBackup }
+func (c snapshotCopy) onHost() bool   { return !c.fromBackup }
 
 // rememberedDeletions is how many deleted snapshots the records name.
 const rememberedDeletions = 1000
@@ -45,7 +45,7 @@ func deletionKey(snap *homelabv1.Snapshot) string {
 }
 
 // ExcludeSnapshots records that a user deletes snapshots. Otherwise each backup would copy them from the previous backup.
-func (b *Backups) LeaveOut(ctx context.Context, snapshots []*homelabv1.Snapshot) error {
+func (b *Backups) ExcludeSnapshots(ctx context.Context, snapshots []*homelabv1.Snapshot) error {
 	_, err := b.fleet.Store.Backups.Change(ctx, func(s *store.BackupStatus) {
 		for _, snap := range snapshots {
 			if key := deletionKey(snap); !slices.Contains(s.Deleted, key) {
@@ -119,10 +119,10 @@ func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy
 			open := func(ctx context.Context) (io.ReadCloser, k3s.Tokens, error) {
 				r, w := io.Pipe()
 				onlyThis := append(make([]io.Writer, i), w)
-				go func() { w.CloseWithError(b.readOwn(ctx, file.Name, onlyThis...)) }() // closing r ends it
+				go func() { w.CloseWithError(b.readOwnBackup(ctx, file.Name, onlyThis...)) }() // closing r ends it
 				return r, snap.Tokens, nil
 			}
-			all = append(all, snapshotCopy{Snapshot: snap.Snapshot, origin: file.Name, carried: true, open: open})
+			all = append(all, snapshotCopy{Snapshot: snap.Snapshot, origin: file.Name, fromBackup: true, open: open})
 		}
 	}
 	return b.withoutDeleted(ctx, all)
@@ -146,8 +146,8 @@ func (b *Backups) Snapshots(ctx context.Context, onHosts []*homelabv1.Snapshot) 
 	return only
 }
 
-// Unpack copies an etcd snapshot with its token from the controller's backups to one of the hosts.
-func (b *Backups) Unpack(ctx context.Context, snap *homelabv1.Snapshot, hosts []string) error {
+// UnpackSnapshot copies an etcd snapshot with its token from the controller's backups to one of the hosts.
+func (b *Backups) UnpackSnapshot(ctx context.Context, snap *homelabv1.Snapshot, hosts []string) error {
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "no host of the Spec is reachable; %v", remediation.Hosts.See())
 	for _, c := range b.snapshotsInOwnBackups(ctx) {
 		for _, h := range b.reachableHosts(ctx) {

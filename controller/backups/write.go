@@ -39,12 +39,12 @@ type draft struct {
 func (b *Backups) collectDraft(ctx context.Context) (*draft, error) {
 	st := b.fleet.Store
 	set, err := b.fleet.Specs(ctx)
-	if err != nil || !set.Default.Stored() {
+	if err != nil || !set.Default.IsStored() {
 		return nil, cmp.Or(err, errNoSpec)
 	}
 	applied := set.Default
 	selftest := store.Owner{ID: spec.SelftestName}
-	if one := set.Named(spec.SelftestName); one != nil {
+	if one := set.ByName(spec.SelftestName); one != nil {
 		selftest.Guests = one.Guests()
 	}
 
@@ -96,7 +96,7 @@ func (b *Backups) writeIfDue(ctx context.Context) error {
 		return err
 	}
 
-	last := status.Places[onController]
+	last := status.Destinations[onController]
 	d, err := b.collectDraft(ctx)
 	switch {
 	case errors.Is(err, errNoSpec):
@@ -108,11 +108,11 @@ func (b *Backups) writeIfDue(ctx context.Context) error {
 	// A file that another controller wrote is needed here only to repeat a copy.
 	_, here := b.ownFile(ctx, last.Name)
 	lacking := slices.ContainsFunc(copyKinds, func(k kind) bool {
-		return slices.ContainsFunc(status.Of(k), func(p store.BackupPlace) bool { return p.Name != last.Name })
+		return slices.ContainsFunc(status.Of(k), func(p store.BackupDestination) bool { return p.Name != last.Name })
 	})
 	due := d.digest != status.Digest || last.Failed != "" || b.fleet.Now().Sub(last.At).Abs() >= renewAfter
 	nothingToCopyFrom := lacking && !here
-	if forced || due || nothingToCopyFrom || !b.hasSaved(ctx, d.contents.Settings) {
+	if forced || due || nothingToCopyFrom || !b.hasSavedSettings(ctx, d.contents.Settings) {
 		_, _, err = b.writeBackup(ctx, d)
 	}
 	return err
@@ -129,7 +129,7 @@ func (b *Backups) writeBackup(ctx context.Context, d *draft) (file *homelabv1.Ba
 		return nil, nil, err
 	}
 
-	last := status.Places[onController]
+	last := status.Destinations[onController]
 	c := d.contents
 	c.Controller = b.cfg.Controller
 	c.Written = b.fleet.Now().UTC()
@@ -153,14 +153,14 @@ func (b *Backups) writeBackup(ctx context.Context, d *draft) (file *homelabv1.Ba
 	written, _ := b.ownFile(ctx, name)
 	b.fleet.Log.Info("backup written", "name", name, "bytes", written.Bytes, "snapshots", len(snapshots))
 	err = cmp.Or(backup.Prune(ctx, b.own, name, keepNearby), lacks)
-	return written.Proto(), snapshots, b.recordAttempt(ctx, onController, store.BackupPlace{Name: name, At: c.Written}, err)
+	return written.Proto(), snapshots, b.recordAttempt(ctx, onController, store.BackupDestination{Name: name, At: c.Written}, err)
 }
 
 // nextName returns a name that sorts after all earlier ones, even if the clock was set back.
 func (b *Backups) nextName(ctx context.Context, status store.BackupStatus, now time.Time) string {
 	files, _ := b.own.List(ctx)
 	name := backup.Name{Fleet: b.fleet.Name, At: now, Series: status.Series}
-	for _, f := range append(files, backup.File{Name: status.Places[onController].Name}) {
+	for _, f := range append(files, backup.File{Name: status.Destinations[onController].Name}) {
 		if next := f.At().Add(time.Millisecond); next.After(name.At) {
 			name.At = next
 		}
@@ -232,14 +232,14 @@ func (b *Backups) writeFile(ctx context.Context, name string, c backup.Contents,
 	if err := b.own.Create(name, func(w io.Writer) error { return backup.Write(w, b.cfg.Key, c, readers...) }); err != nil {
 		return err
 	}
-	if err := b.readOwn(ctx, name); err != nil {
+	if err := b.readOwnBackup(ctx, name); err != nil {
 		return errors.Join(err, b.own.Delete(ctx, name))
 	}
 	return nil
 }
 
-// readOwn verifies one of the controller's backups, and writes its etcd snapshots as backup.Read does.
-func (b *Backups) readOwn(ctx context.Context, name string, snapshots ...io.Writer) error {
+// readOwnBackup verifies one of the controller's backups, and writes its etcd snapshots as backup.Read does.
+func (b *Backups) readOwnBackup(ctx context.Context, name string, snapshots ...io.Writer) error {
 	f, err := b.own.Get(ctx, name)
 	if err != nil {
 		return err

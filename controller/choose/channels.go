@@ -22,9 +22,9 @@ const (
 	// channelTimeout bounds a question to the channel server, because a person waits for the plan.
 	channelTimeout = 10 * time.Second
 	// channelCacheTTL is how long an answer is cached: long enough to confirm a plan.
-	channelKeep = 5 * time.Minute
+	channelCacheTTL = 5 * time.Minute
 	// maxChannelHosts is how many hosts query the channel server at once. Some may have no internet.
-	channelHosts = 8
+	maxChannelHosts = 8
 	// patchCheckEvery is the time between two checks for a newer patch, also after a failure.
 	patchCheckEvery = 24 * time.Hour
 )
@@ -35,8 +35,8 @@ type channelAnswer struct {
 	at      time.Time
 }
 
-// channels holds the last answer for each channel.
-type channels struct {
+// channelCache holds the last answer for each channel.
+type channelCache struct {
 	mu      sync.Mutex
 	answers map[k3s.Channel]channelAnswer
 	// checked is when the last check for a newer patch began, and checkedFor its channel.
@@ -45,7 +45,7 @@ type channels struct {
 }
 
 // beginCheck reports whether a check for a newer patch is due, and then counts it as begun.
-func (c *channels) beginCheck(ch k3s.Channel, now time.Time) bool {
+func (c *channelCache) beginCheck(ch k3s.Channel, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if ch == c.checkedFor && now.Sub(c.checked) < patchCheckEvery {
@@ -56,14 +56,14 @@ func (c *channels) beginCheck(ch k3s.Channel, now time.Time) bool {
 	return true
 }
 
-func (c *channels) get(ch k3s.Channel) (channelAnswer, bool) {
+func (c *channelCache) get(ch k3s.Channel) (channelAnswer, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a, ok := c.answers[ch]
 	return a, ok
 }
 
-func (c *channels) set(ch k3s.Channel, a channelAnswer) {
+func (c *channelCache) set(ch k3s.Channel, a channelAnswer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.answers == nil {
@@ -75,12 +75,12 @@ func (c *channels) set(ch k3s.Channel, a channelAnswer) {
 // ChannelVersion returns the release of a channel, for a Spec that leaves its version open. Its error names the line
 // that makes the question unnecessary.
 func (c *Chooser) ChannelVersion(ctx context.Context, sp *spec.Spec, ch k3s.Channel) (string, error) {
-	if a, ok := c.channels.get(ch); ok && c.Now().Sub(a.at) < channelKeep {
+	if a, ok := c.channels.get(ch); ok && c.Now().Sub(a.at) < channelCacheTTL {
 		return a.version.String(), nil
 	}
 	v, err := c.askChannel(ctx, sp, ch)
 	if err != nil {
-		return "", orPin(fmt.Errorf("%w\n  try again when a host can reach update.k3s.io", err), sp, ch)
+		return "", addPinHint(fmt.Errorf("%w\n  try again when a host can reach update.k3s.io", err), sp, ch)
 	}
 	return v.String(), nil
 }
@@ -88,7 +88,7 @@ func (c *Chooser) ChannelVersion(ctx context.Context, sp *spec.Spec, ch k3s.Chan
 // NewerPatch returns the newest known release of the cluster's minor version, if neither a Node nor the Spec has it
 // yet. It never waits: a check that is due runs in the background.
 func (c *Chooser) NewerPatch(sp *spec.Spec, nodes []*homelabv1.Node) string {
-	runs, ok := newestOf(nodes)
+	runs, ok := newestNodeVersion(nodes)
 	if !ok || !sp.K3s.ChecksUpdates() {
 		return ""
 	}
@@ -110,8 +110,8 @@ func (c *Chooser) NewerPatch(sp *spec.Spec, nodes []*homelabv1.Node) string {
 	return a.version.String()
 }
 
-// newestOf returns the highest version that a Node runs. ok is false if no Node names one.
-func newestOf(nodes []*homelabv1.Node) (newest k3s.Version, ok bool) {
+// newestNodeVersion returns the highest version that a Node runs. ok is false if no Node names one.
+func newestNodeVersion(nodes []*homelabv1.Node) (newest k3s.Version, ok bool) {
 	for _, n := range nodes {
 		if v, err := k3s.ParseVersion(n.GetVersion()); err == nil && v.Compare(newest) > 0 {
 			newest = v
@@ -124,16 +124,16 @@ func newestOf(nodes []*homelabv1.Node) (newest k3s.Version, ok bool) {
 // askChannel has the hosts ask k3s's channel server, and returns the first valid answer.
 func (c *Chooser) askChannel(ctx context.Context, sp *spec.Spec, ch k3s.Channel) (k3s.Version, error) {
 	targets := c.Targets(ctx, sp)
-	hosts := firstAnswering(c.Observer.Cached(ctx, targets))
+	hosts := firstReachableHosts(c.Observer.Cached(ctx, targets))
 	if len(hosts) == 0 {
-		hosts = firstAnswering(c.Observer.Observe(ctx, targets))
+		hosts = firstReachableHosts(c.Observer.Observe(ctx, targets))
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, channelTimeout)
 	defer cancel()
 	answers := make(chan k3s.Version, len(hosts))
-	failures := c.AskAll(ctx, hosts, func(ctx context.Context, _ string, client agentv1.AgentServiceClient) error {
-		v, err := releaseOf(ctx, client, ch)
+	failures := c.QueryHosts(ctx, hosts, func(ctx context.Context, _ string, client agentv1.AgentServiceClient) error {
+		v, err := queryChannelRelease(ctx, client, ch)
 		if err == nil {
 			answers <- v
 			cancel()
@@ -156,18 +156,18 @@ func (c *Chooser) askChannel(ctx context.Context, sp *spec.Spec, ch k3s.Channel)
 }
 
 // firstReachableHosts returns up to maxChannelHosts reachable hosts, in the order of their names.
-func firstAnswering(all map[string]fleet.HostState) map[string]fleet.HostState {
+func firstReachableHosts(all map[string]fleet.HostState) map[string]fleet.HostState {
 	hosts := map[string]fleet.HostState{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if fleet.Answers(all[name]) && len(hosts) < channelHosts {
+		if fleet.IsReachable(all[name]) && len(hosts) < maxChannelHosts {
 			hosts[name] = all[name]
 		}
 	}
 	return hosts
 }
 
-// releaseOf has one agent ask the channel server, and checks that the answer is a release of that channel.
-func releaseOf(ctx context.Context, client agentv1.AgentServiceClient, ch k3s.Channel) (k3s.Version, error) {
+// queryChannelRelease has one agent ask the channel server, and checks that the answer is a release of that channel.
+func queryChannelRelease(ctx context.Context, client agentv1.AgentServiceClient, ch k3s.Channel) (k3s.Version, error) {
 	resp, err := client.ResolveChannel(ctx, &agentv1.ResolveChannelRequest{Channel: string(ch)})
 	switch {
 	case errors.Is(err, errdefs.ErrUnsupported):

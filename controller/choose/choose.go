@@ -26,7 +26,7 @@ type Chooser struct {
 	// Go runs a function in the background. Its context ends with the controller.
 	Go func(func(life context.Context))
 
-	channels channels
+	channels channelCache
 	probed   atomic.Pointer[probeResults]
 }
 
@@ -47,7 +47,7 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 	targets := c.fleetTargets(ctx, short)
 	setHosts(&in, c.Observer.Cached(ctx, targets))
 	result := resolve.Resolve(in)
-	if !result.Settled() || len(result.Surplus) > 0 {
+	if !result.IsSettled() || len(result.Surplus) > 0 {
 		hosts := c.Observer.Observe(ctx, targets)
 		setHosts(&in, hosts)
 		if result, err = c.resolveFully(ctx, in, hosts); err != nil {
@@ -60,7 +60,7 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 		return specs.Invalid(faults)
 	}
 	req.Spec = sp
-	req.Defaulting = &request.Defaulting{Choices: result.Choices, After: in.Last, New: result.New, Notes: result.Notes}
+	req.Defaulting = &request.Defaulting{Choices: result.Choices, BaseSpec: in.Last, New: result.New, Notes: result.Notes}
 
 	shown := short.Warnings // by hlctl
 	if len(result.New) == 0 && in.Last != nil {
@@ -75,12 +75,12 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 
 // resolveInput returns the stored data from which values are assigned automatically.
 func (c *Chooser) resolveInput(ctx context.Context, short *spec.Spec) (resolve.Input, error) {
-	mem, err := c.Stored(ctx, short)
+	mem, err := c.ReadRecords(ctx, short)
 	if err != nil {
 		return resolve.Input{}, err
 	}
 	in := resolve.Input{
-		Spec: short, Last: mem.LastSpec, Written: mem.Specs.Own.Written, Records: mem.Guests, Images: mem.Images, OfOthers: mem.OfOthers(short), Others: mem.Others,
+		Spec: short, Last: mem.LastSpec, Written: mem.Specs.Own.Written, Records: mem.Guests, Images: mem.Images, GuestsOfOtherSpecs: mem.GuestsOfOtherSpecs(short), Others: mem.Others,
 		Removed: mem.Removed, Drained: mem.Drained, VerifyMark: c.Verifier(mem), Now: c.Now(),
 	}
 	for _, other := range mem.Specs.Others(short) {
@@ -123,15 +123,15 @@ func (c *Chooser) resolveFully(ctx context.Context, in resolve.Input, hosts map[
 		switch questions := result.Questions.String(); {
 		case questions != "":
 			return result, errdefs.Errorf(errdefs.ErrInvalid, "nothing was changed, because some values cannot be assigned automatically:\n  %v",
-				remediation.Text{Words: strings.ReplaceAll(questions, "\n", "\n  "), Ways: result.Questions.Ways})
+				remediation.Text{Words: strings.ReplaceAll(questions, "\n", "\n  "), Fixes: result.Questions.Fixes})
 		case len(result.Needs.Probes) > 0:
 			c.answerProbes(ctx, result.Needs.Probes, hosts, &in.Answers)
 		case result.Needs.Channel != "":
 			if err = c.answerVersion(ctx, &in, result); err != nil {
 				return result, err
 			}
-		case result.Needs.Inside:
-			if in.Inside, err = c.probeGuests(ctx, in.Spec, result.Choices); err != nil {
+		case result.Needs.GuestProbes:
+			if in.GuestFacts, err = c.probeGuests(ctx, in.Spec, result.Choices); err != nil {
 				return result, err
 			}
 		default:

@@ -34,7 +34,7 @@ func (c *Chooser) answerVersion(ctx context.Context, in *resolve.Input, result r
 		}
 
 		if in.K3sVersion, err = c.runningVersion(ctx, sp); err != nil && last == "" {
-			return orPin(err, sp, channel)
+			return addPinHint(err, sp, channel)
 		}
 		in.K3sRuns = in.K3sVersion != "" && channel.Allows(in.K3sVersion)
 		if !in.K3sRuns {
@@ -66,7 +66,7 @@ func (c *Chooser) runningVersion(ctx context.Context, sp *spec.Spec) (string, er
 			cmp.Or(st.Cluster.API.GetReason(), "it has no server besides the Spec's guests"))
 	}
 
-	switch all, unseen := st.MemberVersions(); {
+	switch all, unseen := st.NodeVersions(); {
 	case len(all) > 0:
 		return all[len(all)-1].String(), nil
 	case len(unseen) > 0:
@@ -77,13 +77,13 @@ func (c *Chooser) runningVersion(ctx context.Context, sp *spec.Spec) (string, er
 }
 
 // addPinHint adds to an error the line of the Spec that pins the version.
-func orPin(err error, sp *spec.Spec, ch k3s.Channel) error {
+func addPinHint(err error, sp *spec.Spec, ch k3s.Channel) error {
 	return fmt.Errorf("%w\n  or set the version in %s, for example: k3s: {version: %s}", err, sp.File, ch.Example())
 }
 
 // UpgradeSpec returns a copy of the Spec with the version that an upgrade moves to, and completes op.
 func (c *Chooser) UpgradeSpec(ctx context.Context, sp *spec.Spec, op *assess.Operation) (*spec.Spec, error) {
-	mem, err := c.Stored(ctx, sp)
+	mem, err := c.ReadRecords(ctx, sp)
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // probeCacheTTL is how long an apply relies on the probes of its plan. New probes would delay its first step.
-const probesLast = time.Minute
+const probeCacheTTL = time.Minute
 
 // probeResults is the result of the latest probes of the addresses that are set in the Spec.
 type probeResults struct {
@@ -30,7 +30,7 @@ type probeResults struct {
 
 // ProbeExplicitAddresses tells the planner which machines answer at the addresses that are newly set in a Spec. If a host
 // cannot probe, for example because its agent is too old, only the machines that the fleet knows count.
-func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned bool) error {
+func (c *Chooser) ProbeExplicitAddresses(ctx context.Context, req *request.Request, planned bool) error {
 	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {
 		return err
@@ -40,21 +40,21 @@ func (c *Chooser) ProbeStated(ctx context.Context, req *request.Request, planned
 	if req.Defaulting != nil {
 		chosen = req.Defaulting.Choices
 	}
-	probes := resolve.StatedProbes(req.Spec, chosen, guests)
+	probes := resolve.ExplicitAddressProbes(req.Spec, chosen, guests)
 	if len(probes) == 0 {
 		return nil
 	}
 
 	last := c.probed.Load()
-	if recent := last != nil && c.Now().Sub(last.at) < probesLast; !planned || !recent || !reflect.DeepEqual(last.probes, probes) {
+	if recent := last != nil && c.Now().Sub(last.at) < probeCacheTTL; !planned || !recent || !reflect.DeepEqual(last.probes, probes) {
 		targets := c.Targets(ctx, req.Spec)
 		hosts := c.Observer.Cached(ctx, targets)
-		away := func(p resolve.Probe) bool { return hosts[p.Host].State != homelabv1.HostState_HOST_STATE_ONLINE }
-		if slices.ContainsFunc(probes, away) { // the host may be reachable again
+		isUnreachable := func(p resolve.Probe) bool { return hosts[p.Host].State != homelabv1.HostState_HOST_STATE_ONLINE }
+		if slices.ContainsFunc(probes, isUnreachable) { // the host may be reachable again
 			hosts = c.Observer.Observe(ctx, targets)
 		}
 		last = &probeResults{probes: probes, at: c.Now()}
-		last.macs, _ = c.probeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), away), hosts)
+		last.macs, _ = c.probeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), isUnreachable), hosts)
 		c.probed.Store(last)
 	}
 

@@ -94,7 +94,7 @@ func (c *clusterRecord) checkSameCluster(ctx context.Context, server fleet.Serve
 	case same && err != nil:
 		return nil // the next join asks again
 	case same:
-	case err == nil && isCluster(record, id):
+	case err == nil && isRecordedCluster(record, id):
 		c.run.emit(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: "joining", Guest: server.Guest, Host: server.Record.Host,
 			Text: fmt.Sprintf("the cluster has a new CA (%.12s…); the UID of kube-system shows that it is the same cluster", hash),
@@ -124,7 +124,7 @@ func (c *clusterRecord) refresh(ctx context.Context, server fleet.Server, hash s
 	}
 
 	switch sameCA := cmp.Or(old.GetCaHash(), hash) == hash; {
-	case sameCA, err == nil && isCluster(old, id):
+	case sameCA, err == nil && isRecordedCluster(old, id):
 		next.Uid = cmp.Or(id.UID, old.GetUid())
 		next.Created = cmp.Or(old.GetCreated(), next.GetCreated())
 		next.FirstGuest = old.GetFirstGuest()
@@ -166,17 +166,17 @@ func (d *Dispatcher) RefreshCluster(ctx context.Context) {
 	}
 }
 
-// foundingTime is the longest time from a cluster-init to the cluster's first objects.
-const foundingTime = time.Hour
+// maxClusterInitTime is the longest time from a cluster-init to the cluster's first objects.
+const maxClusterInitTime = time.Hour
 
-// isCluster reports whether id belongs to the recorded cluster. If the record has no uid, the age decides: a later
+// isRecordedCluster reports whether id belongs to the recorded cluster. If the record has no uid, the age decides: a later
 // cluster in the same guest is younger.
-func isCluster(record *homelabv1.ClusterRecord, id k3s.ClusterID) bool {
+func isRecordedCluster(record *homelabv1.ClusterRecord, id k3s.ClusterID) bool {
 	if record.GetUid() != "" {
 		return record.GetUid() == id.UID
 	}
 	began, err := time.Parse(time.RFC3339, record.GetCreated())
-	return err == nil && id.Created.Before(began.Add(foundingTime))
+	return err == nil && id.Created.Before(began.Add(maxClusterInitTime))
 }
 
 // readClusterID asks a server which cluster it is in.

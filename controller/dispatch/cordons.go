@@ -68,12 +68,12 @@ func (c *Cordons) RecordDrain(ctx context.Context, s *homelabv1.Step, result *ag
 	if rec, known := c.guests.lookup(guest); known && c.ours.get(guest) {
 		// A cordon that an older agent set keeps its field manager.
 		older := rec.Cordoned && !rec.CordonManaged && c.node(c.run.state, guest).GetCordoned()
-		if err := c.guests.write(ctx, records.Drained(guest, judged && !older)); err != nil {
+		if err := c.guests.write(ctx, records.MarkCordoned(guest, judged && !older)); err != nil {
 			return nil, err
 		}
 	}
 
-	why, incomplete := oldtext.WhyPodsStayed(result)
+	why, incomplete := oldtext.WhyPodsRemain(result)
 	takesDisk := action.ProtectsDisk(s)
 	if agentDecided := judged && takesDisk; agentDecided || !incomplete {
 		return nil, nil
@@ -123,5 +123,5 @@ func (c *Cordons) Forget(ctx context.Context, guest string) error {
 	if _, known := c.guests.lookup(guest); !known {
 		return nil
 	}
-	return c.guests.write(ctx, records.Uncordoned(guest))
+	return c.guests.write(ctx, records.MarkUncordoned(guest))
 }

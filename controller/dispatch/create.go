@@ -39,8 +39,8 @@ func newCreator(r *run, guests *guestRecords, progress *progress, images *images
 	return &creator{run: r, guests: guests, progress: progress, images: images, memory: st.MemorySizes(), lost: lost}
 }
 
-// allAgents reports whether each host that a VM could migrate to has an ability, as far as the hosts were seen.
-func (c *creator) allAgents(can func(*homelabv1.Observation) bool) bool {
+// allAgentsSupport reports whether each host that a VM could migrate to has an ability, as far as the hosts were seen.
+func (c *creator) allAgentsSupport(can func(*homelabv1.Observation) bool) bool {
 	return !slices.ContainsFunc(c.run.sp.HostNames(), func(name string) bool {
 		o := c.run.state.Hosts[name].Observation
 		return o != nil && !can(o)
@@ -57,7 +57,7 @@ func (c *creator) storeGuestRecord(ctx context.Context, s *homelabv1.Step, b rec
 	}
 
 	ownNetworkData := c.getsOwnNetworkData(g, old)
-	if ownNetworkData && c.allAgents((*homelabv1.Observation).GetDhcpByMac) {
+	if ownNetworkData && c.allAgentsSupport((*homelabv1.Observation).GetDhcpByMac) {
 		b.UUID = mark.WithDHCPByMAC(b.UUID)
 	}
 	b.UUID = cmp.Or(c.progress.newUUIDs.get(g.Name), b.UUID)
@@ -90,13 +90,13 @@ func (c *creator) storeGuestRecord(ctx context.Context, s *homelabv1.Step, b rec
 // getsOwnNetworkData reports whether a guest's next VM gets our network data. That renames no interface, and something in the
 // cluster may rely on eth0. So a guest that had Proxmox's data keeps it, until a person asks for its recreation.
 func (c *creator) getsOwnNetworkData(g *spec.Guest, rec records.Guest) bool {
-	if !c.allAgents((*homelabv1.Observation).GetWritesNetworkData) || c.run.sp.NeedsEthNames(g) {
+	if !c.allAgentsSupport((*homelabv1.Observation).GetWritesNetworkData) || c.run.sp.NeedsEthNames(g) {
 		return false
 	}
 	old := fleet.VMOf(c.run.state.Hosts[rec.Host], rec)
 	hadIt := rec.OwnNetworkData || mark.OwnNetworkData(old.GetSnippets(), c.run.fleet.Name, rec.Generation) != ""
 	isNew := rec.Lifecycle().VM != records.HasVM
-	return isNew || hadIt || c.run.state.Request.Op.Recreates() || c.run.sp.CannotRename(g)
+	return isNew || hadIt || c.run.state.Request.Op.Recreates() || c.run.sp.CannotRenameInterfaces(g)
 }
 
 // fillWant adds the images, and leaves out the data disks that a later step attaches. A recreated VM keeps the settings

@@ -17,7 +17,7 @@ type delegates struct {
 	run       *run
 	guests    *guestRecords
 	snapshots *snapshots
-	members   lockedMap[*homelabv1.MemberRef] // by step: the guest's Node and etcd member before the first attempt
+	nodeRefs  lockedMap[*homelabv1.MemberRef] // by step: the guest's Node and etcd member before the first attempt
 }
 
 // fillRequest adds the server, and the guest's Node and etcd member. Every attempt names those of the first attempt, which
@@ -40,12 +40,12 @@ func (d *delegates) fillRequest(ctx context.Context, s *homelabv1.Step, w fleet.
 		req.Through.VerifyTimeout = req.GetWant().GetVerifyTimeout()
 	}
 
-	req.Member = d.members.get(s.GetId())
+	req.Member = d.nodeRefs.get(s.GetId())
 	if req.GetMember() == nil {
-		if req.Member, err = d.memberOf(ctx, s, w); err != nil {
+		if req.Member, err = d.nodeRefOf(ctx, s, w); err != nil {
 			return err
 		}
-		d.members.set(s.GetId(), req.GetMember())
+		d.nodeRefs.set(s.GetId(), req.GetMember())
 	}
 	if req.GetMember() == nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "the Node object and etcd member of %s are unknown; %v", s.GetGuest(), remediation.K3sStatus.See())
@@ -55,10 +55,10 @@ func (d *delegates) fillRequest(ctx context.Context, s *homelabv1.Step, w fleet.
 
 // nodeRefOf returns the Node and etcd member of a step's guest. The Node to uncordon is unknown in w if this run has started
 // the cluster.
-func (d *delegates) memberOf(ctx context.Context, s *homelabv1.Step, w fleet.State) (*homelabv1.MemberRef, error) {
-	member := d.run.assess(w).MemberRef(s.GetGuest())
-	if s.GetAction() != homelabv1.Action_ACTION_UNCORDON || member.GetNodeUid() != "" {
-		return member, nil
+func (d *delegates) nodeRefOf(ctx context.Context, s *homelabv1.Step, w fleet.State) (*homelabv1.MemberRef, error) {
+	nodeRef := d.run.assess(w).MemberRef(s.GetGuest())
+	if s.GetAction() != homelabv1.Action_ACTION_UNCORDON || nodeRef.GetNodeUid() != "" {
+		return nodeRef, nil
 	}
 	w, err := d.run.observe(ctx)
 	if err != nil {

@@ -22,12 +22,12 @@ type disks struct {
 // fillPlaceholder adds the placeholder VM and the disks to move.
 func (d *disks) fillPlaceholder(s *homelabv1.Step, req *agentv1.RunRequest) error {
 	rec := d.guests.get(s.GetGuest())
-	have := rec.Holder
-	seen, err := mark.Parse(d.run.HolderVM(s).GetMark())
+	have := rec.Placeholder
+	seen, err := mark.Parse(d.run.PlaceholderVM(s).GetMark())
 	switch {
-	case err == nil && seen.Guest == assess.HolderName(s.GetGuest()): // a guest may have several placeholder VMs, but its record names one
+	case err == nil && seen.Guest == assess.PlaceholderName(s.GetGuest()): // a guest may have several placeholder VMs, but its record names one
 		rec.Name = s.GetGuest()
-		rec.Holder = records.Holder{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
+		rec.Placeholder = records.PlaceholderVM{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}
 	case s.GetHolderVmid() == 0:
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s names no placeholder VM", s.GetId())
 	case have.UUID != "" && have.VMID == s.GetHolderVmid() && (s.GetHolderUuid() == "" || s.GetHolderUuid() == have.UUID):
@@ -36,7 +36,7 @@ func (d *disks) fillPlaceholder(s *homelabv1.Step, req *agentv1.RunRequest) erro
 			s.GetGuest(), have.VMID, have.UUID, s.GetHolderVmid(), s.GetHolderUuid())
 	}
 
-	req.Holder = d.run.fleet.Signer.Holder(rec)
+	req.Holder = d.run.fleet.Signer.PlaceholderIdentity(rec)
 	req.DataDisks = d.dataDisks(s.GetGuest(), s.GetSlots())
 	return nil
 }
@@ -59,7 +59,7 @@ func (d *disks) fillRollbackDiskVM(s *homelabv1.Step, req *agentv1.RunRequest) e
 
 // fillRename adds the old and the new identity of a placeholder VM or a rollback-disk VM.
 func (d *disks) fillRename(s *homelabv1.Step, req *agentv1.RunRequest) error {
-	req.Renamed, req.Holder = d.run.fleet.Signer.Renamed(d.run.HolderVM(s), s.GetWas(), s.GetGuest())
+	req.Renamed, req.Holder = d.run.fleet.Signer.RenameIdentities(d.run.PlaceholderVM(s), s.GetWas(), s.GetGuest())
 	if req.GetHolder() == nil {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s has no retained disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetWas())
 	}

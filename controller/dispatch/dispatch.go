@@ -34,7 +34,7 @@ type Config struct {
 	// A host that stops answering while it fetches k3s is asked again every Poll, until HostTimeout has passed.
 	Poll, HostTimeout time.Duration
 	// A failing workload gets at least PodMinWait. A wait for pods may last PodExtraWait longer while something is in progress.
-	PodLeast, PodExtra time.Duration
+	PodMinWait, PodExtraWait time.Duration
 }
 
 // Dispatcher builds the agent's request for each step of one run. Its exported fields take what the run learns
@@ -48,19 +48,19 @@ type Dispatcher struct {
 	Release   *Release
 	Workloads *Workloads
 
-	run       *run
-	preflight *preflight
-	subjects  *subjects
-	creator   *creator
-	guests    *guestRecords
-	macs      *macPool
-	disks     *disks
-	images    *images
-	founder   *founder
-	joiner    *joiner
-	updater   *updater
-	tokens    *tokens
-	delegates *delegates
+	run         *run
+	preflight   *preflight
+	subjects    *subjects
+	creator     *creator
+	guests      *guestRecords
+	macs        *macPool
+	disks       *disks
+	images      *images
+	initializer *clusterInitializer
+	joiner      *joiner
+	updater     *updater
+	tokens      *tokens
+	delegates   *delegates
 }
 
 // ErrCancelled ends a wait when the run is cancelled.
@@ -80,7 +80,7 @@ func New(cfg Config) *Dispatcher {
 	fetches := &Fetches{run: r, images: images, transfers: newTransfers()}
 	learners := &Learners{run: r, guests: guests, progress: progress, servers: servers}
 	release := newRelease(r, guests, &releaseFiles{
-		run: r, fetches: fetches, poll: cfg.Poll, timeout: cfg.HostTimeout, begun: map[string]func() (*transfer, error){},
+		run: r, fetches: fetches, poll: cfg.Poll, timeout: cfg.HostTimeout, transfers: map[string]func() (*transfer, error){},
 	})
 	snapshots := &snapshots{run: r, guests: guests, cluster: cluster}
 
@@ -96,22 +96,22 @@ func New(cfg Config) *Dispatcher {
 		Learners: learners,
 		Workloads: &Workloads{
 			run: r, servers: servers, outages: plan.Outages(cfg.Plan), laterStages: cfg.LaterStages,
-			least: cfg.PodLeast, extra: cfg.PodExtra, impacts: map[string]*homelabv1.Impact{},
+			minWait: cfg.PodMinWait, extraWait: cfg.PodExtraWait, impacts: map[string]*homelabv1.Impact{},
 		},
 
-		run:       r,
-		preflight: &preflight{run: r, observed: cfg.Fleet.Now()},
-		subjects:  &subjects{run: r, guests: guests},
-		creator:   newCreator(r, guests, progress, images),
-		guests:    guests,
-		macs:      macs,
-		disks:     &disks{run: r, guests: guests},
-		images:    images,
-		founder:   &founder{run: r, guests: guests, progress: progress, cluster: cluster},
-		joiner:    &joiner{run: r, guests: guests, cluster: cluster, tokens: tokens, servers: servers, learners: learners, manifests: manifests},
-		updater:   &updater{run: r, guests: guests, progress: progress, cluster: cluster, tokens: tokens},
-		tokens:    tokens,
-		delegates: &delegates{run: r, guests: guests, snapshots: snapshots},
+		run:         r,
+		preflight:   &preflight{run: r, observed: cfg.Fleet.Now()},
+		subjects:    &subjects{run: r, guests: guests},
+		creator:     newCreator(r, guests, progress, images),
+		guests:      guests,
+		macs:        macs,
+		disks:       &disks{run: r, guests: guests},
+		images:      images,
+		initializer: &clusterInitializer{run: r, guests: guests, progress: progress, cluster: cluster},
+		joiner:      &joiner{run: r, guests: guests, cluster: cluster, tokens: tokens, servers: servers, learners: learners, manifests: manifests},
+		updater:     &updater{run: r, guests: guests, progress: progress, cluster: cluster, tokens: tokens},
+		tokens:      tokens,
+		delegates:   &delegates{run: r, guests: guests, snapshots: snapshots},
 	}
 }
 

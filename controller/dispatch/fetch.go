@@ -77,7 +77,7 @@ func (f *Fetches) fillRequest(ctx context.Context, s *homelabv1.Step, image *spe
 // newTransfer returns a new transfer for a step's image.
 func (f *Fetches) newTransfer(s *homelabv1.Step, image *spec.Image) *transfer {
 	r := f.run
-	digest := r.fleet.Desired(r.sp, r.state).Present(image)
+	digest := r.fleet.Desired(r.sp, r.state).CurrentImage(image)
 	before := ""
 	// The records still name the old build while a rebuilt template is copied, so only the key tells it apart.
 	old := imageKey(s) != image.Name || (s.GetImageSha256() != "" && s.GetImageSha256() != digest.SHA256)
@@ -93,7 +93,7 @@ func (f *Fetches) newTransfer(s *homelabv1.Step, image *spec.Image) *transfer {
 
 	var complete []string
 	for _, name := range r.sp.HostNames() {
-		if host := r.state.Hosts[name]; fleet.Answers(host) && digest.SHA256 != "" && hasFile(host, digest.SHA256) {
+		if host := r.state.Hosts[name]; fleet.IsReachable(host) && digest.SHA256 != "" && hasFile(host, digest.SHA256) {
 			complete = append(complete, name)
 		}
 	}
@@ -123,7 +123,7 @@ func (f *Fetches) bytesReceived(ctx context.Context, hosts []string, t *transfer
 
 	received := make(map[string]int64)
 	for name, s := range f.run.fleet.Observer.Observe(ctx, targets) {
-		if !fleet.Answers(s) {
+		if !fleet.IsReachable(s) {
 			continue
 		}
 
@@ -177,12 +177,12 @@ func storageNeeds(r *run, s *homelabv1.Step, digest records.Image) (needs []*age
 			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: digest.VirtualBytes, What: "a template"})
 		case addsGuest && g != nil:
 			linked := step.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED
-			system := space.SystemDisk(provisioning[disks], linked, g.Disk, digest.VirtualBytes)
+			system := space.NeededBySystemDisk(provisioning[disks], linked, g.Disk, digest.VirtualBytes)
 			needs = append(needs, &agentv1.StorageNeed{Storage: disks, Bytes: system, What: "guest " + g.Name})
 
 			for _, data := range g.DataDisks {
 				if storage, ok := host.Storage(data.Storage); ok && !slices.Contains(step.GetSlots(), data.Slot) {
-					size := space.DataDisk(provisioning[storage], data.Size)
+					size := space.NeededByDataDisk(provisioning[storage], data.Size)
 					needs = append(needs, &agentv1.StorageNeed{Storage: storage, Bytes: size, What: data.Slot + " of guest " + g.Name})
 				}
 			}
@@ -232,10 +232,10 @@ func (f *Fetches) recordFetchedImage(ctx context.Context, s *homelabv1.Step, l *
 
 	if t.newest && !t.reported {
 		t.reported = true
-		text, ways := resolvedText(image.Name, t.before, rec.SHA256).Fields()
+		text, fixes := resolvedText(image.Name, t.before, rec.SHA256).Fields()
 		r.emit(&homelabv1.Event{
 			Time: timestamppb.New(r.fleet.Now()), Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "info",
-			Step: s.GetId(), Host: s.GetHost(), Text: text, WaysOut: ways,
+			Step: s.GetId(), Host: s.GetHost(), Text: text, WaysOut: fixes,
 		})
 	}
 	t.markComplete(s.GetHost(), rec)
@@ -251,11 +251,11 @@ func resolvedText(name, old, now string) remediation.Text {
 		return remediation.Textf("image %s is unchanged (sha256 %s)", name, now)
 	}
 	return remediation.Textf("image %s has a new file: sha256 %s before, %s now\nexisting guests keep their old image; %v",
-		name, old, now, remediation.Renew.To("to recreate them"))
+		name, old, now, remediation.RecreateOutdated.To("to recreate them"))
 }
 
 // RecordFailedAttempt records that an attempt of a fetch failed, so that another host may download from the source.
-func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause error) {
+func (f *Fetches) RecordFailedAttempt(ctx context.Context, s *homelabv1.Step, cause error) {
 	t := f.transfers.lookup(imageKey(s))
 	host := s.GetHost()
 	if t == nil {
@@ -264,21 +264,21 @@ func (f *Fetches) AttemptFailed(ctx context.Context, s *homelabv1.Step, cause er
 	if errors.Is(cause, errdefs.ErrUnavailable) && t.isReader(host) {
 		// The failure counts against the source only if the host still answers.
 		if received, answers := f.bytesReceived(ctx, []string{host}, t)[host]; answers {
-			t.downloadFailed(host, received, cause)
+			t.recordFailedDownload(host, received, cause)
 		}
 	}
-	t.attemptFailed(host)
+	t.recordFailedAttempt(host)
 }
 
-// StepEnded takes the step's host out of the transfer, whatever the result was.
-func (f *Fetches) StepEnded(s *homelabv1.Step) {
+// RecordStepEnd takes the step's host out of the transfer, whatever the result was.
+func (f *Fetches) RecordStepEnd(s *homelabv1.Step) {
 	if t := f.transfers.lookup(imageKey(s)); t != nil {
 		t.removeHost(s.GetHost())
 	}
 }
 
 // RecordEvent records from an agent's event that a fetch makes progress, or that its source is faulty.
-func (f *Fetches) NoteEvent(e *homelabv1.Event) {
+func (f *Fetches) RecordEvent(e *homelabv1.Event) {
 	key := imageKey(&homelabv1.Step{Id: e.GetStep()})
 	if key == "" {
 		return
@@ -288,7 +288,7 @@ func (f *Fetches) NoteEvent(e *homelabv1.Event) {
 		return
 	}
 	if t := f.transfers.lookup(key); t != nil {
-		t.sourceFailed(e.GetHost(), e.GetImageFault())
+		t.markSourceFaulty(e.GetHost(), e.GetImageFault())
 	}
 }
 

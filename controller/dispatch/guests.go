@@ -26,7 +26,7 @@ func (g *guestRecords) all() map[string]records.Guest { return g.byName.clone() 
 
 // recordStepStart stores what must be known before a step is sent, and returns the guest's record.
 func (g *guestRecords) recordStepStart(ctx context.Context, s *homelabv1.Step, b records.StepInput) (records.Guest, error) {
-	writes, err := g.run.Begin(s, g.lookup, b)
+	writes, err := g.run.RecordStepStart(s, g.lookup, b)
 	if err == nil {
 		err = g.write(ctx, writes...)
 	}

@@ -50,7 +50,7 @@ func (im *images) cdromDigest(host string, g *spec.Guest, rec records.Guest) str
 	if digest := im.fetched.get(host + "/" + g.CDROM); digest != "" {
 		return digest
 	}
-	return assess.Desired{Images: im.resolved.clone()}.Present(image).SHA256
+	return assess.Desired{Images: im.resolved.clone()}.CurrentImage(image).SHA256
 }
 
 func hasFile(host fleet.HostState, sha256 string) bool {

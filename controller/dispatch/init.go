@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// founder prepares the step with which the first server starts a cluster.
-type founder struct {
+// clusterInitializer prepares the step with which the first server starts a cluster.
+type clusterInitializer struct {
 	run      *run
 	guests   *guestRecords
 	progress *progress
@@ -24,14 +24,14 @@ type founder struct {
 // fillInit adds the first server's k3s settings. Before the first attempt, it checks again that a cluster may be
 // started, because the plan is as old as the boots that the step waited for. A check before a later attempt would
 // only find the effects of the first.
-func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+func (f *clusterInitializer) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	if !f.checked {
 		w, err := f.run.observe(ctx)
 		if err != nil {
 			return err
 		}
 		want, seen := f.run.plannerInputs(w)
-		if why := plan.InitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
+		if why := plan.WhyInitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
 			return f.run.unknownIfUnreachable(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
 		}
 		f.checked = true
@@ -47,7 +47,7 @@ func (f *founder) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.
 }
 
 // fillRestore is fillInit with the data of an etcd snapshot.
-func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
+func (f *clusterInitializer) fillRestore(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	from := f.cluster.get().GetRestoration()
 	req.Restoration = from.GetId()
 	req.Snapshot = snapshotRef(from.GetSnapshot())
@@ -63,7 +63,7 @@ func (f *founder) fillRestore(ctx context.Context, s *homelabv1.Step, req *agent
 
 // findSavedAgentToken returns the agent token that the servers had before the restore, or the zero Secret. A snapshot of an
 // earlier release does not record it. All servers have the same token, so one answer is enough.
-func (f *founder) findSavedAgentToken(ctx context.Context) (k3s.Secret, error) {
+func (f *clusterInitializer) findSavedAgentToken(ctx context.Context) (k3s.Secret, error) {
 	r := f.run
 	var failure error
 	answered := false
@@ -73,7 +73,7 @@ func (f *founder) findSavedAgentToken(ctx context.Context) (k3s.Secret, error) {
 		}
 
 		server := fleet.Server{Record: f.guests.get(g.Name), AgentAddress: r.fleet.AddressOf(g.Host.Name)}
-		token, err := r.fleet.Credentials(ctx, r.sp, server, agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN)
+		token, err := r.fleet.ReadCredentials(ctx, r.sp, server, agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN)
 		switch {
 		case err != nil:
 			failure = errdefs.Unknownf("the saved agent token of %s cannot be read: %v", g.Name, err)

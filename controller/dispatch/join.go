@@ -58,7 +58,7 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 			continue
 		}
 		host := j.run.state.Hosts[rec.Host]
-		vanished := fleet.Answers(host) && fleet.VMOf(host, rec) == nil
+		vanished := fleet.IsReachable(host) && fleet.VMOf(host, rec) == nil
 		if vanished || j.run.StepOf(name, homelabv1.Action_ACTION_LEAVE) != nil {
 			addresses = slices.DeleteFunc(addresses, func(a string) bool { return slices.Contains(rec.Addresses, a) })
 		}
@@ -69,7 +69,7 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 // fillServer adds a server of the recorded cluster, and its token.
 func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	secrets, server, err := j.tokens.readFor(ctx, s.GetGuest())
-	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.optionalFor(s.GetGuest()) {
+	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.isOptionalFor(s.GetGuest()) {
 		return nil // the other servers may be waiting for this node
 	}
 	if err != nil {
@@ -103,8 +103,8 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 func (j *joiner) fillRejoinCheck(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
 	sp := j.run.sp
 	g := sp.Guests[s.GetGuest()]
-	memberHere := g != nil && g.IsK3sNode() && g.Host == s.GetHost()
-	if j.run.Recreates(s.GetGuest()) && sp.K3s != nil && memberHere {
+	isNodeHere := g != nil && g.IsK3sNode() && g.Host == s.GetHost()
+	if j.run.Recreates(s.GetGuest()) && sp.K3s != nil && isNodeHere {
 		req.K3S, err = fleet.K3sWant(sp, g, nil)
 		req.Reinstalls = true
 	}

@@ -56,13 +56,13 @@ func (l *Learners) hasStale(guest string) bool {
 	r := l.run
 	rec := l.guests.get(guest)
 	g := rec.AsCreated(r.sp.Guests[guest])
-	member := r.cluster.Member(g.NodeName(), fleet.Addresses(r.sp, g, rec))
+	member := r.cluster.EtcdMember(g.NodeName(), fleet.Addresses(r.sp, g, rec))
 	startedVoter := !member.GetLearner() && member.GetName() != ""
 	if member == nil || startedVoter {
 		return false
 	}
-	look := fleet.Observed(r.sp, r.state).Hosts[rec.Host].Looked[guest]
-	return l.progress.created.get(guest) || look.GetK3S().GetServerActive().GetTruth() == homelabv1.Truth_TRUTH_NO
+	probe := fleet.Observed(r.sp, r.state).Hosts[rec.Host].Probes[guest]
+	return l.progress.created.get(guest) || probe.GetK3S().GetServerActive().GetTruth() == homelabv1.Truth_TRUTH_NO
 }
 
 // removeLearner has the host of a healthy server remove the guest's learner, or its member that never started. The agent

@@ -23,7 +23,7 @@ type Nodes struct {
 	servers *servers
 }
 
-func (n *Nodes) k3sNode(guest string) *spec.Member {
+func (n *Nodes) k3sNode(guest string) *spec.K3sNode {
 	if g := n.run.sp.Guests[guest]; g != nil {
 		return g.K3s
 	}
@@ -38,7 +38,7 @@ func (n *Nodes) storeNodeSettings(ctx context.Context, req *agentv1.RunRequest, 
 		return nil
 	}
 	node := n.run.assess(w).Cluster.Node(req.GetMember().GetNode())
-	return n.guests.write(ctx, records.NodeRemembered(guest, rec.NextNode(node, n.k3sNode(guest))))
+	return n.guests.write(ctx, records.SaveNodeSettings(guest, rec.NextNodeSettings(node, n.k3sNode(guest))))
 }
 
 // taintsUntilRestored returns the taints with which a guest's Node registers.
@@ -51,7 +51,7 @@ func (n *Nodes) taintsUntilRestored(guest string) []string {
 
 // RestoreSettings completes a successful join: it gives the Node the settings of the old Node, and then makes it schedulable. It
 // returns an unknown error while the cluster does not answer, and ignores other steps.
-func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
+func (n *Nodes) RestoreSettings(ctx context.Context, s *homelabv1.Step) error {
 	if s.GetAction() != homelabv1.Action_ACTION_JOIN {
 		return nil
 	}
@@ -72,12 +72,12 @@ func (n *Nodes) Restore(ctx context.Context, s *homelabv1.Step) error {
 	}
 
 	if rec.NodeLacksSettings(node) {
-		req := restoreRequest(node, rec.NextNode(node, n.k3sNode(guest)))
-		if err := n.servers.runFor(ctx, s, req); err != nil {
+		req := restoreRequest(node, rec.NextNodeSettings(node, n.k3sNode(guest)))
+		if err := n.servers.runForJoin(ctx, s, req); err != nil {
 			return fmt.Errorf("node %s stays unschedulable until its earlier labels and taints are restored: %w", node.GetName(), err)
 		}
 	}
-	return n.guests.write(ctx, records.NodeRemembered(guest, nil))
+	return n.guests.write(ctx, records.SaveNodeSettings(guest, nil))
 }
 
 // restoreRequest returns the step that sets old on a Node. old is nil if the record is lost.

@@ -30,7 +30,7 @@ func (c *clusterRecord) expectRestore(ctx context.Context, server string, snap *
 func (c *clusterRecord) dropUnusedRestore(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !assess.KeepsAgents(c.record) || c.run.assess(c.run.state).InRecreation != nil {
+	if !assess.RestoreKeepsWorkers(c.record) || c.run.assess(c.run.state).InRecreation != nil {
 		return nil
 	}
 	record := proto.CloneOf(c.record)

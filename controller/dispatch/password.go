@@ -24,7 +24,7 @@ func (j *joiner) deleteOldNodePassword(ctx context.Context, join *agentv1.RunReq
 	if err != nil {
 		return err
 	}
-	err = j.servers.runFor(ctx, s, &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_ADMIT}, NodePassword: password})
+	err = j.servers.runForJoin(ctx, s, &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_ADMIT}, NodePassword: password})
 	if errors.Is(err, errdefs.ErrUnsupported) {
 		return nil // older agents delete the password with each leave and restore
 	}

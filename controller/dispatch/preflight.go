@@ -48,9 +48,9 @@ func (p *preflight) checkStep(ctx context.Context, s *homelabv1.Step) (fleet.Sta
 		return fleet.State{}, err
 	}
 
-	allowed := plan.Allowed
+	allowed := plan.RecheckStep
 	if retry {
-		allowed = plan.AllowedAgain
+		allowed = plan.RecheckRetriedStep
 	}
 	want, seen := p.run.plannerInputs(w)
 	if action.Interrupts(s) && !s.GetSafety().GetUrgent() {
@@ -74,12 +74,12 @@ func (p *preflight) checkStep(ctx context.Context, s *homelabv1.Step) (fleet.Sta
 // inspect reads again what depends on the host that goes down, if there is one. The plan's own inspection is from before the steps.
 func (p *preflight) inspect(ctx context.Context) (assess.Inspection, error) {
 	op := p.run.state.Request.Op
-	if !op.Is(assess.OpDrain, assess.OpHostTurn) {
+	if !op.Is(assess.OpDrain, assess.OpHostUpdate) {
 		return assess.Inspection{}, nil
 	}
 
 	found, err := p.run.fleet.Inspect(ctx, fleet.Machines{Hosts: []string{op.Host}})
-	if err == nil && p.run.fleet.InspectionIncomplete(op.Host, found) {
+	if err == nil && p.run.fleet.IsInspectionIncomplete(op.Host, found) {
 		err = errdefs.Unknownf("the host agent of %s did not report what depends on that host", op.Host)
 	}
 	return found, err
@@ -93,7 +93,7 @@ func (p *preflight) checkLoss(s *homelabv1.Step, w fleet.State) error {
 	}
 	moved := p.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH).GetSlots()
 	want, seen := p.run.plannerInputs(w)
-	return RequireYes(plan.LosesAsPlanned(want, seen, destroy, moved, p.run.fleet.Now()))
+	return RequireYes(plan.RecheckLoss(want, seen, destroy, moved, p.run.fleet.Now()))
 }
 
 // mayLeaveTimeout bounds the question to one server, which takes a connection and two queries to etcd.
@@ -130,8 +130,8 @@ func (p *preflight) keepsQuorum(ctx context.Context, guest string, w fleet.State
 	}
 
 	keeps := plan.KeepsQuorum(st, guest)
-	member := st.MemberRef(guest)
-	if !fact.IsYes(keeps) || member.GetEtcdId() == "" {
+	nodeRef := st.MemberRef(guest)
+	if !fact.IsYes(keeps) || nodeRef.GetEtcdId() == "" {
 		return keeps
 	}
 
@@ -139,7 +139,7 @@ func (p *preflight) keepsQuorum(ctx context.Context, guest string, w fleet.State
 		if name == guest {
 			continue
 		}
-		allowed, err := p.askMayLeave(ctx, w.Guests[name], member)
+		allowed, err := p.askMayLeave(ctx, w.Guests[name], nodeRef)
 		switch {
 		case rpc.IsUnknownCall(err):
 		case err != nil:
@@ -155,7 +155,7 @@ func (p *preflight) keepsQuorum(ctx context.Context, guest string, w fleet.State
 	return keeps
 }
 
-func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, member *homelabv1.MemberRef) (*homelabv1.Fact, error) {
+func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, nodeRef *homelabv1.MemberRef) (*homelabv1.Fact, error) {
 	through, err := p.run.guestWant(server)
 	if err != nil {
 		return nil, err
@@ -166,6 +166,6 @@ func (p *preflight) askMayLeave(ctx context.Context, server records.Guest, membe
 	}
 	ctx, cancel := context.WithTimeout(ctx, mayLeaveTimeout)
 	defer cancel()
-	resp, err := client.MayLeave(ctx, &agentv1.MayLeaveRequest{Through: through, Member: member})
+	resp, err := client.MayLeave(ctx, &agentv1.MayLeaveRequest{Through: through, Member: nodeRef})
 	return resp.GetAllowed(), err
 }

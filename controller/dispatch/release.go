@@ -17,12 +17,12 @@ import (
 // beside the steps of the plan, and a step that installs k3s waits for it. It is no step itself, because its failure
 // need not fail the run: a guest can still download k3s by itself.
 type Release struct {
-	run          *run
-	guests       *guestRecords
-	files        *releaseFiles
-	hosts        map[string]*hostSupply  // by host
-	members      map[string]*guestSupply // by guest: those that install k3s in this run
-	offersImages bool                    // see releaseFiles.offersImages
+	run           *run
+	guests        *guestRecords
+	files         *releaseFiles
+	hosts         map[string]*hostSupply  // by host
+	guestSupplies map[string]*guestSupply // by guest: those that install k3s in this run
+	offersImages  bool                    // see releaseFiles.offersImages
 
 	begun   sync.Once
 	cancel  context.CancelFunc
@@ -49,7 +49,7 @@ type guestSupply struct {
 }
 
 func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
-	rel := &Release{run: r, guests: guests, files: files, hosts: map[string]*hostSupply{}, members: map[string]*guestSupply{}, cancel: func() {}}
+	rel := &Release{run: r, guests: guests, files: files, hosts: map[string]*hostSupply{}, guestSupplies: map[string]*guestSupply{}, cancel: func() {}}
 	if !files.isAnyWanted() {
 		return rel
 	}
@@ -77,7 +77,7 @@ func newRelease(r *run, guests *guestRecords, files *releaseFiles) *Release {
 		if isJoinStep(s) && has(homelabv1.Action_ACTION_BOOT) {
 			g.staged = make(chan struct{})
 		}
-		rel.members[s.GetGuest()] = g
+		rel.guestSupplies[s.GetGuest()] = g
 	}
 	return rel
 }
@@ -101,7 +101,7 @@ func (r *Release) startOnce(ctx context.Context) {
 		for _, h := range r.hosts {
 			r.working.Go(func() { r.supplyHost(ctx, h) })
 		}
-		for name, g := range r.members {
+		for name, g := range r.guestSupplies {
 			if g.staged != nil {
 				r.working.Go(func() { r.supplyGuest(ctx, name, g) })
 			}
@@ -124,7 +124,7 @@ func (r *Release) waitForFiles(ctx context.Context, s *homelabv1.Step) (*homelab
 	}
 
 	r.startOnce(ctx)
-	g := r.members[s.GetGuest()]
+	g := r.guestSupplies[s.GetGuest()]
 	needs := []homelabv1.Action{homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_SAVE}
 	needsRelease := isJoinStep(s) || slices.Contains(needs, s.GetAction())
 	if g == nil || !needsRelease {
@@ -133,7 +133,7 @@ func (r *Release) waitForFiles(ctx context.Context, s *homelabv1.Step) (*homelab
 
 	done := g.host.done
 	if isJoinStep(s) && g.staged != nil {
-		r.noteBooted(s.GetGuest()) // in case its boot comes later in the plan
+		r.markBooted(s.GetGuest()) // in case its boot comes later in the plan
 		done = g.staged
 	}
 
@@ -149,9 +149,9 @@ func (r *Release) waitForFiles(ctx context.Context, s *homelabv1.Step) (*homelab
 	}
 }
 
-// noteBooted lets the copy into a guest begin.
-func (r *Release) noteBooted(guest string) {
-	if g := r.members[guest]; g != nil {
+// markBooted lets the copy into a guest begin.
+func (r *Release) markBooted(guest string) {
+	if g := r.guestSupplies[guest]; g != nil {
 		g.once.Do(func() { close(g.booted) })
 	}
 }
@@ -163,7 +163,7 @@ func (r *Release) supplyHost(ctx context.Context, h *hostSupply) {
 	emit := r.eventForwarder(h, func(s *homelabv1.Step) bool { return s.GetHost() == h.name })
 
 	binary, binaryErr := r.files.fetchFile(ctx, h.name, binaryFile, emit)
-	if errors.As(binaryErr, new(wrongChecksum)) {
+	if errors.As(binaryErr, new(checksumMismatchError)) {
 		h.err = errdefs.Errorf(errdefs.ErrRefused, "k3s %s does not match its published checksum, so no guest gets it: %v\n%s", version, binaryErr, sourceHint)
 		return
 	}

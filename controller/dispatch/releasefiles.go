@@ -40,15 +40,15 @@ type releaseFiles struct {
 	fetches       *Fetches
 	poll, timeout time.Duration // as Config.Poll and Config.HostTimeout
 
-	mu     sync.Mutex
-	begun  map[string]func() (*transfer, error) // by the file's name
-	wrongs lockedMap[string]                    // by the file's name: how the source's file differs from its checksum
+	mu         sync.Mutex
+	transfers  map[string]func() (*transfer, error) // by the file's name
+	mismatches lockedMap[string]                    // by the file's name: how the source's file differs from its checksum
 }
 
-// wrongChecksum means that the source has a file that differs from its published checksum.
-type wrongChecksum string
+// checksumMismatchError means that the source has a file that differs from its published checksum.
+type checksumMismatchError string
 
-func (e wrongChecksum) Error() string { return string(e) }
+func (e checksumMismatchError) Error() string { return string(e) }
 
 // isAnyWanted reports whether the Spec takes any file from a release.
 func (f *releaseFiles) isAnyWanted() bool {
@@ -128,11 +128,11 @@ func (f *releaseFiles) fetchFile(ctx context.Context, host string, file releaseF
 	for attempts := 1; ; attempts++ {
 		digest, err := f.fetchOnce(ctx, t, req, emit)
 		temporary := errors.Is(err, errdefs.ErrUnavailable) || errors.Is(err, errdefs.ErrBusy)
-		switch wrong, found := f.wrongs.lookup(src.Name); {
+		switch wrong, found := f.mismatches.lookup(src.Name); {
 		case err == nil:
 			return digest, nil
 		case found:
-			return "", wrongChecksum(wrong)
+			return "", checksumMismatchError(wrong)
 		case t.isSourceFaulty() || !temporary:
 			return "", err
 		case attempts >= stepAttempts && !f.fetches.isProgressing(req.GetStep()), !f.awaitHost(ctx, t, host):
@@ -157,16 +157,16 @@ func (f *releaseFiles) fetchOnce(ctx context.Context, t *transfer, req *agentv1.
 
 	result, err := f.sendRequest(ctx, req, func(e *homelabv1.Event) {
 		if e.GetImageFault() != "" {
-			f.wrongs.set(name, e.GetImageFault())
+			f.mismatches.set(name, e.GetImageFault())
 		}
-		f.fetches.NoteEvent(e)
+		f.fetches.RecordEvent(e)
 		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS {
 			e.Text = "fetching " + name + ": " + e.GetText()
 		}
 		emit(e)
 	})
 	if err != nil {
-		f.fetches.AttemptFailed(ctx, req.GetStep(), err)
+		f.fetches.RecordFailedAttempt(ctx, req.GetStep(), err)
 		return "", err
 	}
 
@@ -192,10 +192,10 @@ func (f *releaseFiles) awaitHost(ctx context.Context, t *transfer, host string) 
 // transferOf returns the transfer of a file, and begins it for the first host that asks.
 func (f *releaseFiles) transferOf(ctx context.Context, src *spec.Image, key string) (*transfer, error) {
 	f.mu.Lock()
-	if f.begun[src.Name] == nil {
-		f.begun[src.Name] = sync.OnceValues(func() (*transfer, error) { return f.newTransfer(ctx, src, key) })
+	if f.transfers[src.Name] == nil {
+		f.transfers[src.Name] = sync.OnceValues(func() (*transfer, error) { return f.newTransfer(ctx, src, key) })
 	}
-	get := f.begun[src.Name]
+	get := f.transfers[src.Name]
 	f.mu.Unlock()
 	return get()
 }
@@ -205,7 +205,7 @@ func (f *releaseFiles) newTransfer(ctx context.Context, src *spec.Image, key str
 	var digest records.Image
 	var answering, whole []string
 	for _, host := range f.run.sp.HostNames() {
-		if !fleet.Answers(f.run.state.Hosts[host]) || f.cacheOf(host) == nil {
+		if !fleet.IsReachable(f.run.state.Hosts[host]) || f.cacheOf(host) == nil {
 			continue
 		}
 		answering = append(answering, host)
@@ -230,8 +230,8 @@ func (f *releaseFiles) newTransfer(ctx context.Context, src *spec.Image, key str
 	return f.fetches.transfers.getOrCreate(key, func() *transfer { return t }), nil
 }
 
-// resolvers is the most hosts that read a release's checksums at once.
-const resolvers = 8
+// maxResolvers is the most hosts that read a release's checksums at once.
+const maxResolvers = 8
 
 // resolveDigest returns a file's digest from the first host that can read the checksums. The hosts try at once, so that
 // hosts without internet delay their guests by one timeout, and not by one each.
@@ -243,7 +243,7 @@ func (f *releaseFiles) resolveDigest(ctx context.Context, hosts []string, src *s
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	hosts = hosts[:min(len(hosts), resolvers)]
+	hosts = hosts[:min(len(hosts), maxResolvers)]
 	answers := make(chan answer, len(hosts))
 	for _, host := range hosts {
 		go func() {

@@ -46,7 +46,7 @@ func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agen
 		return req, err
 	case action.VM, action.Cluster, action.Etcd:
 	}
-	if records.RenamesHolder(s) {
+	if records.RenamesPlaceholder(s) {
 		return req, d.disks.fillRename(s, req)
 	}
 
@@ -123,17 +123,17 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		if action.VariantOf(s).Renames() {
 			rec.Name = s.GetWas()
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
-		} else if generation, ok := d.run.OlderCopy(s); ok {
+		} else if generation, ok := d.run.OlderCopyGeneration(s); ok {
 			rec.Generation = generation
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
 		}
 	case homelabv1.Action_ACTION_MIGRATE:
 		req.Destination, err = migrationDestination(d.run, s)
 	case homelabv1.Action_ACTION_INIT:
-		err = d.founder.fillInit(ctx, s, req)
+		err = d.initializer.fillInit(ctx, s, req)
 	case homelabv1.Action_ACTION_RESTORE:
 		req.KeepsPasswords = true
-		err = d.founder.fillRestore(ctx, s, req)
+		err = d.initializer.fillRestore(ctx, s, req)
 	case homelabv1.Action_ACTION_JOIN:
 		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
 		err = d.joiner.fillRequest(ctx, s, req)
@@ -169,7 +169,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		err = errors.Join(
 			d.images.fillNextGeneration(s, rec, req.GetWant()),
 			d.joiner.fillRejoinCheck(s, req),
-			tryNewHost(ctx, d.run, s, req.GetWant().GetIdentity()),
+			checkNewHostStorages(ctx, d.run, s, req.GetWant().GetIdentity()),
 		)
 	case homelabv1.Action_ACTION_ROLLBACK:
 		// Named lets the agent also free the leftovers of a VM that a person removed.

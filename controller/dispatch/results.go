@@ -37,21 +37,21 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 
 	guest := s.GetGuest()
 	old := rs.guests.get(guest)
-	rs.noteProgress(s, l, old)
+	rs.recordProgress(s, l, old)
 	if s.GetAction() == homelabv1.Action_ACTION_BOOT {
-		defer rs.release.noteBooted(guest) // the copy needs the addresses and host keys that are stored below
+		defer rs.release.markBooted(guest) // the copy needs the addresses and host keys that are stored below
 	}
 
 	result := records.Result{Now: rs.run.fleet.Now(), Learned: l, Started: rs.progress.started.get(guest), Withheld: rs.manifests.withheld.get(guest)}
-	changes := rs.run.Succeeded(s, rs.guests.lookup, result)
+	changes := rs.run.RecordStepSuccess(s, rs.guests.lookup, result)
 	if err := rs.guests.write(ctx, changes...); err != nil || !isJoinStep(s) {
 		return err
 	}
-	return rs.noteJoinedNode(ctx, guest, l, old)
+	return rs.recordJoinedNode(ctx, guest, l, old)
 }
 
 // recordProgress records what the later steps of the run must know of a step. old is the guest's record before the step's result.
-func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old records.Guest) {
+func (rs *Results) recordProgress(s *homelabv1.Step, l *agentv1.Learned, old records.Guest) {
 	switch guest := s.GetGuest(); s.GetAction() {
 	case homelabv1.Action_ACTION_TAKEOVER:
 		rs.progress.soaked.set(guest, l.GetSoaked())
@@ -74,8 +74,8 @@ func (rs *Results) noteProgress(s *homelabv1.Step, l *agentv1.Learned, old recor
 	}
 }
 
-// noteJoinedNode lets other guests join through a guest that has joined. old is its record before that.
-func (rs *Results) noteJoinedNode(ctx context.Context, guest string, l *agentv1.Learned, old records.Guest) (err error) {
+// recordJoinedNode lets other guests join through a guest that has joined. old is its record before that.
+func (rs *Results) recordJoinedNode(ctx context.Context, guest string, l *agentv1.Learned, old records.Guest) (err error) {
 	// A node that only restarted may report the CA from before a rotation.
 	restarted := old.Lifecycle().InCluster() && !rs.progress.created.get(guest) && rs.cluster.get().GetCaHash() != ""
 	if !restarted {
@@ -88,7 +88,7 @@ func (rs *Results) noteJoinedNode(ctx context.Context, guest string, l *agentv1.
 
 // RecordFailure stores why a start or verify commands have failed. Other steps are ignored.
 func (rs *Results) RecordFailure(ctx context.Context, s *homelabv1.Step, err error) error {
-	return rs.guests.write(ctx, records.Failed(s, err.Error())...)
+	return rs.guests.write(ctx, records.RecordStepFailure(s, err.Error())...)
 }
 
 // RecordAttempt stores an attempt to repair a guest, whether or not it succeeded. An attempt that never reached the
@@ -99,5 +99,5 @@ func (rs *Results) RecordAttempt(ctx context.Context, s *homelabv1.Step, err err
 			return nil
 		}
 	}
-	return rs.guests.write(ctx, records.Attempted(s, rs.run.fleet.Now())...)
+	return rs.guests.write(ctx, records.RecordRepairAttempt(s, rs.run.fleet.Now())...)
 }

@@ -39,11 +39,11 @@ func (sv *servers) healthyExcept(except string) []fleet.Server {
 // run started may have restored the quorum.
 func (sv *servers) refresh(ctx context.Context) {
 	r := sv.run
-	stored, err := r.fleet.Stored(ctx, r.sp)
+	stored, err := r.fleet.ReadRecords(ctx, r.sp)
 	if err != nil {
 		return // the caller retries
 	}
-	names := r.fleet.HealthyServerNames(r.sp, r.fleet.Survey(ctx, r.sp, stored, nil, false))
+	names := r.fleet.HealthyServerNames(r.sp, r.fleet.ObserveWithRecords(ctx, r.sp, stored, nil, false))
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	sv.recovered = names

@@ -11,12 +11,12 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// runFor has a healthy server do a part of a guest's join. It completes req, and tries the servers in turn. It returns an
+// runForJoin has a healthy server do a part of a guest's join. It completes req, and tries the servers in turn. It returns an
 // unknown error if none answers, and ErrUnsupported if all their agents are too old.
-func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
+func (sv *servers) runForJoin(ctx context.Context, join *homelabv1.Step, req *agentv1.RunRequest) error {
 	var last error
 	for _, server := range sv.healthyExcept("") {
-		err := sv.runThrough(ctx, server, join, req, sv.run.emit)
+		err := sv.runThroughServer(ctx, server, join, req, sv.run.emit)
 		switch {
 		case errors.Is(err, errdefs.ErrUnavailable), errors.Is(err, errdefs.ErrBusy):
 			last = errdefs.Unknownf("%v", err)
@@ -34,7 +34,7 @@ func (sv *servers) runFor(ctx context.Context, join *homelabv1.Step, req *agentv
 	return last
 }
 
-func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) error {
+func (sv *servers) runThroughServer(ctx context.Context, server fleet.Server, join *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) error {
 	r := sv.run
 	client, err := r.fleet.Agents.Client(server.Record.Host, server.AgentAddress)
 	if err != nil {
@@ -57,7 +57,7 @@ func (sv *servers) runThrough(ctx context.Context, server fleet.Server, join *ho
 	req.Step.Host = server.Record.Host
 	req.Step.Through = server.Guest
 
-	ctx, cancel := context.WithTimeout(ctx, action.Deadline(req)+action.Slack)
+	ctx, cancel := context.WithTimeout(ctx, action.StepTimeout(req)+action.TimeoutMargin)
 	defer cancel()
 	_, err = fleet.RunStep(ctx, client, req, func(e *homelabv1.Event) {
 		e.Step = join.GetId() // the plan has no other step for it

@@ -39,7 +39,7 @@ type snapshots struct {
 // fillRequest describes the new snapshot of a step, and says how many of its cluster the host keeps.
 func (sn *snapshots) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	r := sn.run
-	id, err := sn.cluster.fixID(ctx)
+	id, err := sn.cluster.pinID(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (sn *snapshots) fillRequest(ctx context.Context, s *homelabv1.Step, req *ag
 	}
 
 	req.Snapshot = snap
-	req.KeepSnapshots = sn.keepOn(ctx, s.GetHost())
+	req.KeepSnapshots = sn.retentionOn(ctx, s.GetHost())
 	return nil
 }
 
@@ -83,7 +83,7 @@ func (sn *snapshots) notePreUpgradeSnapshot(ctx context.Context, s *homelabv1.St
 	var newest *homelabv1.Snapshot
 	var mu sync.Mutex
 	// A host that does not answer is ignored, because another host has a copy.
-	sn.run.fleet.AskAll(ctx, sn.run.state.Hosts, func(ctx context.Context, host string, _ agentv1.AgentServiceClient) error {
+	sn.run.fleet.QueryHosts(ctx, sn.run.state.Hosts, func(ctx context.Context, host string, _ agentv1.AgentServiceClient) error {
 		has, err := sn.listOn(ctx, host)
 
 		mu.Lock()
@@ -114,20 +114,22 @@ func (sn *snapshots) listOn(ctx context.Context, host string) (*agentv1.ListSnap
 	return client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{})
 }
 
-// keepOn returns how many snapshots a host keeps. An older agent counts those of all clusters together, so it may delete
+// retentionOn returns how many snapshots a host keeps. An older agent counts those of all clusters together, so it may delete
 // only while all that it has are of this cluster.
-func (sn *snapshots) keepOn(ctx context.Context, host string) int32 {
+func (sn *snapshots) retentionOn(ctx context.Context, host string) int32 {
 	r := sn.run
 	record := sn.cluster.get()
 	if r.state.Request.Op.Is(assess.OpRestore) || record.GetRestoring() != "" || r.continuesUpgrade() {
 		return keepAll // the oldest snapshot may be the one to restore
 	}
-	if r.state.Recovered() {
+	if r.state.IsRecovered() {
 		return keepAll
 	}
 
 	has, err := sn.listOn(ctx, host)
-	atRisk := func(snap *homelabv1.Snapshot) bool { return !snap.GetNamed() && !snapshot.IsOf(snap, r.sp, record) }
+	atRisk := func(snap *homelabv1.Snapshot) bool {
+		return !snap.GetNamed() && !snapshot.BelongsToCluster(snap, r.sp, record)
+	}
 	switch {
 	case err != nil:
 		return keepAll
@@ -141,9 +143,9 @@ func (sn *snapshots) keepOn(ctx context.Context, host string) int32 {
 	return int32(r.sp.K3s.Snapshots.Keep)
 }
 
-// fixID returns the id of the cluster in its snapshots, and stores it, so that it outlasts a new CA. It returns "" if the
+// pinID returns the id of the cluster in its snapshots, and stores it, so that it outlasts a new CA. It returns "" if the
 // cluster is not known yet.
-func (c *clusterRecord) fixID(ctx context.Context) (string, error) {
+func (c *clusterRecord) pinID(ctx context.Context) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.record.GetId() != "" || c.record.GetCaHash() == "" {
@@ -191,7 +193,7 @@ func (sn *snapshots) copyAndRecordSnapshot(ctx context.Context, s *homelabv1.Ste
 	err := errdefs.Errorf(errdefs.ErrUnavailable, "no other host is reachable")
 	text := ""
 	for _, host := range r.sp.HostNames() {
-		if host == s.GetHost() || !r.sp.Hosts[host].Enabled || !fleet.Answers(r.state.Hosts[host]) {
+		if host == s.GetHost() || !r.sp.Hosts[host].Enabled || !fleet.IsReachable(r.state.Hosts[host]) {
 			continue
 		}
 		if err = sn.copyTo(ctx, s, snap, host); err == nil {
@@ -202,7 +204,7 @@ func (sn *snapshots) copyAndRecordSnapshot(ctx context.Context, s *homelabv1.Ste
 		err = fmt.Errorf("%s: %w", host, err)
 	}
 	if err != nil && len(r.sp.HostNames()) > 1 {
-		taken.Failed = "no second host has a copy: " + remediation.TextOf(err).Fact()
+		taken.Failed = "no second host has a copy: " + remediation.TextOf(err).WithoutFixes()
 		text = taken.Failed
 	}
 
@@ -231,13 +233,13 @@ func (sn *snapshots) copyTo(ctx context.Context, s *homelabv1.Step, snap *homela
 	if req.Through, err = r.guestWant(sn.guests.get(s.GetThrough())); err != nil {
 		return err
 	}
-	req.KeepSnapshots = sn.keepOn(ctx, host)
+	req.KeepSnapshots = sn.retentionOn(ctx, host)
 
 	client, err := r.agentClient(host)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, action.Deadline(req))
+	ctx, cancel := context.WithTimeout(ctx, action.StepTimeout(req))
 	defer cancel()
 	_, err = fleet.RunStep(ctx, client, req, r.emit)
 	return err

@@ -22,8 +22,8 @@ func (r *run) fillStop(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 		return
 	}
 
-	wasMute := isMute(r.VM(s), r.state.Hosts[s.GetHost()].Looks[s.GetGuest()])
-	if !wasMute || !isMute(vm, host.Looks[s.GetGuest()]) {
+	wasMute := isUnresponsive(r.VM(s), r.state.Hosts[s.GetHost()].Probes[s.GetGuest()])
+	if !wasMute || !isUnresponsive(vm, host.Probes[s.GetGuest()]) {
 		return
 	}
 
@@ -31,31 +31,31 @@ func (r *run) fillStop(s *homelabv1.Step, w fleet.State, req *agentv1.RunRequest
 	if g := r.fleet.Assess(r.sp, r.state).Guest(s.GetGuest()); g != nil {
 		condition = g.Condition
 	}
-	req.Force = forcesStop(r.state.Request.Op, condition, r.keepsDisks(s.GetGuest()))
+	req.Force = forcesStop(r.state.Request.Op, condition, r.retainsDisks(s.GetGuest()))
 }
 
 // isUnresponsive reports whether a VM that was not off has answered neither through its QEMU guest agent nor through SSH.
 // probe may be nil.
-func isMute(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
+func isUnresponsive(vm *homelabv1.VirtualMachine, probe *homelabv1.GuestLook) bool {
 	if vm == nil || vm.GetPower() == homelabv1.Power_POWER_STOPPED { // the run may start it first
 		return false
 	}
-	if look == nil && vm.GetPower() == homelabv1.Power_POWER_RUNNING { // the VM was not probed
+	if probe == nil && vm.GetPower() == homelabv1.Power_POWER_RUNNING { // the VM was not probed
 		return false
 	}
-	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(look.GetGuestAgent()) && !fact.IsYes(look.GetSsh())
+	return !fact.IsYes(vm.GetGuestAgent()) && !fact.IsYes(probe.GetGuestAgent()) && !fact.IsYes(probe.GetSsh())
 }
 
 // forcesStop reports whether an unresponsive VM is powered off without a shutdown. That happens if none of its disks is
 // retained, or to repair the VM once its fault has lasted long enough to be proven.
-func forcesStop(op *assess.Operation, c assess.Condition, keepsDisks bool) bool {
+func forcesStop(op *assess.Operation, c assess.Condition, retainsDisks bool) bool {
 	repairs := op == nil || op.Is(assess.OpRestart, assess.OpRecreate, assess.OpUndo, assess.OpRestore, assess.OpForgetCluster)
 	hangs := c.Health == assess.Unhealthy && c.Due
-	return !keepsDisks || (repairs && hangs)
+	return !retainsDisks || (repairs && hangs)
 }
 
-// keepsDisks reports whether any disk of a guest is left after the run.
-func (r *run) keepsDisks(guest string) bool {
+// retainsDisks reports whether any disk of a guest is left after the run.
+func (r *run) retainsDisks(guest string) bool {
 	destroy := r.StepOf(guest, homelabv1.Action_ACTION_DESTROY)
 	return destroy == nil || action.VariantOf(destroy).OnRetainedDisk() || r.StepOf(guest, homelabv1.Action_ACTION_DETACH) != nil
 }
@@ -63,7 +63,7 @@ func (r *run) keepsDisks(guest string) bool {
 // vipToHandOver returns the virtual IP if a step interrupts the server that has it, and the other servers keep the cluster running.
 // Otherwise it returns "".
 func (r *run) vipToHandOver(s *homelabv1.Step, w fleet.State) string {
-	hasVIP := w.Hosts[s.GetHost()].Looks[s.GetGuest()].GetK3S().GetHoldsVip()
+	hasVIP := w.Hosts[s.GetHost()].Probes[s.GetGuest()].GetK3S().GetHoldsVip()
 	stopsCluster := s.GetPausesCluster() || r.state.Request.Op.Is(assess.OpDestroy, assess.OpRestore)
 	if !hasVIP || !action.Interrupts(s) || stopsCluster || r.assess(w).Cluster.Tally().Spare() < 1 {
 		return ""

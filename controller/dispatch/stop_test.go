@@ -8,22 +8,22 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 )
 
-func TestVMIsUnresponsiveOnlyIfItWasAskedInVain(t *testing.T) {
+func TestVMIsUnresponsiveOnlyAfterFailedProbe(t *testing.T) {
 	const running, stopped = homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_STOPPED
-	silent := &homelabv1.GuestLook{Ssh: fact.No("")}
+	unresponsive := &homelabv1.GuestLook{Ssh: fact.No("")}
 	for name, c := range map[string]struct {
 		vm   *homelabv1.VirtualMachine
 		look *homelabv1.GuestLook
 		want bool
 	}{
-		"nothing answers":         {&homelabv1.VirtualMachine{Power: running}, silent, true},
+		"nothing answers":         {&homelabv1.VirtualMachine{Power: running}, unresponsive, true},
 		"SSH answers":             {&homelabv1.VirtualMachine{Power: running}, &homelabv1.GuestLook{Ssh: fact.Yes("")}, false},
-		"its agent answers":       {&homelabv1.VirtualMachine{Power: running, GuestAgent: fact.Yes("")}, silent, false},
+		"its agent answers":       {&homelabv1.VirtualMachine{Power: running, GuestAgent: fact.Yes("")}, unresponsive, false},
 		"it has left the Spec":    {&homelabv1.VirtualMachine{Power: running}, nil, false},
-		"the run starts it first": {&homelabv1.VirtualMachine{Power: stopped}, silent, false},
+		"the run starts it first": {&homelabv1.VirtualMachine{Power: stopped}, unresponsive, false},
 	} {
-		if got := isMute(c.vm, c.look); got != c.want {
-			t.Errorf("%s: isMute = %t, want %t", name, got, c.want)
+		if got := isUnresponsive(c.vm, c.look); got != c.want {
+			t.Errorf("%s: isUnresponsive = %t, want %t", name, got, c.want)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestUnresponsiveVMWhoseDisksStayIsForcedOffOnlyForRepair(t *testing.T) {
 		"a repair":                    {op: nil, condition: proven, keepsDisks: true, want: true},
 		"a restart of one that hangs": {op: &assess.Operation{Kind: assess.OpRestart}, condition: proven, keepsDisks: true, want: true},
 		"one failed login":            {op: nil, condition: recent, keepsDisks: true, want: false},
-		"the reboot of its host":      {op: &assess.Operation{Kind: assess.OpHostTurn}, condition: proven, keepsDisks: true, want: false},
+		"the reboot of its host":      {op: &assess.Operation{Kind: assess.OpHostUpdate}, condition: proven, keepsDisks: true, want: false},
 		"a stop":                      {op: &assess.Operation{Kind: assess.OpStop}, condition: proven, keepsDisks: true, want: false},
 		"a teardown":                  {op: &assess.Operation{Kind: assess.OpDestroy}, condition: recent, keepsDisks: false, want: true},
 	} {

@@ -30,14 +30,14 @@ func (su *subjects) recordForStep(s *homelabv1.Step, w fleet.State) (records.Gue
 		}
 		return su.recordWithVM(s)
 	case homelabv1.Action_ACTION_ROLLBACK:
-		return su.halfBuilt(s)
+		return su.recordForHalfBuiltVM(s)
 	case homelabv1.Action_ACTION_SNIPPET: // the Spec need not give the step's host the guest's networks
 		return su.recordForClusterStep(s)
 	case homelabv1.Action_ACTION_ADOPT:
 		if s.GetVmid() == 0 || s.GetUuid() == "" {
 			return records.Guest{}, errdefs.Errorf(errdefs.ErrRefused, "a VM without VMID and uuid cannot be adopted, because homelab could not recognise it later")
 		}
-		return su.run.Adopted(s, su.guests.get(s.GetGuest())), nil
+		return su.run.AdoptionRecord(s, su.guests.get(s.GetGuest())), nil
 	default:
 		return su.recordWithVM(s)
 	}
@@ -64,9 +64,9 @@ func (su *subjects) recordWithVM(s *homelabv1.Step) (records.Guest, error) {
 	return rec, nil
 }
 
-// halfBuilt returns the record of an unfinished create. It takes the identity from the intent on the host, because
+// recordForHalfBuiltVM returns the record of an unfinished create. It takes the identity from the intent on the host, because
 // the store may no longer know that attempt.
-func (su *subjects) halfBuilt(s *homelabv1.Step) (records.Guest, error) {
+func (su *subjects) recordForHalfBuiltVM(s *homelabv1.Step) (records.Guest, error) {
 	rec := su.guests.get(s.GetGuest())
 	for _, i := range su.run.state.Hosts[s.GetHost()].Observation.GetIntents() {
 		if id := i.GetIdentity(); id.GetVmid() == s.GetVmid() && id.GetGuest() == s.GetGuest() {

@@ -25,15 +25,15 @@ type tokens struct {
 	servers  *servers
 }
 
-// optionalFor reports whether a guest can start k3s without a token, because it is a node that still has its data.
-func (t *tokens) optionalFor(guest string) bool {
+// isOptionalFor reports whether a guest can start k3s without a token, because it is a node that still has its data.
+func (t *tokens) isOptionalFor(guest string) bool {
 	return t.guests.get(guest).Lifecycle().InCluster() && !t.progress.created.get(guest) && !t.run.Recreates(guest)
 }
 
 // readFor reads the token for a joining guest. The result is unknown while no server answers.
 func (t *tokens) readFor(ctx context.Context, joining string) (fleet.Tokens, fleet.Server, error) {
 	token, server, err := t.read(ctx, joining)
-	if errors.Is(err, errNoServer) && !t.optionalFor(joining) {
+	if errors.Is(err, errNoServer) && !t.isOptionalFor(joining) {
 		t.servers.refresh(ctx)
 		token, server, err = t.read(ctx, joining)
 	}
@@ -57,7 +57,7 @@ func (t *tokens) read(ctx context.Context, joining string) (fleet.Tokens, fleet.
 	}
 
 	if e := r.sp.K3s.Existing; e != nil {
-		resp, err := r.fleet.AskExternal(ctx, r.sp, r.state.Hosts)
+		resp, err := r.fleet.QueryExternalCluster(ctx, r.sp, r.state.Hosts)
 		if err == nil {
 			return fleet.TokensOf(resp), fleet.Server{Address: e.Address}, nil
 		}
@@ -69,7 +69,7 @@ func (t *tokens) read(ctx context.Context, joining string) (fleet.Tokens, fleet.
 // readFrom reads the token from one server, and refuses a token from before a rotation. After k3s token rotate,
 // only the server on which it ran has the token that decrypts the cluster's keys.
 func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, error) {
-	token, err := t.run.fleet.Tokens(ctx, t.run.sp, sv)
+	token, err := t.run.fleet.ReadTokens(ctx, t.run.sp, sv)
 	if err == nil && k3s.TokenOutdated(k3s.TokenID(token.Server), t.run.cluster.TokenID) {
 		return fleet.Tokens{}, errdefs.Errorf(errdefs.ErrUnavailable, "the token is from before k3s token rotate, and no reachable server has the new token; %v",
 			remediation.K3sStatus.See())

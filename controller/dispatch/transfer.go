@@ -32,11 +32,11 @@ type transfer struct {
 	digest       records.Image  // SHA256 and SHA512 are empty while the digest is unknown
 	listed       bool           // the checksum list was read, or the image has none
 	reader       string         // the host that may download from the source, or ""
-	promised     time.Time      // when the reader was chosen in its absence; zero once it has taken the role
+	nominatedAt  time.Time      // when the reader was chosen in its absence; zero once it has taken the role
 	readerLost   bool           // the last reader failed
 	failed       string         // the last host whose download from the source failed
 	order        []string       // the hosts that are receiving the file, the reader first
-	whole        []string       // the hosts that have the whole file
+	complete     []string       // the hosts that have the whole file
 	copyFailures map[string]int // by host: failed attempts to copy from the hosts that have the whole file
 	fault        error          // why the source cannot deliver the file
 	mostBytes    int64          // the most bytes that a reader had when it failed
@@ -45,8 +45,8 @@ type transfer struct {
 	changed      chan struct{}  // closed and replaced on every change
 }
 
-// promiseTimeout is how long the transfer waits for a chosen reader to take the role.
-const promiseTimeout = 20 * time.Second
+// nominationTimeout is how long the transfer waits for a chosen reader to take the role.
+const nominationTimeout = 20 * time.Second
 
 // role tells one host where to get the file.
 type role struct {
@@ -56,9 +56,9 @@ type role struct {
 }
 
 // newTransfer returns a transfer. complete names the hosts that have the file already.
-func newTransfer(image *spec.Image, digest records.Image, whole []string) *transfer {
+func newTransfer(image *spec.Image, digest records.Image, complete []string) *transfer {
 	return &transfer{
-		image: image, digest: digest, listed: image.Checksums == "", whole: whole,
+		image: image, digest: digest, listed: image.Checksums == "", complete: complete,
 		copyFailures: make(map[string]int), changed: make(chan struct{}), now: time.Now,
 	}
 }
@@ -92,7 +92,7 @@ func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, 
 			if listed {
 				return role{wan: true}, nil
 			}
-			if err := t.readList(ctx, host, list); err != nil {
+			if err := t.readChecksumList(ctx, host, list); err != nil {
 				return role{}, err
 			}
 			continue
@@ -110,8 +110,8 @@ func (t *transfer) join(ctx context.Context, host string, over <-chan struct{}, 
 	}
 }
 
-// readList finds the digest in the image's list of checksums.
-func (t *transfer) readList(ctx context.Context, host string, list func(context.Context) (records.Image, error)) error {
+// readChecksumList finds the digest in the image's list of checksums.
+func (t *transfer) readChecksumList(ctx context.Context, host string, list func(context.Context) (records.Image, error)) error {
 	digest, err := list(ctx)
 
 	t.mu.Lock()
@@ -150,20 +150,20 @@ func (t *transfer) assignRole(ctx context.Context, host string) role {
 	if !slices.Contains(t.order, host) {
 		t.order = append(t.order, host)
 	}
-	promisedToOther := t.reader != "" && t.reader != host && !t.promised.IsZero()
-	if promisedToOther && t.now().Sub(t.promised) > promiseTimeout {
+	promisedToOther := t.reader != "" && t.reader != host && !t.nominatedAt.IsZero()
+	if promisedToOther && t.now().Sub(t.nominatedAt) > nominationTimeout {
 		t.reader = ""
 	}
 
 	if t.reader == "" && !t.peersOnly && t.needsReader(host) {
 		t.reader = host
-		t.promised = time.Time{}
+		t.nominatedAt = time.Time{}
 		if next := hostWithMostData(t.order, received); next != "" && received[next] > received[host] {
 			t.reader = next
-			t.promised = t.now()
+			t.nominatedAt = t.now()
 		} else if next := t.replacementReader(host, received); next != "" {
 			t.reader = next
-			t.promised = t.now()
+			t.nominatedAt = t.now()
 		}
 		t.readerLost = false
 		others := without(t.order, t.reader)
@@ -172,7 +172,7 @@ func (t *transfer) assignRole(ctx context.Context, host string) role {
 	}
 
 	if t.reader == host {
-		t.promised = time.Time{}
+		t.nominatedAt = time.Time{}
 	}
 	return role{peers: t.peers(host), wan: t.reader == host, digest: t.digest}
 }
@@ -183,7 +183,7 @@ func (t *transfer) needsReader(host string) bool {
 	if t.image.Template != 0 {
 		return false // the plan names the host that copies it
 	}
-	others := without(t.whole, host)
+	others := without(t.complete, host)
 	return len(others) == 0 || t.copyFailures[host] > 1
 }
 
@@ -229,31 +229,31 @@ func hostWithMostData(order []string, received map[string]int64) string {
 // host starts with another. Next is the host's parent in a binary tree over order, so that no host sends to all.
 // The other earlier hosts come last.
 func (t *transfer) peers(host string) []string {
-	whole := without(t.whole, host)
+	complete := without(t.complete, host)
 	place := slices.Index(t.order, host)
-	if n := len(whole); n > 1 {
+	if n := len(complete); n > 1 {
 		from := place % n
-		whole = append(slices.Clone(whole[from:]), whole[:from]...)
+		complete = append(slices.Clone(complete[from:]), complete[:from]...)
 	}
 	if t.reader == host || place <= 0 {
-		return whole
+		return complete
 	}
 	before := slices.Clone(t.order[:place])
 	parent := before[(place-1)/2]
 	before = append([]string{parent}, without(before, parent)...)
-	return append(whole, slices.DeleteFunc(before, func(h string) bool { return slices.Contains(whole, h) })...)
+	return append(complete, slices.DeleteFunc(before, func(h string) bool { return slices.Contains(complete, h) })...)
 }
 
-// attemptFailed records that a host's attempt failed. If the host was downloading from the source, it loses that
+// recordFailedAttempt records that a host's attempt failed. If the host was downloading from the source, it loses that
 // role. A host that was only chosen as the next reader keeps the role, and takes it with its next attempt.
-func (t *transfer) attemptFailed(host string) {
+func (t *transfer) recordFailedAttempt(host string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.reader == host && t.promised.IsZero() {
+	if t.reader == host && t.nominatedAt.IsZero() {
 		t.reader = ""
 		t.readerLost = true
 		t.failed = host
-	} else if t.reader != host && len(t.whole) > 0 {
+	} else if t.reader != host && len(t.complete) > 0 {
 		t.copyFailures[host]++
 	}
 	t.wake()
@@ -267,13 +267,13 @@ const sourceAttempts = 3
 func (t *transfer) isReader(host string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.reader == host && t.promised.IsZero()
+	return t.reader == host && t.nominatedAt.IsZero()
 }
 
-// downloadFailed records that the reader failed after it had received some bytes. A source that repeatedly gets no further is faulty.
+// recordFailedDownload records that the reader failed after it had received some bytes. A source that repeatedly gets no further is faulty.
 // Without this limit, a source that always breaks off would be read forever, and from the start each time if it
 // cannot resume.
-func (t *transfer) downloadFailed(host string, received int64, why error) {
+func (t *transfer) recordFailedDownload(host string, received int64, why error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -325,8 +325,8 @@ func (t *transfer) markComplete(host string, digest records.Image) {
 	defer t.mu.Unlock()
 	t.digest = digest
 	t.order = without(t.order, host)
-	if !slices.Contains(t.whole, host) {
-		t.whole = append(t.whole, host)
+	if !slices.Contains(t.complete, host) {
+		t.complete = append(t.complete, host)
 	}
 	if t.reader == host {
 		t.reader = ""
@@ -335,8 +335,8 @@ func (t *transfer) markComplete(host string, digest records.Image) {
 	t.wake()
 }
 
-// sourceFailed records that the source cannot deliver the file, so that no other host tries.
-func (t *transfer) sourceFailed(host, why string) {
+// markSourceFaulty records that the source cannot deliver the file, so that no other host tries.
+func (t *transfer) markSourceFaulty(host, why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.fault == nil {

@@ -83,12 +83,12 @@ func TestTransferPrefersPeersToTheSource(t *testing.T) {
 		t.Errorf("both begin with %s", first.peers[0])
 	}
 
-	tr.attemptFailed("pve1")
+	tr.recordFailedAttempt("pve1")
 	if mustJoin(t, tr, "pve1").wan {
 		t.Error("one failure is no reason to read the source")
 	}
 
-	tr.attemptFailed("pve1")
+	tr.recordFailedAttempt("pve1")
 	if !mustJoin(t, tr, "pve1").wan {
 		t.Error("nobody gives it, and its source is not asked")
 	}
@@ -105,7 +105,7 @@ func TestTransferResumesOnTheHostWithMostData(t *testing.T) {
 		mustJoin(t, tr, host)
 	}
 
-	tr.attemptFailed("pve1")
+	tr.recordFailedAttempt("pve1")
 	// pve2 notices first, and must not read from the source what pve3 has.
 	wantFirstPeer(t, mustJoin(t, tr, "pve2"), "pve3")
 	reader := mustJoin(t, tr, "pve3")
@@ -129,11 +129,11 @@ func TestTransferReplacesAnAbsentReader(t *testing.T) {
 	for _, host := range []string{"pve1", "pve2", "pve3"} {
 		mustJoin(t, tr, host)
 	}
-	tr.attemptFailed("pve1")
+	tr.recordFailedAttempt("pve1")
 	if mustJoin(t, tr, "pve2").wan {
 		t.Error("pve2 reads")
 	}
-	now = now.Add(promiseTimeout + time.Second)
+	now = now.Add(nominationTimeout + time.Second)
 	tr.removeHost("pve3")
 	if !mustJoin(t, tr, "pve2").wan {
 		t.Error("nobody reads the source")
@@ -186,7 +186,7 @@ func TestTransferWithoutChecksumFailsOverToTheNextHost(t *testing.T) {
 func TestFaultySourceIsAskedOnce(t *testing.T) {
 	tr := newTransfer(&spec.Image{Name: "noble"}, records.Image{}, nil)
 	mustJoin(t, tr, "pve1")
-	tr.sourceFailed("pve1", "it is an HTML page, not an image")
+	tr.markSourceFaulty("pve1", "it is an HTML page, not an image")
 	tr.removeHost("pve1")
 	_, err := tr.join(t.Context(), "pve2", nil, nil)
 	expect.Error(t, err, errdefs.ErrRefused, "HTML page", "pve1")
@@ -263,7 +263,7 @@ func TestAtMostOneHostReadsTheSource(t *testing.T) {
 				}
 				received[host] += rapid.Int64Range(0, 100).Draw(t, "bytes")
 			case 2:
-				tr.attemptFailed(host)
+				tr.recordFailedAttempt(host)
 			case 3:
 				tr.removeHost(host)
 			case 4:
@@ -284,8 +284,8 @@ func TestTransferGivesUpOnAStalledSource(t *testing.T) {
 		if r := mustJoin(t, tr, "pve1"); !r.wan {
 			t.Fatalf("attempt %d: role = %+v, want a download from the source", i, r)
 		}
-		tr.downloadFailed("pve1", received, why)
-		tr.attemptFailed("pve1")
+		tr.recordFailedDownload("pve1", received, why)
+		tr.recordFailedAttempt("pve1")
 	}
 
 	for _, host := range []string{"pve1", "pve2"} {
@@ -302,8 +302,8 @@ func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 	mustJoin(t, tr, "pve1")
 	mustJoin(t, tr, "pve2")
 
-	tr.downloadFailed("pve1", 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
-	tr.attemptFailed("pve1")
+	tr.recordFailedDownload("pve1", 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
+	tr.recordFailedAttempt("pve1")
 	failed := mustJoin(t, tr, "pve1")
 	wantFirstPeer(t, failed, "pve2")
 	if len(failed.peers) != 1 {
@@ -314,7 +314,7 @@ func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 	if tr.isReader("pve2") {
 		t.Error("pve2 has not come for it yet")
 	}
-	tr.attemptFailed("pve2")
+	tr.recordFailedAttempt("pve2")
 	wantReader(t, mustJoin(t, tr, "pve2"))
 	if !tr.isReader("pve2") {
 		t.Error("isReader(pve2) = false after its join, want true")
@@ -322,7 +322,7 @@ func TestFailedReaderIsReplacedByAHostWithAsMuchData(t *testing.T) {
 
 	// A reader that has more data than the others remains the reader.
 	received["pve2"] = 10
-	tr.attemptFailed("pve2")
+	tr.recordFailedAttempt("pve2")
 	wantReader(t, mustJoin(t, tr, "pve2"))
 }
 
@@ -339,8 +339,8 @@ func TestTransferPrefersAReaderThatHasNotFailed(t *testing.T) {
 		if !tr.isReader(host) {
 			t.Fatalf("%s does not read", host)
 		}
-		tr.downloadFailed(host, 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
-		tr.attemptFailed(host)
+		tr.recordFailedDownload(host, 0, errdefs.Errorf(errdefs.ErrUnavailable, "no route to host"))
+		tr.recordFailedAttempt(host)
 		mustJoin(t, tr, host) // and is told to ask the others
 		mustJoin(t, tr, "pve2")
 	}

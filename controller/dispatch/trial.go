@@ -15,9 +15,9 @@ import (
 // trialTimeout is longer than the driver's own timeout, so that the driver's error arrives.
 const trialTimeout = 6 * time.Minute
 
-// tryNewHost has the host on which a guest will be recreated prove that its storages create volumes. On the guest's own
+// checkNewHostStorages has the host on which a guest will be recreated prove that its storages create volumes. On the guest's own
 // host, the save does that.
-func tryNewHost(ctx context.Context, r *run, save *homelabv1.Step, id *homelabv1.Identity) error {
+func checkNewHostStorages(ctx context.Context, r *run, save *homelabv1.Step, id *homelabv1.Identity) error {
 	guest := save.GetGuest()
 	to := r.StepOf(guest, homelabv1.Action_ACTION_CREATE).GetHost()
 	if to == "" || to == save.GetHost() || !r.state.Hosts[to].Observation.GetTriesStorages() {

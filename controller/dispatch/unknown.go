@@ -20,8 +20,8 @@ func RequireYes(allowed *homelabv1.Fact) error {
 
 // unknownIfUnreachable returns a refusal that rests on the state w, or unknown if w lacks an answer that the plan had.
 func (r *run) unknownIfUnreachable(w fleet.State, refusal error) error {
-	if silence := w.SilenceSince(r.state.Hosts); silence != "" {
-		return errdefs.Unknownf("%s\n%v", silence, refusal)
+	if unreachableReason := w.WhyUnreachableSince(r.state.Hosts); unreachableReason != "" {
+		return errdefs.Unknownf("%s\n%v", unreachableReason, refusal)
 	}
 	return refusal
 }

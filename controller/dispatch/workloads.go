@@ -22,12 +22,12 @@ import (
 // Workloads keeps the record of the workloads whose pods a run terminates. Its methods return an unknown error if the pods
 // cannot be read, and ErrUnsupported if the agents are too old to read pods.
 type Workloads struct {
-	run          *run
-	servers      *servers
-	outages      []plan.Outage
-	laterStages  []plan.Stage
-	reached      lockedMap[bool] // by Node
-	least, extra time.Duration
+	run                *run
+	servers            *servers
+	outages            []plan.Outage
+	laterStages        []plan.Stage
+	reached            lockedMap[bool] // by Node
+	minWait, extraWait time.Duration
 
 	mu      sync.Mutex
 	impacts map[string]*homelabv1.Impact // by the first step of an outage
@@ -36,9 +36,9 @@ type Workloads struct {
 // Timeout returns how long the workloads of a step's guest may fail.
 func (ws *Workloads) Timeout(s *homelabv1.Step) time.Duration {
 	if g := ws.run.sp.Guests[s.GetGuest()]; g != nil {
-		return max(g.Timeouts.Verify, ws.least)
+		return max(g.Timeouts.Verify, ws.minWait)
 	}
-	return spec.DefaultVerify
+	return spec.DefaultVerifyTimeout
 }
 
 // NodeOf returns the Node on which the plan terminates the pods of a guest, or "".
@@ -62,13 +62,13 @@ func (ws *Workloads) outageOf(s *homelabv1.Step) plan.Outage {
 }
 
 // LoadMoved returns the stored record of the workloads whose pods were moved.
-func (ws *Workloads) Moved(ctx context.Context) (records.Workloads, error) {
+func (ws *Workloads) LoadMoved(ctx context.Context) (records.Workloads, error) {
 	return ws.run.fleet.Store.Workloads.Get(ctx, ws.run.state.SpecID())
 }
 
 // RecordReadiness stores how Ready the workloads are whose pods a step is about to terminate, so that any later run can wait
 // for them. It does that once for each outage, because the API may go down with the outage's first guest.
-func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.Impact, error) {
+func (ws *Workloads) RecordReadiness(ctx context.Context, s *homelabv1.Step) (*homelabv1.Impact, error) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 
@@ -77,7 +77,7 @@ func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.
 		return impact, nil
 	}
 
-	earlier, err := ws.Moved(ctx)
+	earlier, err := ws.LoadMoved(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.
 	impact := resp.GetImpacts()[0]
 	now := ws.run.fleet.Now()
 	err = ws.change(ctx, func(all records.Workloads) records.Workloads {
-		return all.Observe(earlier, resp.GetStates(), now, records.NotYet).Add(impact.GetWorkloads(), now)
+		return all.Observe(earlier, resp.GetStates(), now, records.NotOverdue).Add(impact.GetWorkloads(), now)
 	})
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (ws *Workloads) Record(ctx context.Context, s *homelabv1.Step) (*homelabv1.
 }
 
 // ReadStates returns how far the given workloads have recovered.
-func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*homelabv1.WorkloadState, error) {
+func (ws *Workloads) ReadStates(ctx context.Context, asked records.Workloads) ([]*homelabv1.WorkloadState, error) {
 	if len(asked) == 0 {
 		return nil, nil
 	}
@@ -108,7 +108,7 @@ func (ws *Workloads) Check(ctx context.Context, asked records.Workloads) ([]*hom
 }
 
 // StoreStates stores the result of ReadStates.
-func (ws *Workloads) Conclude(ctx context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.Overdue) error {
+func (ws *Workloads) StoreStates(ctx context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.OverdueFunc) error {
 	now := ws.run.fleet.Now()
 	return ws.change(ctx, func(all records.Workloads) records.Workloads { return all.Observe(asked, states, now, overdue) })
 }
@@ -132,13 +132,13 @@ func (ws *Workloads) fillRequest(ctx context.Context, s *homelabv1.Step, req *ag
 	if s.GetAction() != homelabv1.Action_ACTION_DRAIN {
 		return nil
 	}
-	req.ExtraTime = durationpb.New(ws.extra)
+	req.ExtraTime = durationpb.New(ws.extraWait)
 	req.Outage = ws.outageOf(s).Message()
 	if !s.GetGuardsWorkloads() {
 		return nil
 	}
-	all, err := ws.Moved(ctx)
-	own, _ := all.Awaited(s.GetNode())
+	all, err := ws.LoadMoved(ctx)
+	own, _ := all.SplitByNode(s.GetNode())
 	req.Workloads = own.Messages()
 	req.PendingNodes = ws.pendingNodes()
 	req.WorkloadTimeout = durationpb.New(ws.Timeout(s))
@@ -146,7 +146,7 @@ func (ws *Workloads) fillRequest(ctx context.Context, s *homelabv1.Step, req *ag
 }
 
 // MarkReached records that the run has reached a step, even if the step turns out to be unneeded.
-func (ws *Workloads) Reach(s *homelabv1.Step) { ws.reached.set(s.GetNode(), true) }
+func (ws *Workloads) MarkReached(s *homelabv1.Step) { ws.reached.set(s.GetNode(), true) }
 
 // pendingNodes returns the Nodes that the request drains later.
 func (ws *Workloads) pendingNodes() []string {
@@ -158,7 +158,7 @@ func (ws *Workloads) pendingNodes() []string {
 }
 
 // FinishDrains cleans up what drains have left in the cluster, if w shows anything. It waits up to timeout for replacement pods.
-func (ws *Workloads) Settle(ctx context.Context, w fleet.State, timeout time.Duration) (err error) {
+func (ws *Workloads) FinishDrains(ctx context.Context, w fleet.State, timeout time.Duration) (err error) {
 	r := ws.run
 	if !w.HasRollingTaint(r.sp) {
 		return nil
@@ -166,7 +166,7 @@ func (ws *Workloads) Settle(ctx context.Context, w fleet.State, timeout time.Dur
 
 	for _, server := range r.fleet.HealthyServers(r.sp, w) {
 		req := &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_SETTLE}, WorkloadTimeout: durationpb.New(timeout)}
-		err = ws.servers.runThrough(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, ws.emitForCluster)
+		err = ws.servers.runThroughServer(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, ws.emitForCluster)
 		if err == nil || errors.Is(err, errdefs.ErrRefused) {
 			break
 		}
@@ -195,6 +195,6 @@ func CheckBudgets(s *homelabv1.Step, impact *homelabv1.Impact) error {
 	if !s.GetKeepsBudgets() || len(closed) == 0 {
 		return nil
 	}
-	kept := workload.BlockedByBudgets(closed)
-	return DrainBlockedError(kept.String() + kept.Advice())
+	blocked := workload.BlockedByBudgets(closed)
+	return DrainBlockedError(blocked.String() + blocked.Advice())
 }

@@ -14,7 +14,7 @@ import (
 func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
 	text := remediation.Textf("%s: %v", action.Describe(s), err)
 	repairFollows := slices.Contains(r.repairs, s.GetGuest())
-	if len(text.Ways) > 0 || repairFollows {
+	if len(text.Fixes) > 0 || repairFollows {
 		return text
 	}
 
@@ -23,7 +23,7 @@ func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
 	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
 		retry = remediation.Manual("then run the same command again")
 	}
-	advise := func(look remediation.Way, first string) remediation.Text {
+	advise := func(look remediation.Fix, first string) remediation.Text {
 		return remediation.Textf("%v\n  %v; %v", text, look, remediation.Manual(first).FollowedBy(retry))
 	}
 
@@ -37,12 +37,12 @@ func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
 	case errdefs.ErrBusy:
 		return advise(remediation.Status.To("to see what is running"), "wait for it to finish")
 	case "":
-		return advise(r.showRun("for the details"), "fix the cause")
+		return advise(r.showRunFix("for the details"), "fix the cause")
 	default:
 		return remediation.Textf("%v\n  %v", text, remediation.Manual("fix the cause").FollowedBy(retry))
 	}
 }
 
-func (r *run) showRun(purpose string) remediation.Way {
+func (r *run) showRunFix(purpose string) remediation.Fix {
 	return remediation.ShowRun.To(purpose, strconv.FormatInt(r.number, 10))
 }

@@ -22,7 +22,9 @@ var errAbandoned = errors.New("cancelled, because the run was interrupted")
 
 // callTimeout is longer than the agent's own deadline, which ends a step with a better message. It only keeps a
 // broken agent from blocking the run.
-func callTimeout(req *agentv1.RunRequest) time.Duration { return action.Deadline(req) + 5*time.Minute }
+func callTimeout(req *agentv1.RunRequest) time.Duration {
+	return action.StepTimeout(req) + 5*time.Minute
+}
 
 // sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts. An
 // unknown result is retried for at least Timing.ResponseTimeout.
@@ -43,13 +45,13 @@ func (r *run) sendWithRetries(s *homelabv1.Step, span tracing.Span) (result *age
 		if !isUnanswered(s, v.err) {
 			again := r.dispatch.ShouldRetry(s, attempts)
 			if again {
-				r.reportProgress(s, "trying again after: "+remediation.TextOf(v.err).Fact())
+				r.reportProgress(s, "trying again after: "+remediation.TextOf(v.err).WithoutFixes())
 			}
 			return !again
 		}
 
 		unknownSince = cmp.Or(unknownSince, time.Now())
-		if time.Since(unknownSince) >= r.timing.Answer {
+		if time.Since(unknownSince) >= r.timing.ResponseTimeout {
 			v.err = r.poller.giveUp(v.err)
 			return true
 		}
@@ -72,7 +74,7 @@ func (r *run) reportProgress(s *homelabv1.Step, text string) {
 // host to learn what happened. It sends nothing once the run lock is lost: another run may have started, and an
 // agent that has not heard of that run yet would accept the step.
 func (r *run) attemptStep(s *homelabv1.Step, span tracing.Span, repeats bool) (result *agentv1.StepResult, v stepOutcome, mayRepeat bool) {
-	ctx, abandon := context.WithCancelCause(span.In(r.life))
+	ctx, abandon := context.WithCancelCause(span.AddToContext(r.life))
 	defer abandon(nil)
 	select {
 	case <-r.lock.Lost():
@@ -112,7 +114,7 @@ func (r *run) attemptStep(s *homelabv1.Step, span tracing.Span, repeats bool) (r
 		r.progress.updateSummary(func(*homelabv1.Summary) { r.progress.mayHaveRun[s] = true })
 	}
 	if err != nil {
-		r.dispatch.Fetches.AttemptFailed(ctx, s, err)
+		r.dispatch.Fetches.RecordFailedAttempt(ctx, s, err)
 	}
 
 	switch {
@@ -148,7 +150,7 @@ func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.Run
 // forwardEvent adds an agent's event to the journal. It drops the start and the end of a step: runStep reports
 // them, because only the controller knows whether a step is retried.
 func (r *run) forwardEvent(e *homelabv1.Event) {
-	r.dispatch.Fetches.NoteEvent(e)
+	r.dispatch.Fetches.RecordEvent(e)
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		return
@@ -164,8 +166,8 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v 
 	var seen fleet.HostState
 	observe := func() error {
 		seen = r.fleet.Observer.Observe(ctx, []fleet.Target{r.target(host)})[host]
-		if !fleet.Answers(seen) {
-			return errdefs.Unknownf("%s", fleet.HostSilence(host))
+		if !fleet.IsReachable(seen) {
+			return errdefs.Unknownf("%s", fleet.WhyHostUnreachable(host))
 		}
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 // that a window defers; or a refusal.
 
 // recordOverride adds to the summary that a step has left pods on its Node. stayed may be nil.
-func (g *workloadGuard) noteOverride(s *homelabv1.Step, stayed *homelabv1.Override) {
+func (g *workloadGuard) recordOverride(s *homelabv1.Step, stayed *homelabv1.Override) {
 	if stayed == nil {
 		return
 	}
@@ -25,13 +25,13 @@ func (g *workloadGuard) noteOverride(s *homelabv1.Step, stayed *homelabv1.Overri
 }
 
 // recordUndrainedStop records the PodDisruptionBudgets that a stop without a drain has overridden.
-func (g *workloadGuard) noteUndrained(s *homelabv1.Step, impact *homelabv1.Impact) {
-	kept := workload.BlockedByBudgets(workload.BudgetsOn(s.GetNode(), impact))
-	if len(kept.Budgets) == 0 {
+func (g *workloadGuard) recordUndrainedStop(s *homelabv1.Step, impact *homelabv1.Impact) {
+	blocked := workload.BlockedByBudgets(workload.BudgetsOn(s.GetNode(), impact))
+	if len(blocked.Budgets) == 0 {
 		return
 	}
-	g.progress.warn(s, s.GetGuest()+" was stopped although "+kept.String())
-	g.noteOverride(s, &homelabv1.Override{Pods: kept.Pods(), Budgets: kept.Budgets})
+	g.progress.warn(s, s.GetGuest()+" was stopped although "+blocked.String())
+	g.recordOverride(s, &homelabv1.Override{Pods: blocked.Pods(), Budgets: blocked.Budgets})
 }
 
 // deferForWorkloads returns a DrainBlockedError if a window should leave a restart for a time at which it may cost less.
@@ -49,11 +49,11 @@ func (g *workloadGuard) deferForWorkloads(s *homelabv1.Step, impact *homelabv1.I
 
 // deferRestart reports whether err only defers the restart of a step's guest, and if so skips the step.
 func (g *workloadGuard) deferRestart(s *homelabv1.Step, err error) bool {
-	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
+	blocked, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok || !g.req.Options.Op.InWindow() {
 		return false
 	}
-	why := human.FirstLine(kept.Error())
+	why := human.FirstLine(blocked.Error())
 	g.progress.updateSummary(func(*homelabv1.Summary) { g.progress.deferred[s.GetGuest()] = why })
 	g.progress.warn(s, "the restart of "+s.GetGuest()+" is postponed to the next maintenance window: "+why)
 	return g.progress.skipIfUnneeded(s)
@@ -61,10 +61,10 @@ func (g *workloadGuard) deferRestart(s *homelabv1.Step, err error) bool {
 
 // addDrainBlockedFixes adds fixes to a DrainBlockedError, and returns any other error as it is.
 func addDrainBlockedFixes(s *homelabv1.Step, err error) error {
-	kept, ok := errors.AsType[dispatch.DrainBlockedError](err)
+	blocked, ok := errors.AsType[dispatch.DrainBlockedError](err)
 	if !ok {
 		return err
 	}
 	allow := remediation.Edit("k3s.overrideBudgets", "", "to continue anyway, remove k3s.overrideBudgets from the Spec").Then(remediation.Apply)
-	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%v", s.GetGuest(), kept, allow)
+	return errdefs.Errorf(errdefs.ErrRefused, "%s keeps running, because k3s.overrideBudgets is never: %s\n%v", s.GetGuest(), blocked, allow)
 }

@@ -16,15 +16,15 @@ func (sr *specRecords) markRestoreStarted(ctx context.Context, s *homelabv1.Step
 	if !sr.req.Is(assess.OpRestore) || !goal.NeedsApproval(s) {
 		return nil
 	}
-	sr.givesUp.Lock()
-	defer sr.givesUp.Unlock()
+	sr.discardMu.Lock()
+	defer sr.discardMu.Unlock()
 	return sr.setDiscardedFor(ctx, sr.req.Options.Op.Snapshot.GetName())
 }
 
 func (sr *specRecords) setDiscardedFor(ctx context.Context, snapshot string) error {
 	return sr.changeSpec(ctx, func(record *store.Spec) bool {
-		was := record.GivenUpFor
-		record.GivenUpFor = snapshot
+		was := record.DiscardedFor
+		record.DiscardedFor = snapshot
 		return was != snapshot
 	})
 }

@@ -17,19 +17,19 @@ import (
 // checkConfirmation compares p with what was confirmed. It returns an error if p must not run. If the caller must see
 // and confirm p first, it returns changed.
 func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err error) {
-	if err := specs.RefuseUnconfirmed(p.GetSpecChange(), pl.req.NewSpec, pl.req.RenamesSpec); err != nil {
+	if err := specs.CheckConfirmed(p.GetSpecChange(), pl.req.NewSpec, pl.req.RenamesSpec); err != nil {
 		return false, err
 	}
 
 	if pl.req.IsLater() {
-		steps := goal.Unapproved(p, pl.req.Approval)
+		steps := goal.UnapprovedSteps(p, pl.req.Approval)
 		if pl.restoring != "" {
 			steps = goal.WithoutRestoredNodes(steps, p)
 		}
 
 		if len(steps) > 0 && pl.req.Resumed {
 			return false, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because it would now %s, which was not in the confirmed plan\n  %v",
-				describeSteps(steps), pl.toContinue("to see the new plan and continue"))
+				describeSteps(steps), pl.continueFix("to see the new plan and continue"))
 		}
 		if len(steps) > 0 {
 			ended := "is done"
@@ -37,7 +37,7 @@ func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err 
 				ended = "did not help"
 			}
 			return false, errdefs.Errorf(errdefs.ErrRefused, "phase %d %s, but phase %d was not started, because it would now %s, which was not in the confirmed plan\n  %v",
-				pl.req.Number-1, ended, pl.req.Number, describeSteps(steps), pl.toContinue("to see the new plan and continue"))
+				pl.req.Number-1, ended, pl.req.Number, describeSteps(steps), pl.continueFix("to see the new plan and continue"))
 		}
 	} else if p.GetDigest() != pl.req.Digest && !pl.yesConfirms(p) {
 		return true, nil
@@ -81,29 +81,29 @@ func describeSteps(steps []*homelabv1.Step) string {
 	return strings.Join(texts, ", ")
 }
 
-// toContinue returns the command that plans a later stage again.
-func (pl *stagePlanner) toContinue(purpose string) remediation.Way {
-	way := pl.req.AsGoal().Rest(purpose)
+// continueFix returns the command that plans a later stage again.
+func (pl *stagePlanner) continueFix(purpose string) remediation.Fix {
+	fix := pl.req.AsGoal().ContinueCommand(purpose)
 	if pl.req.Options.Op != nil {
-		return way
+		return fix
 	}
 	if pl.restoring != "" {
-		way = remediation.Restore.To(purpose, pl.restoring)
+		fix = remediation.Restore.To(purpose, pl.restoring)
 	}
 	if len(pl.req.Text) > 0 && pl.req.File != "" {
-		way.Args = append(way.Args, "-f", pl.req.File)
+		fix.Args = append(fix.Args, "-f", pl.req.File)
 	}
-	return way
+	return fix
 }
 
-// keepToApproval keeps a later stage from updating the guests that the confirmed plan did not.
-func (pl *stagePlanner) keepToApproval() {
-	if !pl.req.IsLater() || !pl.req.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
+// restrictToApproval keeps a later stage from updating the guests that the confirmed plan did not.
+func (pl *stagePlanner) restrictToApproval() {
+	if !pl.req.IsLater() || !pl.req.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostUpdate) {
 		return
 	}
-	confirmed := installsIn(pl.req.Approval.GetPreview())
+	confirmed := guestsWithInstallStep(pl.req.Approval.GetPreview())
 	unconfirmed := map[string]bool{}
-	for _, name := range pl.req.Options.Op.On() {
+	for _, name := range pl.req.Options.Op.NamedGuests() {
 		unconfirmed[name] = !confirmed[name]
 	}
 	pl.req.Options.Inspection.Unconfirmed = unconfirmed

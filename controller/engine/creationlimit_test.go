@@ -12,7 +12,7 @@ import (
 
 // No more new guests are created or boot on a host at once than its limits allow. Existing guests and other hosts do not
 // wait, and a failure frees a slot.
-func TestNewGuestsDoNotCrowdAHost(t *testing.T) {
+func TestCreationLimiterLimitsNewGuestsPerHost(t *testing.T) {
 	for _, limits := range []creationLimits{{created: 2, busy: 2}, {created: 1, busy: 3}} {
 		checkCreationLimits(t, limits)
 	}
@@ -36,7 +36,7 @@ func checkCreationLimits(t *testing.T, limits creationLimits) {
 		chain("pve1", "old", homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT)
 		chain("pve2", "other", homelabv1.Action_ACTION_CREATE)
 
-		d := newDiary()
+		d := newStepRecorder()
 		d.fails["create/pve1/new-0"] = stepOutcome{err: errors.New("no space")}
 		q := &scheduler{
 			do: d.do, skip: func(s *homelabv1.Step, reason string) { d.skipped[s.GetId()] = reason },

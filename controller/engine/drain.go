@@ -56,16 +56,16 @@ func (dr *drainRecords) recordDrainStart(ctx context.Context, w fleet.State, dra
 	return dr.fleet.Store.Drains.Put(ctx, dr.lock, op.Host, d)
 }
 
-// forgetReturned forgets the drains of hosts that are back, after a run has started their guests. If a guest did not
+// forgetDrainsOfReturnedHosts forgets the drains of hosts that are back, after a run has started their guests. If a guest did not
 // start, the next apply tries again.
-func (dr *drainRecords) forgetReturned(w fleet.State) {
+func (dr *drainRecords) forgetDrainsOfReturnedHosts(w fleet.State) {
 	op := dr.req.Options.Op
 	notBack := op.Reboot() != nil && !dr.progress.isFlawless()
 	if otherWork := op != nil && op.Kind != assess.OpUndrain; otherWork || notBack {
 		return
 	}
 
-	_, back := assess.Drained(dr.fleet.Desired(dr.req.Spec, w), fleet.Observed(dr.req.Spec, w), dr.fleet.Now())
+	_, back := assess.DrainedHosts(dr.fleet.Desired(dr.req.Spec, w), fleet.Observed(dr.req.Spec, w), dr.fleet.Now())
 	for _, host := range back {
 		if op != nil && op.Host != host {
 			continue
@@ -81,7 +81,7 @@ func (dr *drainRecords) endDrainForSpec(w fleet.State, host string) {
 	all, err := table.All(dr.life)
 	d := all[host]
 	d.Guests = slices.DeleteFunc(d.Guests, func(guest string) bool {
-		return !w.Specs.OfAnother(guest) || w.Specs.Owner(guest).SetAside || w.Guests[guest].Lifecycle().VM == records.VMDeleted
+		return !w.Specs.IsOwnedByOtherSpec(guest) || w.Specs.Owner(guest).SetAside || w.Guests[guest].Lifecycle().VM == records.VMDeleted
 	})
 	d.Returned = append(d.Returned, string(dr.specID))
 

@@ -98,7 +98,7 @@ type Result struct {
 // of the plan starts. Run returns after the running steps, and after it has started again what they had stopped.
 func (e *Engine) Run(ctx context.Context, s Session, stage request.Stage) (*request.Stage, error) {
 	sr := e.newStageRun(s, &stage)
-	sr.span = tracing.From(ctx).Child("run", "by", stage.By)
+	sr.span = tracing.FromContext(ctx).StartChild("run", "by", stage.By)
 	next, err := sr.execute(ctx)
 	sr.span.End(err)
 	return next, err

@@ -77,10 +77,10 @@ func (mr *maintenanceRecords) recordRunStart(w fleet.State, p *homelabv1.Plan) e
 			return err
 		}
 	}
-	if err := mr.storeAwaited(w, p); err != nil {
+	if err := mr.storeAwaitedVMs(w, p); err != nil {
 		return err
 	}
-	if err := mr.expectHost(w, p); err != nil {
+	if err := mr.storeHostDeadline(w, p); err != nil {
 		return err
 	}
 
@@ -88,7 +88,7 @@ func (mr *maintenanceRecords) recordRunStart(w fleet.State, p *homelabv1.Plan) e
 	case op == nil, op.Maintenance == nil, len(goal.Blockers(p)) > 0:
 		return nil
 	case mr.req.IsLater():
-		return mr.storeMissed(w, p)
+		return mr.storeMissedUpdates(w, p)
 	}
 	return errors.Join(mr.storeOverrides(w), mr.storeSkipReasons(p))
 }
@@ -96,11 +96,11 @@ func (mr *maintenanceRecords) recordRunStart(w fleet.State, p *homelabv1.Plan) e
 // isAfterHostReboot reports whether the stage follows a host's reboot. A guest that looks healthy then has not passed its checks yet.
 func (mr *maintenanceRecords) isAfterHostReboot() bool {
 	awaitsHost := mr.req.Is(assess.OpUndrain) && mr.req.Options.Op.Reboot() != nil
-	return awaitsHost || mr.req.Is(assess.OpGate)
+	return awaitsHost || mr.req.Is(assess.OpHealthCheck)
 }
 
 // storeHostDeadline stores by when a host that is drained for its reboot must be back. A user's drain has no deadline.
-func (mr *maintenanceRecords) expectHost(w fleet.State, p *homelabv1.Plan) error {
+func (mr *maintenanceRecords) storeHostDeadline(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
 	if op == nil || op.Host == "" {
 		return nil
@@ -114,7 +114,7 @@ func (mr *maintenanceRecords) expectHost(w fleet.State, p *homelabv1.Plan) error
 			m.ExpectBack("", time.Time{})
 		case p.GetDrain() != nil:
 			m.ExpectBack(seen.Observation.GetBootId(), mr.now().UTC().Add(mr.timing.HostReboot))
-		case reboot != nil && mr.isAfterHostReboot() && !fleet.Answers(seen) && m.DueBy.IsZero(): // an earlier release has begun it
+		case reboot != nil && mr.isAfterHostReboot() && !fleet.IsReachable(seen) && m.DueBy.IsZero(): // an earlier release has begun it
 			m.ExpectBack(reboot.BootID, reboot.BackBy)
 		}
 	})
@@ -124,7 +124,7 @@ func (mr *maintenanceRecords) storeOverrides(w fleet.State) (err error) {
 	st := mr.fleet.Assess(mr.req.Spec, w)
 	for machine := range w.Maintenance {
 		if st.IsOverridden(machine) {
-			err = errors.Join(err, mr.change(machine, (*records.Maintenance).Release))
+			err = errors.Join(err, mr.change(machine, (*records.Maintenance).UnblockVersions))
 		}
 	}
 	return err
@@ -136,9 +136,9 @@ func (mr *maintenanceRecords) storeSkipReasons(p *homelabv1.Plan) error {
 	for name, pk := range mr.req.Options.Inspection.Guests {
 		err := mr.change(records.GuestMachine(name), func(m *records.Maintenance) {
 			if assess.HasAllUpdates(pk) {
-				m.CatchUp(mr.systems[name])
+				m.MarkUpToDate(mr.systems[name])
 			}
-			m.LeaveOut(reasons[name])
+			m.SetSkipReason(reasons[name])
 		})
 		if err != nil {
 			return err
@@ -162,8 +162,8 @@ func whySkipped(plans ...*homelabv1.Plan) map[string]string {
 	return reasons
 }
 
-// installsIn returns the guests in which a plan installs updates.
-func installsIn(p *homelabv1.Plan) map[string]bool {
+// guestsWithInstallStep returns the guests in which a plan installs updates.
+func guestsWithInstallStep(p *homelabv1.Plan) map[string]bool {
 	guests := map[string]bool{}
 	for _, s := range p.GetSteps() {
 		if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
@@ -175,18 +175,18 @@ func installsIn(p *homelabv1.Plan) map[string]bool {
 
 // storeMissedUpdates stores a failure for each guest whose confirmed update a later stage cannot install, because that stage
 // may run unattended.
-func (mr *maintenanceRecords) storeMissed(w fleet.State, p *homelabv1.Plan) error {
+func (mr *maintenanceRecords) storeMissedUpdates(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
-	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || op.InWindow() {
+	if !op.Is(assess.OpUpdate, assess.OpHostUpdate) || op.InWindow() {
 		return nil
 	}
 
 	inspected := mr.req.Options.Inspection
-	planned := installsIn(p)
+	planned := guestsWithInstallStep(p)
 	reasons := whySkipped(p)
-	for _, name := range op.On() {
-		hadItsTurn := w.Guests[name].Lifecycle().Stop.IsRecorded() && slices.Contains(w.Drained[op.Host].Guests, name)
-		if inspected.Unconfirmed[name] || planned[name] || hadItsTurn || assess.HasAllUpdates(inspected.Guests[name]) {
+	for _, name := range op.NamedGuests() {
+		updateAttempted := w.Guests[name].Lifecycle().Stop.IsRecorded() && slices.Contains(w.Drained[op.Host].Guests, name)
+		if inspected.Unconfirmed[name] || planned[name] || updateAttempted || assess.HasAllUpdates(inspected.Guests[name]) {
 			continue
 		}
 
@@ -219,7 +219,7 @@ func (mr *maintenanceRecords) storeStepBegin(s *homelabv1.Step) error {
 		}
 		return mr.change(machine, func(m *records.Maintenance) { m.BeginStart(system, now.Add(g.Timeouts.Boot+g.Timeouts.Join)) })
 	case homelabv1.Action_ACTION_REBOOT:
-		boots := records.AtNextBoot(mr.hosts()[s.GetHost()].Observation.GetPackages())
+		boots := records.KernelAtNextBoot(mr.hosts()[s.GetHost()].Observation.GetPackages())
 		return mr.change(machine, func(m *records.Maintenance) {
 			m.BeginReboot(mr.number, mr.req.Options.Op.Reboot().BootID, boots)
 			m.ExpectBack(s.GetBootId(), now.Add(mr.timing.HostReboot))
@@ -244,11 +244,11 @@ func (mr *maintenanceRecords) storeStepEnd(s *homelabv1.Step, failure error) err
 	}
 
 	err := mr.change(records.MachineOf(s), func(m *records.Maintenance) {
-		why := remediation.TextOf(failure).Fact()
+		why := remediation.TextOf(failure).WithoutFixes()
 		switch s.GetAction() {
 		case homelabv1.Action_ACTION_INSTALL, homelabv1.Action_ACTION_HOST_INSTALL:
 			if m.State == records.Installing { // otherwise the health checks between nodes prevented the step from being sent
-				m.Fail(why)
+				m.MarkFailed(why)
 			}
 		case homelabv1.Action_ACTION_REBOOT:
 			if errors.Is(failure, errdefs.ErrRefused) {
@@ -273,7 +273,7 @@ func (mr *maintenanceRecords) storeStepSuccess(s *homelabv1.Step) error {
 	case a == homelabv1.Action_ACTION_INSTALL, a == homelabv1.Action_ACTION_HOST_INSTALL:
 		return mr.change(machine, (*records.Maintenance).EndInstall)
 	case a == homelabv1.Action_ACTION_BOOT && s.GetIfRebootNeeded():
-		return mr.checkRuns(machine)
+		return mr.checkUpdateActive(machine)
 	case mr.isLastCheck(s): // a later observation may find the cluster down, and could not tell that the guest has worked
 		return mr.change(machine, func(m *records.Maintenance) {
 			*m = m.Observe(records.MachineObservation{Works: true, System: m.System}, mr.now())
@@ -295,7 +295,7 @@ func (mr *maintenanceRecords) isLastCheck(s *homelabv1.Step) bool {
 
 // storeAwaitedVMs forgets the VMs and containers that the user does not want to wait for, and records those of a host that
 // the plan drains.
-func (mr *maintenanceRecords) storeAwaited(w fleet.State, p *homelabv1.Plan) error {
+func (mr *maintenanceRecords) storeAwaitedVMs(w fleet.State, p *homelabv1.Plan) error {
 	op := mr.req.Options.Op
 	if op == nil || len(goal.Blockers(p)) > 0 {
 		return nil
@@ -308,7 +308,7 @@ func (mr *maintenanceRecords) storeAwaited(w fleet.State, p *homelabv1.Plan) err
 		}
 		st := mr.fleet.Assess(mr.req.Spec, w)
 		err := mr.change(machine, func(m *records.Maintenance) {
-			m.StopAwaiting(func(a records.Awaited) bool { return st.IsWaived(machine, a) })
+			m.StopAwaiting(func(a records.AwaitedVM) bool { return st.IsWaived(machine, a) })
 		})
 		if err != nil {
 			return err
@@ -318,6 +318,6 @@ func (mr *maintenanceRecords) storeAwaited(w fleet.State, p *homelabv1.Plan) err
 	if p.GetDrain() == nil {
 		return nil
 	}
-	running := mr.fleet.Assess(mr.req.Spec, w).ToAwait(op.Host)
-	return mr.change(records.HostMachine(op.Host), func(m *records.Maintenance) { m.Await(running) })
+	running := mr.fleet.Assess(mr.req.Spec, w).InstancesToAwait(op.Host)
+	return mr.change(records.HostMachine(op.Host), func(m *records.Maintenance) { m.AwaitVMs(running) })
 }

@@ -17,9 +17,9 @@ import (
 // reboot, that requires the machines to run their updates.
 func (mr *maintenanceRecords) recordRunEnd(w fleet.State, p *homelabv1.Plan, complete bool) bool {
 	if complete && mr.isAfterHostReboot() && len(goal.Blockers(p)) == 0 {
-		complete = mr.checkReturned(w)
+		complete = mr.verifyReturnedMachines(w)
 	}
-	sawNothingNew := len(p.GetSteps()) == 0 && !mr.req.Is(assess.OpGate)
+	sawNothingNew := len(p.GetSteps()) == 0 && !mr.req.Is(assess.OpHealthCheck)
 	if sawNothingNew || mr.req.Options.Op.Reboot() != nil {
 		return complete
 	}
@@ -30,14 +30,14 @@ func (mr *maintenanceRecords) recordRunEnd(w fleet.State, p *homelabv1.Plan, com
 	return complete
 }
 
-// checkReturned reports whether the host that is back, or in the next stage its guests, run what was installed.
-func (mr *maintenanceRecords) checkReturned(w fleet.State) bool {
+// verifyReturnedMachines reports whether the host that is back, or in the next stage its guests, run what was installed.
+func (mr *maintenanceRecords) verifyReturnedMachines(w fleet.State) bool {
 	op := mr.req.Options.Op
 	var machines []records.Machine
 	if op.Is(assess.OpUndrain) {
 		machines = append(machines, records.HostMachine(op.Host))
 	}
-	for _, name := range op.On() {
+	for _, name := range op.NamedGuests() {
 		if guest := records.GuestMachine(name); w.Maintenance[guest].State != records.UpdateFailed { // that is an earlier failure
 			machines = append(machines, guest)
 		}
@@ -45,7 +45,7 @@ func (mr *maintenanceRecords) checkReturned(w fleet.State) bool {
 
 	ok := true
 	for _, machine := range machines {
-		err := mr.checkRuns(machine)
+		err := mr.checkUpdateActive(machine)
 		if err == nil {
 			continue
 		}
@@ -54,18 +54,18 @@ func (mr *maintenanceRecords) checkReturned(w fleet.State) bool {
 		text := "the update of " + machine.Name() + " is incomplete, so no other host is changed: " + err.Error()
 		mr.progress.updateSummary(func(sum *homelabv1.Summary) {
 			sum.Refused++
-			mr.progress.leftUndone = cmp.Or(mr.progress.leftUndone, text)
+			mr.progress.incompleteReason = cmp.Or(mr.progress.incompleteReason, text)
 		})
 		mr.progress.emit(&homelabv1.Event{
 			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Host: op.Host, Note: noteName(homelabv1.NoteKind_NOTE_KIND_REFUSED),
-			Text: text, WaysOut: remediation.Messages(remediation.In(err)),
+			Text: text, WaysOut: remediation.ToProtos(remediation.FixesIn(err)),
 		})
 	}
 	return ok
 }
 
-// checkRuns returns an error unless a machine that has booted runs what was installed.
-func (mr *maintenanceRecords) checkRuns(machine records.Machine) error {
+// checkUpdateActive returns an error unless a machine that has booted runs what was installed.
+func (mr *maintenanceRecords) checkUpdateActive(machine records.Machine) error {
 	all, err := mr.table.All(mr.life)
 	if err != nil || all[machine].Trial.IsZero() {
 		return err
@@ -102,7 +102,7 @@ func (mr *maintenanceRecords) readPackages(machine records.Machine) (pk *homelab
 		ask = fleet.Machines{Hosts: []string{name}, HostPackages: true}
 	}
 
-	answered := wait.Until(mr.life, mr.timing.Poll, mr.timing.Answer, func() bool {
+	answered := wait.Until(mr.life, mr.timing.Poll, mr.timing.ResponseTimeout, func() bool {
 		var found assess.Inspection
 		found, err = mr.fleet.Inspect(mr.life, ask)
 		pk = cmp.Or(found.Guests[name], found.Hosts[name].GetPackages())
@@ -115,8 +115,8 @@ func (mr *maintenanceRecords) readPackages(machine records.Machine) (pk *homelab
 	return pk, err
 }
 
-// forgetDeleted drops the maintenance records of deleted machines. A record that blocks package versions stays until a run lifts the block.
-func (mr *maintenanceRecords) forgetDeleted(w fleet.State) {
+// forgetDeletedMachines drops the maintenance records of deleted machines. A record that blocks package versions stays until a run lifts the block.
+func (mr *maintenanceRecords) forgetDeletedMachines(w fleet.State) {
 	for machine := range w.Maintenance {
 		if !mr.isDeleted(w, machine) {
 			continue
@@ -135,5 +135,5 @@ func (mr *maintenanceRecords) isDeleted(w fleet.State, machine records.Machine) 
 	if rec := w.Guests[name]; rec.UUID != "" { // retained data disks leave a record without a VM
 		return rec.Lifecycle().VM == records.VMDeleted
 	}
-	return mr.req.Spec.Guests[name] == nil && !w.Specs.OfAnother(name)
+	return mr.req.Spec.Guests[name] == nil && !w.Specs.IsOwnedByOtherSpec(name)
 }

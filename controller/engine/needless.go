@@ -16,20 +16,20 @@ import (
 
 // A plan only announces a reboot. The result of the installation decides whether it happens, and may make later steps unneeded.
 
-// mayStayOn reports whether a plan begins the update of a host. If the host's guests have stopped already, the update
+// maySkipReboot reports whether a plan begins the update of a host. If the host's guests have stopped already, the update
 // is finished as announced.
-func mayStayOn(w fleet.State, p *homelabv1.Plan) bool {
+func maySkipReboot(w fleet.State, p *homelabv1.Plan) bool {
 	_, drained := w.Drained[p.GetDrain().GetHost()]
 	return p.GetDrain() != nil && !drained
 }
 
 // recordRebootNeed records what the result of a step says about a reboot. The caller holds mu.
-func (pr *progress) learnOfReboot(s *homelabv1.Step, result *agentv1.StepResult) {
+func (pr *progress) recordRebootNeed(s *homelabv1.Step, result *agentv1.StepResult) {
 	switch {
 	case result.GetLearned().GetRebootNeeded() != "":
 		pr.reboots[s.GetGuest()] = true
-	case s.GetAction() == homelabv1.Action_ACTION_HOST_INSTALL && pr.mayStayOn:
-		pr.calledOffBy = s
+	case s.GetAction() == homelabv1.Action_ACTION_HOST_INSTALL && pr.maySkipReboot:
+		pr.rebootSkippedBy = s
 	}
 }
 
@@ -39,7 +39,7 @@ func (pr *progress) skipIfUnneeded(s *homelabv1.Step) bool {
 	why := ""
 	pr.updateSummary(func(*homelabv1.Summary) {
 		switch {
-		case pr.calledOffBy != nil:
+		case pr.rebootSkippedBy != nil:
 			why = "the host needs no reboot"
 		case !s.GetIfRebootNeeded():
 		case !pr.reboots[s.GetGuest()]:
@@ -48,12 +48,12 @@ func (pr *progress) skipIfUnneeded(s *homelabv1.Step) bool {
 			why = "the restart is postponed"
 		}
 		if why != "" {
-			pr.needless++
+			pr.unneeded++
 		}
 	})
 
 	if why != "" {
-		pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": " + why})
+		pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.SkippedNote, Text: action.Describe(s) + ": " + why})
 	}
 	return why != ""
 }
@@ -64,14 +64,14 @@ func removesKernels(s *homelabv1.Step) bool {
 
 // tolerateKernelRemovalFailure turns a failed removal of kernels into a warning, and reports whether it did. The update is
 // complete without that removal.
-func (pr *progress) keepKernels(s *homelabv1.Step, failure error) bool {
+func (pr *progress) tolerateKernelRemovalFailure(s *homelabv1.Step, failure error) bool {
 	interrupted := errors.Is(failure, context.Canceled) || errors.Is(failure, store.ErrLockLost)
 	if failure == nil || interrupted || !removesKernels(s) {
 		return false
 	}
-	pr.updateSummary(func(*homelabv1.Summary) { pr.needless++ })
-	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.Needless, Text: action.Describe(s) + ": left for the next update"})
-	why := human.FirstLine(remediation.TextOf(failure).Fact())
+	pr.updateSummary(func(*homelabv1.Summary) { pr.unneeded++ })
+	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.SkippedNote, Text: action.Describe(s) + ": left for the next update"})
+	why := human.FirstLine(remediation.TextOf(failure).WithoutFixes())
 	pr.warn(s, "the old kernels of "+records.MachineOf(s).Name()+" were not removed: "+why+"; to remove them, run on that machine: apt autoremove")
 	return true
 }

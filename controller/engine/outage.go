@@ -94,7 +94,7 @@ func (sr *stageRun) reportOutage(w fleet.State) {
 		finish = remediation.Undrain.To("when "+op.Host+" is running, to start its guests", op.Host)
 		host := w.Hosts[op.Host]
 		guests = slices.DeleteFunc(slices.Clone(w.Drained[op.Host].Guests), func(guest string) bool {
-			return fleet.Answers(host) && fleet.VMOf(host, w.Guests[guest]).GetPower() == homelabv1.Power_POWER_RUNNING
+			return fleet.IsReachable(host) && fleet.VMOf(host, w.Guests[guest]).GetPower() == homelabv1.Power_POWER_RUNNING
 		})
 	}
 

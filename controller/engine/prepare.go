@@ -36,7 +36,7 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_INFO, remark)
 	}
 
-	if err := sr.specs.chooseVersion(ctx, w, p); err != nil {
+	if err := sr.specs.assignVersion(ctx, w, p); err != nil {
 		return err
 	}
 	if err := sr.writeGuestRecords(ctx, w, correct.Writes(w.Guests, w.CorrectedGuests, w.FormerNames)...); err != nil {
@@ -67,13 +67,13 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 // older agent set would make the next cordon of that Node count as ours.
 func (sr *stageRun) forgetEndedCordons(ctx context.Context, w fleet.State) error {
 	for name, rec := range w.Guests {
-		if !rec.Cordoned || w.Specs.OfAnother(name) {
+		if !rec.Cordoned || w.Specs.IsOwnedByOtherSpec(name) {
 			continue
 		}
 		if node := sr.fleet.Assess(sr.req.Spec, w).NodeOf(name); node == nil || node.GetCordoned() {
 			continue
 		}
-		if err := sr.writeGuestRecords(ctx, w, records.Uncordoned(name)); err != nil {
+		if err := sr.writeGuestRecords(ctx, w, records.MarkUncordoned(name)); err != nil {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (sr *stageRun) writeGuestRecords(ctx context.Context, w fleet.State, writes
 func (sr *stageRun) forgetDeletedGuests(w fleet.State) {
 	dropped := false
 	for name := range w.Guests {
-		if sr.req.Spec.Guests[name] == nil && !w.Specs.OfAnother(name) {
+		if sr.req.Spec.Guests[name] == nil && !w.Specs.IsOwnedByOtherSpec(name) {
 			dropped = true
 		}
 	}

@@ -19,19 +19,19 @@ type progress struct {
 	emit func(*homelabv1.Event) // nil until the run has a journal
 
 	// While steps run, the fields below need mu.
-	mu         sync.Mutex
-	sum        homelabv1.Summary
-	succeeded  []*homelabv1.Step
-	failed     []*homelabv1.Step
-	mayHaveRun map[*homelabv1.Step]bool // the steps that were sent, unless the agent is known to have changed nothing
-	needless   int                      // the steps that were skipped, because their guests do not restart
-	reboots    map[string]bool          // by guest: its install has said that it needs a reboot
-	deferred   map[string]string        // by guest: why its restart is deferred to the next window
-	leftUndone string                   // why the first step failed, or else why the first step was skipped
-	abandoned  []string                 // for people: what continues on the hosts after an interruption
+	mu               sync.Mutex
+	sum              homelabv1.Summary
+	succeeded        []*homelabv1.Step
+	failed           []*homelabv1.Step
+	mayHaveRun       map[*homelabv1.Step]bool // the steps that were sent, unless the agent is known to have changed nothing
+	unneeded         int                      // the steps that were skipped, because their guests do not restart
+	reboots          map[string]bool          // by guest: its install has said that it needs a reboot
+	deferred         map[string]string        // by guest: why its restart is deferred to the next window
+	incompleteReason string                   // why the first step failed, or else why the first step was skipped
+	abandoned        []string                 // for people: what continues on the hosts after an interruption
 
-	mayStayOn   bool            // the host's installation may make its reboot unneeded
-	calledOffBy *homelabv1.Step // that installation step, if it has
+	maySkipReboot   bool            // the host's installation may make its reboot unneeded
+	rebootSkippedBy *homelabv1.Step // that installation step, if it has
 }
 
 func newProgress() *progress {
@@ -54,7 +54,7 @@ func (pr *progress) isFlawless() bool {
 
 // hasDoneAll reports whether each step of p has succeeded or was not needed. A guest that the plan skips has no step.
 func (pr *progress) hasDoneAll(p *homelabv1.Plan) bool {
-	return len(pr.succeeded)+pr.needless == len(p.GetSteps())
+	return len(pr.succeeded)+pr.unneeded == len(p.GetSteps())
 }
 
 // hasDone reports whether one of the actions has succeeded for a guest. The empty name matches any guest.
@@ -69,7 +69,7 @@ func (pr *progress) hasDone(guest string, actions ...homelabv1.Action) bool {
 func (pr *progress) reportSkipped(s *homelabv1.Step, reason string) {
 	pr.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Skipped++
-		pr.leftUndone = cmp.Or(pr.leftUndone, reason)
+		pr.incompleteReason = cmp.Or(pr.incompleteReason, reason)
 	})
 	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + " was not started: " + reason})
 }

@@ -34,13 +34,13 @@ func rebootStage(kind assess.OperationKind) *assess.Operation {
 	return &assess.Operation{Kind: kind, Host: "pve1", Maintenance: &assess.MaintenanceStage{Reboot: &assess.Reboot{BootID: "boot-1"}}}
 }
 
-func TestRestartIsNeedlessUnlessTheInstallationAsksForIt(t *testing.T) {
+func TestRestartIsSkippedUnlessInstallationRequiresIt(t *testing.T) {
 	pr, _ := recordedProgress()
 	stop := webStep(homelabv1.Action_ACTION_STOP)
 	stop.IfRebootNeeded = true
 	expect.Equal(t, "needless at first", pr.skipIfUnneeded(stop), true)
 	expect.Equal(t, "flawless", pr.isFlawless(), true)
 
-	pr.learnOfReboot(webStep(homelabv1.Action_ACTION_INSTALL), &agentv1.StepResult{Learned: &agentv1.Learned{RebootNeeded: "for a kernel"}})
+	pr.recordRebootNeed(webStep(homelabv1.Action_ACTION_INSTALL), &agentv1.StepResult{Learned: &agentv1.Learned{RebootNeeded: "for a kernel"}})
 	expect.Equal(t, "needless with a new kernel", pr.skipIfUnneeded(stop), false)
 }

@@ -62,7 +62,7 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 	if err != nil {
 		return err
 	}
-	record.Selftest = rc.req.OfSelftest()
+	record.Selftest = rc.req.IsSelftest()
 	record.GoalId = rc.req.GoalID
 	if record.GetGoalId() != "" {
 		if err := f.Store.Runs.Put(ctx, rc.lock, record); err != nil {
@@ -110,7 +110,7 @@ func (rc *recorder) completeRun(ctx context.Context, sum *homelabv1.Summary, int
 	}
 	rpc.SetAuditResult(ctx, result, auditSummary(rc.record.GetRun(), sum))
 
-	rc.finishRecord(state, remediation.Text{Words: text, Ways: remediation.In(interrupted)}, sum)
+	rc.finishRecord(state, remediation.Text{Words: text, Fixes: remediation.FixesIn(interrupted)}, sum)
 }
 
 // abortRun completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has
@@ -137,7 +137,7 @@ func (rc *recorder) abortRun(ctx context.Context, err error) error {
 		sum.Refused = 1 // with a count, the notifier reports the run
 	}
 
-	rc.finishRecord(state, remediation.Text{Words: text, Ways: remediation.In(err)}, sum)
+	rc.finishRecord(state, remediation.Text{Words: text, Fixes: remediation.FixesIn(err)}, sum)
 	return err
 }
 
@@ -178,7 +178,7 @@ func (rc *recorder) specNameForFixes(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if rc.req.OfSelftest() || (set.Several() && set.Named(rc.req.Spec.Name) != nil) {
+	if rc.req.IsSelftest() || (set.HasSeveral() && set.ByName(rc.req.Spec.Name) != nil) {
 		return rc.req.Spec.Name, nil
 	}
 	return "", nil

@@ -60,13 +60,13 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 
 		p := pl.planner.Make(pl.req.Spec, w)
 		if pl.awaited == nil { // the first observation is closest to the plan that was confirmed
-			pl.noteAwaited(p, w)
+			pl.recordAwaitedGuests(p, w)
 			if pl.req.Options.Op == nil && !pl.req.Options.Heal {
 				pl.restoring = w.Cluster.GetRestoring()
 			}
 		}
 
-		wait := waiting{interval: pl.timing.Poll}
+		wait := pendingWait{interval: pl.timing.Poll}
 		if steps := fleet.StepsInFlight(w.Hosts); len(steps) > 0 {
 			wait.text = waitingText(steps[0])
 			wait.until = flight
@@ -79,8 +79,8 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 			wait = pl.evidenceWait(p, deadlines)
 		}
 		if why := pl.unreachableReason(p, w); why != "" && wait.text == "" {
-			answerBy = cmp.Or(answerBy, pl.fleet.Now().Add(pl.timing.Answer))
-			wait = waiting{key: "silence", text: why, until: answerBy, interval: pl.timing.Poll}
+			answerBy = cmp.Or(answerBy, pl.fleet.Now().Add(pl.timing.ResponseTimeout))
+			wait = pendingWait{key: "silence", text: why, until: answerBy, interval: pl.timing.Poll}
 		}
 
 		left := wait.until.Sub(pl.fleet.Now())
@@ -107,9 +107,9 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 	}
 }
 
-// noteAwaited records the guests that the run waits for. A person who saw the plan expects that steps for them may
+// recordAwaitedGuests records the guests that the run waits for. A person who saw the plan expects that steps for them may
 // follow, but not for a healthy guest that is only busy.
-func (pl *stagePlanner) noteAwaited(p *homelabv1.Plan, w fleet.State) {
+func (pl *stagePlanner) recordAwaitedGuests(p *homelabv1.Plan, w fleet.State) {
 	pl.awaited = make(map[string]bool)
 	unwell := make(map[string]bool)
 	for _, g := range pl.fleet.Assess(pl.req.Spec, w).Guests {
@@ -128,8 +128,8 @@ func (pl *stagePlanner) noteAwaited(p *homelabv1.Plan, w fleet.State) {
 	}
 }
 
-// waiting describes what a run waits for before it runs its plan.
-type waiting struct {
+// pendingWait describes what a run waits for before it runs its plan.
+type pendingWait struct {
 	key         string // identifies the wait, so that it is reported only once
 	text        string
 	guest, host string
@@ -139,8 +139,8 @@ type waiting struct {
 
 // evidenceWait returns the wait for symptoms that must persist before the planner acts on them. until keeps the
 // first deadline of each guest, so that a symptom that comes and goes cannot delay the run for ever.
-func (pl *stagePlanner) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) waiting {
-	wait := waiting{interval: pl.timing.EvidencePoll}
+func (pl *stagePlanner) evidenceWait(p *homelabv1.Plan, until map[string]time.Time) pendingWait {
+	wait := pendingWait{interval: pl.timing.EvidencePoll}
 	var keys, texts []string
 	for _, n := range p.GetNotes() {
 		if n.GetKind() != homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetUntil() == nil {
@@ -187,7 +187,7 @@ func busyNote(p *homelabv1.Plan) string {
 
 // checkChoices refuses automatically assigned values that are based on a Spec which another run has replaced since.
 func (pl *stagePlanner) checkChoices(w fleet.State) error {
-	if pl.req.Defaulting != nil && pl.req.Number == 1 && pl.req.Defaulting.After != w.LastSpec {
+	if pl.req.Defaulting != nil && pl.req.Number == 1 && pl.req.Defaulting.BaseSpec != w.LastSpec {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another apply has just changed the Spec; run the same command again")
 	}
 	return nil
@@ -198,7 +198,7 @@ func (pl *stagePlanner) checkUnattended(w fleet.State) error {
 	if !pl.req.Unattended {
 		return nil
 	}
-	if w.LastSpec != pl.req.Spec || (pl.req.Options.Heal && !w.Specs.Own.Heals()) {
+	if w.LastSpec != pl.req.Spec || (pl.req.Options.Heal && !w.Specs.Own.MayHeal()) {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was changed: another run has just changed the Spec")
 	}
 	return nil
@@ -221,7 +221,7 @@ func (pl *stagePlanner) checkOwners(w fleet.State) error {
 	if len(pl.req.Text) == 0 || w.Specs.Own.Name != pl.req.Spec.Name {
 		return nil // a rename needs its own confirmation
 	}
-	return w.Specs.RefuseTakeover(pl.req.Spec, true)
+	return w.Specs.CheckTakeover(pl.req.Spec, true)
 }
 
 // isRollingRequest reports whether the request updates working nodes one at a time. Any other request may be the repair that an
@@ -239,7 +239,7 @@ func (pl *stagePlanner) unreachableReason(p *homelabv1.Plan, w fleet.State) stri
 	changed := pl.req.Digest != "" && pl.req.Digest != p.GetDigest()
 	lostItsSteps := changed && len(p.GetSteps()) == 0 && !pl.req.Unattended
 	mayLackSteps := changed || (pl.req.IsLater() && len(goal.BlockedGuests(p)) > 0)
-	switch stalled := w.SilenceSince(pl.req.Patience.Seen); {
+	switch stalled := w.WhyUnreachableSince(pl.req.WaitPolicy.Seen); {
 	case w.Paused != "":
 		return ""
 	case stalled != "" && mayLackSteps:
@@ -247,8 +247,8 @@ func (pl *stagePlanner) unreachableReason(p *homelabv1.Plan, w fleet.State) stri
 	case !pl.isRollingRequest() && !lostItsSteps:
 		return ""
 	case len(goal.BlockedGuests(p)) > 0:
-		return pl.fleet.Assess(pl.req.Spec, w).AnySilence()
+		return pl.fleet.Assess(pl.req.Spec, w).WhyAnyUnreachable()
 	}
 	st := pl.fleet.Assess(pl.req.Spec, w)
-	return cmp.Or(st.ClusterSilence(), st.NodeSilence()) // a drain or an uncordon is skipped without a note
+	return cmp.Or(st.WhyClusterUnreachable(), st.WhyNodeUnreachable()) // a drain or an uncordon is skipped without a note
 }

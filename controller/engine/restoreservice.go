@@ -37,7 +37,7 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 		stayDown[s.GetGuest()] = stayDown[s.GetGuest()] || !slices.Contains(inner.progress.succeeded, s)
 	}
 	for _, o := range reversible {
-		if slices.Contains(w.Request.Op.On(), o.guest) && !stayDown[o.guest] {
+		if slices.Contains(w.Request.Op.NamedGuests(), o.guest) && !stayDown[o.guest] {
 			sr.down = slices.DeleteFunc(sr.down, func(down outage) bool { return down == o })
 			sr.progress.reportStepEvent(o.stop, &homelabv1.Event{
 				Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO), Text: o.guest + " is back in service",
@@ -48,15 +48,15 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 
 // planReturn plans the return of guests. It waits for unknown facts, unless such a wait has already timed out in this run.
 func (sr *stageRun) planReturn(before fleet.State, outages []outage) (w fleet.State, p *homelabv1.Plan) {
-	limit := sr.timing.Answer
-	if sr.run.poller.gaveUp.Load() {
-		limit = 0
+	timeout := sr.timing.ResponseTimeout
+	if sr.run.poller.timedOut.Load() {
+		timeout = 0
 	}
 	sr.progress.reportRollback(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Text: "checking what has stopped"})
 
-	wait.Until(sr.life, sr.timing.Poll, limit, func() bool {
+	wait.Until(sr.life, sr.timing.Poll, timeout, func() bool {
 		w = sr.observeResult(before)
-		isQuiet := len(fleet.StepsInFlight(w.Hosts)) == 0 && w.SilenceSince(before.Hosts) == ""
+		isQuiet := len(fleet.StepsInFlight(w.Hosts)) == 0 && w.WhyUnreachableSince(before.Hosts) == ""
 		knowsMembers := isQuiet && sr.fleet.Assess(sr.req.Spec, w).Cluster.HasQuorum()
 
 		op := &assess.Operation{Kind: assess.OpReturn}
@@ -78,7 +78,7 @@ func (pr *progress) reportRollback(e *homelabv1.Event) {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		pr.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Guest: e.GetGuest(), Host: e.GetHost(), Text: "rolling back: " + e.GetText()})
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
-		pr.warnf(e.GetGuest(), "the rollback failed: %s", remediation.TextIn(e).Fact())
+		pr.warnf(e.GetGuest(), "the rollback failed: %s", remediation.TextIn(e).WithoutFixes())
 	case homelabv1.EventKind_EVENT_KIND_CALL, homelabv1.EventKind_EVENT_KIND_NOTE:
 		pr.emit(e)
 	default:

@@ -42,7 +42,7 @@ func newRollback(t *testing.T, pr *progress) (*rollback, *fakeDrain) {
 	t.Helper()
 	f := &fakeDrain{drained: true, cordoned: true, recorded: true}
 	return &rollback{
-		cordons: f, send: f.send, life: t.Context(), op: rebootStage(assess.OpHostTurn), progress: pr,
+		cordons: f, send: f.send, life: t.Context(), op: rebootStage(assess.OpHostUpdate), progress: pr,
 		leaveDrain:  func(fleet.State, string) { f.drained = false },
 		pauseReason: func() string { return f.paused },
 	}, f

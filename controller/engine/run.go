@@ -61,27 +61,27 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 
 // runStep runs one step, records its result, and reports it.
 func (r *run) runStep(s *homelabv1.Step) stepOutcome {
-	r.dispatch.Workloads.Reach(s)
+	r.dispatch.Workloads.MarkReached(s)
 	if r.progress.skipIfUnneeded(s) {
 		return stepOutcome{}
 	}
 	if why := r.window.whyNoNodeUpdate(s); why != "" {
-		return stepOutcome{stops: why}
+		return stepOutcome{stopReason: why}
 	}
 
 	start := r.fleet.Now()
 	phase := action.Of(s.GetAction()).Phase
 	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expectedDuration(s)})
-	span := r.span.Child("step "+phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
+	span := r.span.StartChild("step "+phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
 
 	var result *agentv1.StepResult
 	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
-		result, v = r.workloads.carryOut(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s, span) })
+		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s, span) })
 	}
 	span.End(v.err)
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
-		return stepOutcome{stops: why.Error()}
+		return stepOutcome{stopReason: why.Error()}
 	}
 
 	if err := r.dispatch.Results.RecordAttempt(r.life, s, v.err); err != nil && v.err == nil {
@@ -90,9 +90,9 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 	if v.err == nil {
 		var stayed *homelabv1.Override
 		stayed, v.err = r.dispatch.Cordons.RecordDrain(r.life, s, result)
-		r.workloads.noteOverride(s, stayed)
+		r.workloads.recordOverride(s, stayed)
 	}
-	if r.workloads.deferRestart(s, v.err) || r.progress.keepKernels(s, v.err) {
+	if r.workloads.deferRestart(s, v.err) || r.progress.tolerateKernelRemovalFailure(s, v.err) {
 		return stepOutcome{}
 	}
 
@@ -101,41 +101,41 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 		v.err = r.dispatch.Results.Record(r.life, s, result.GetLearned())
 	}
 	if v.err == nil {
-		v.err = r.poller.awaitAnswer(s, func() error { return r.dispatch.Nodes.Restore(r.life, s) })
+		v.err = r.poller.awaitAnswer(s, func() error { return r.dispatch.Nodes.RestoreSettings(r.life, s) })
 	}
-	v.err = placeVerifyFailure(s, v.err)
+	v.err = locateVerifyFailure(s, v.err)
 	v.err = r.maintenance.storeStepEnd(s, v.err)
-	r.dispatch.Fetches.StepEnded(s)
+	r.dispatch.Fetches.RecordStepEnd(s)
 
 	lasted := r.fleet.Now().Sub(start)
 	switch {
 	case errors.Is(v.err, errAbandoned):
-		r.metrics.StepEnded(s.GetAction(), gauges.GivenUp, lasted)
+		r.metrics.RecordStep(s.GetAction(), gauges.Abandoned, lasted)
 		r.progress.reportAbandoned(s, durationpb.New(lasted))
 	case v.err == nil:
-		r.stepDone(s, result, lasted)
+		r.handleStepSuccess(s, result, lasted)
 	default:
-		r.stepFailed(s, v, lasted)
+		r.handleStepFailure(s, v, lasted)
 	}
 	return v
 }
 
-// stepDone counts and reports a step that has succeeded.
-func (r *run) stepDone(s *homelabv1.Step, result *agentv1.StepResult, lasted time.Duration) {
-	r.metrics.StepEnded(s.GetAction(), gauges.Done, lasted)
+// handleStepSuccess counts and reports a step that has succeeded.
+func (r *run) handleStepSuccess(s *homelabv1.Step, result *agentv1.StepResult, lasted time.Duration) {
+	r.metrics.RecordStep(s.GetAction(), gauges.Done, lasted)
 	r.times.add(s, lasted)
 	r.progress.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Done++
 		r.progress.succeeded = append(r.progress.succeeded, s)
-		r.progress.learnOfReboot(s, result)
+		r.progress.recordRebootNeed(s, result)
 	})
 
 	text := cmp.Or(result.GetText(), action.Describe(s))
 	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_DONE, Phase: action.Of(s.GetAction()).Phase, Text: text, Took: durationpb.New(lasted)})
 }
 
-// stepFailed cleans up after a step that has failed, and counts and reports it.
-func (r *run) stepFailed(s *homelabv1.Step, v stepOutcome, lasted time.Duration) {
+// handleStepFailure cleans up after a step that has failed, and counts and reports it.
+func (r *run) handleStepFailure(s *homelabv1.Step, v stepOutcome, lasted time.Duration) {
 	phase := action.Of(s.GetAction()).Phase
 	if errors.Is(v.err, store.ErrLockLost) {
 		r.fleet.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
@@ -144,10 +144,10 @@ func (r *run) stepFailed(s *homelabv1.Step, v stepOutcome, lasted time.Duration)
 		// removes the learner after it has seen that k3s does not run.
 		r.fleet.Log.Info("the next run checks what the step left", "step", s.GetId())
 	} else if err := r.dispatch.Learners.RemoveAfterFailedJoin(r.life, s); err != nil {
-		r.reportProgress(s, "the etcd member of the failed join is not removed yet: "+remediation.TextOf(err).Fact())
+		r.reportProgress(s, "the etcd member of the failed join is not removed yet: "+remediation.TextOf(err).WithoutFixes())
 	}
 
-	r.metrics.StepEnded(s.GetAction(), gauges.Failed, lasted)
+	r.metrics.RecordStep(s.GetAction(), gauges.Failed, lasted)
 	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) || s.GetAction() == homelabv1.Action_ACTION_START {
 		if err := r.dispatch.Results.RecordFailure(r.life, s, remediation.ForSpec(v.err, r.specName)); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)
@@ -157,7 +157,7 @@ func (r *run) stepFailed(s *homelabv1.Step, v stepOutcome, lasted time.Duration)
 	r.progress.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Failed++
 		if sum.GetFailed() == 1 {
-			r.progress.leftUndone = action.Describe(s) + ": " + remediation.TextOf(v.err).Fact()
+			r.progress.incompleteReason = action.Describe(s) + ": " + remediation.TextOf(v.err).WithoutFixes()
 		}
 		r.progress.failed = append(r.progress.failed, s)
 	})
@@ -196,10 +196,10 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 
 // locateVerifyFailure prefixes the error of a verify step with the location of its commands. The refusal of an older agent
 // begins with the command, so that text moves to the second line.
-func placeVerifyFailure(s *homelabv1.Step, err error) error {
+func locateVerifyFailure(s *homelabv1.Step, err error) error {
 	key := verifytext.Key(s)
 	switch {
-	case err == nil, key == "", verifytext.NamesPlace(err.Error()):
+	case err == nil, key == "", verifytext.NamesSpecKey(err.Error()):
 		return err
 	case errors.Is(err, errdefs.ErrRefused):
 		return fmt.Errorf("%s: did not succeed\n  %w", key, err)

@@ -17,7 +17,7 @@ type stepOutcome struct {
 	// hostDown is why no other step should start on the same host; empty if the host answers.
 	hostDown string
 	// stopReason is why neither this step nor any other may start; empty if the step has started.
-	stops string
+	stopReason string
 }
 
 // scheduler runs the steps of a plan. A step starts when all steps in its after list are done. Steps run in
@@ -35,7 +35,7 @@ type scheduler struct {
 	missing    map[string]int // for each step that has not started and is not skipped: how many of its after steps are not done
 	ready      []*homelabv1.Step
 	working    map[string]bool              // guests with a step running
-	parked     map[string][]*homelabv1.Step // by guest: steps that are ready, but wait for the guest's running step
+	queued     map[string][]*homelabv1.Step // by guest: steps that are ready, but wait for the guest's running step
 	down       map[string]string            // hosts that became unreachable, with the reason
 	running    int
 	stopped    string // why no new step starts
@@ -89,7 +89,7 @@ func (q *scheduler) indexSteps(steps []*homelabv1.Step) {
 	q.dependents = make(map[string][]*homelabv1.Step)
 	q.missing = make(map[string]int, len(steps))
 	q.working = make(map[string]bool)
-	q.parked = make(map[string][]*homelabv1.Step)
+	q.queued = make(map[string][]*homelabv1.Step)
 	q.down = make(map[string]string)
 
 	for _, s := range steps {
@@ -120,7 +120,7 @@ func (q *scheduler) startReady(results chan<- endedStep) {
 		case q.down[s.GetHost()] != "":
 			q.skipWithDependents(s, q.down[s.GetHost()])
 		case s.GetGuest() != "" && q.working[s.GetGuest()]:
-			q.parked[s.GetGuest()] = append(q.parked[s.GetGuest()], s)
+			q.queued[s.GetGuest()] = append(q.queued[s.GetGuest()], s)
 		case q.stopNow():
 			q.skipWithDependents(s, q.stopped)
 		case !q.limiter.admit(s):
@@ -155,23 +155,23 @@ func (q *scheduler) isPending(s *homelabv1.Step) bool {
 func (q *scheduler) finishStep(r endedStep) {
 	guest := r.step.GetGuest()
 	delete(q.working, guest)
-	q.ready = append(q.ready, q.parked[guest]...)
-	delete(q.parked, guest)
+	q.ready = append(q.ready, q.queued[guest]...)
+	delete(q.queued, guest)
 	q.ready = append(q.ready, q.limiter.release(r.step, r.err == nil)...)
 
 	if r.hostDown != "" {
 		q.down[r.step.GetHost()] = r.hostDown
 	}
-	if r.stops != "" {
-		q.stopped = r.stops
-		q.skip(r.step, r.stops)
+	if r.stopReason != "" {
+		q.stopped = r.stopReason
+		q.skip(r.step, r.stopReason)
 		return
 	}
 	if errors.Is(r.err, errAbandoned) {
 		return // the remaining steps are skipped because of the interruption, not because of this step
 	}
 	if r.err != nil {
-		q.passOn(r.step, r.step.GetId(), fmt.Sprintf("%s did not succeed", action.Describe(r.step)))
+		q.skipDependents(r.step, r.step.GetId(), fmt.Sprintf("%s did not succeed", action.Describe(r.step)))
 		return
 	}
 
@@ -193,28 +193,28 @@ func (q *scheduler) releaseDependent(s *homelabv1.Step) {
 
 // skipWithDependents skips a step and all steps that depend on it.
 func (q *scheduler) skipWithDependents(s *homelabv1.Step, reason string) {
-	q.dropAfter(s, s.GetId(), reason)
+	q.skipBecauseOf(s, s.GetId(), reason)
 }
 
-// dropAfter skips a step because of the step with the id cause.
-func (q *scheduler) dropAfter(s *homelabv1.Step, cause, reason string) {
+// skipBecauseOf skips a step because of the step with the id cause.
+func (q *scheduler) skipBecauseOf(s *homelabv1.Step, cause, reason string) {
 	if !q.isPending(s) {
 		return
 	}
 	delete(q.missing, s.GetId())
 	q.skip(s, reason)
 	q.ready = append(q.ready, q.limiter.release(s, false)...)
-	q.passOn(s, cause, reason)
+	q.skipDependents(s, cause, reason)
 }
 
-// passOn skips the steps that depend on s, except those that run despite the cause. They all get the first reason,
+// skipDependents skips the steps that depend on s, except those that run despite the cause. They all get the first reason,
 // because that is the one that a person can act on.
-func (q *scheduler) passOn(s *homelabv1.Step, cause, reason string) {
+func (q *scheduler) skipDependents(s *homelabv1.Step, cause, reason string) {
 	for _, d := range q.dependents[s.GetId()] {
 		if slices.Contains(d.GetDespite(), cause) {
 			q.releaseDependent(d)
 		} else {
-			q.dropAfter(d, cause, reason)
+			q.skipBecauseOf(d, cause, reason)
 		}
 	}
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // stepRecorder is a fake worker that records when each step runs. A step takes one second by default.
-type diary struct {
+type stepRecorder struct {
 	mu      sync.Mutex
 	start   time.Time
 	entries []string
@@ -30,12 +30,12 @@ type diary struct {
 	most    map[string]int // most steps at once per guest
 }
 
-func newDiary() *diary {
-	return &diary{start: time.Now(), took: map[string]time.Duration{}, fails: map[string]stepOutcome{},
+func newStepRecorder() *stepRecorder {
+	return &stepRecorder{start: time.Now(), took: map[string]time.Duration{}, fails: map[string]stepOutcome{},
 		skipped: map[string]string{}, working: map[string]int{}, most: map[string]int{}}
 }
 
-func (d *diary) do(s *homelabv1.Step) stepOutcome {
+func (d *stepRecorder) do(s *homelabv1.Step) stepOutcome {
 	d.mu.Lock()
 	d.entries = append(d.entries, fmt.Sprintf("%s +%d", s.GetId(), int(time.Since(d.start).Seconds())))
 	d.working[s.GetGuest()]++
@@ -52,7 +52,7 @@ func (d *diary) do(s *homelabv1.Step) stepOutcome {
 	return d.fails[s.GetId()]
 }
 
-func (d *diary) run(ctx context.Context, steps []*homelabv1.Step) []string {
+func (d *stepRecorder) run(ctx context.Context, steps []*homelabv1.Step) []string {
 	q := &scheduler{do: d.do, skip: func(s *homelabv1.Step, reason string) { d.skipped[s.GetId()] = reason }}
 	q.run(ctx, steps)
 	slices.Sort(d.entries)
@@ -89,7 +89,7 @@ func threeServers() []*homelabv1.Step {
 
 func TestHostsWorkInParallelAndServersJoinOneByOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDiary()
+		d := newStepRecorder()
 		got := d.run(t.Context(), threeServers())
 		want := []string{
 			"boot/pve1/k3s-1 +3", "boot/pve2/k3s-2 +3", "boot/pve3/k3s-3 +3",
@@ -106,7 +106,7 @@ func TestHostsWorkInParallelAndServersJoinOneByOne(t *testing.T) {
 
 func TestFailureSkipsOnlyDependentSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDiary()
+		d := newStepRecorder()
 		d.fails["start/pve2/k3s-2"] = stepOutcome{err: errors.New("no bridge")}
 		d.run(t.Context(), threeServers())
 		want := map[string]string{
@@ -122,7 +122,7 @@ func TestFailureSkipsOnlyDependentSteps(t *testing.T) {
 
 func TestUnreachableHostSkipsItsOtherSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDiary()
+		d := newStepRecorder()
 		d.fails["create/pve1/a"] = stepOutcome{err: errors.New("x"), hostDown: "host pve1 fell silent"}
 		d.took["create/pve1/b"] = 5 * time.Second
 		d.run(t.Context(), []*homelabv1.Step{
@@ -137,7 +137,7 @@ func TestUnreachableHostSkipsItsOtherSteps(t *testing.T) {
 
 func TestCancelStartsNothingNewAndRunningStepsFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDiary()
+		d := newStepRecorder()
 		ctx, cancel := context.WithCancelCause(t.Context())
 		d.took["create/pve1/k3s-1"] = 10 * time.Second
 		time.AfterFunc(1500*time.Millisecond, func() { cancel(errors.New("cancelled")) })
@@ -159,7 +159,7 @@ func TestCancelStartsNothingNewAndRunningStepsFinish(t *testing.T) {
 }
 
 func TestSchedulerEndsOnADependencyCycle(t *testing.T) {
-	d := newDiary()
+	d := newStepRecorder()
 	d.run(t.Context(), []*homelabv1.Step{step("create/a/x", "start/a/x"), step("start/a/x", "create/a/x"), step("boot/a/y", "create/nowhere/z")})
 	if len(d.skipped) != 3 {
 		t.Errorf("skipped %v", d.skipped)
@@ -188,7 +188,7 @@ func TestEveryStepIsDecidedOnceInOrder(t *testing.T) {
 		}
 
 		synctest.Test(t, func(t *testing.T) {
-			d := newDiary()
+			d := newStepRecorder()
 			d.fails = fails
 			d.run(t.Context(), steps)
 			if len(d.entries)+len(d.skipped) != n {
@@ -233,7 +233,7 @@ func TestStepIsNamedForPeople(t *testing.T) {
 func TestStepRunsDespiteTheFailureThatItNames(t *testing.T) {
 	for failing, want := range map[string][]string{"move-a": {"move-a +0", "move-b +1"}, "boot-a": {"boot-a +1", "move-a +0"}} {
 		synctest.Test(t, func(t *testing.T) {
-			d := newDiary()
+			d := newStepRecorder()
 			d.fails[failing] = stepOutcome{err: errors.New("no")}
 			got := d.run(t.Context(), []*homelabv1.Step{
 				{Id: "move-a", Guest: "a"}, {Id: "boot-a", Guest: "a", After: []string{"move-a"}},

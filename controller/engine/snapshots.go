@@ -44,7 +44,7 @@ func (sr *stageRun) takeSnapshot(w fleet.State, last store.SnapshotStatus) {
 	}
 	if err != nil {
 		sr.progress.warnf("", "the cluster has no etcd snapshot yet: %v\n%v", err, remediation.Snapshot.To("to take one"))
-		RecordSnapshotFailure(sr.life, sr.fleet, sr.specID, last, remediation.TextOf(err).Fact())
+		RecordSnapshotFailure(sr.life, sr.fleet, sr.specID, last, remediation.TextOf(err).WithoutFixes())
 	}
 }
 

@@ -23,7 +23,7 @@ type specRecords struct {
 	specID   store.SpecID
 	progress *progress
 
-	givesUp       sync.Mutex // held by markRestoreStarted
+	discardMu     sync.Mutex // held by markRestoreStarted
 	versionBefore string     // the assigned k3s version that this run has replaced, or empty
 }
 
@@ -40,7 +40,7 @@ func (sr *specRecords) storeSpec(ctx context.Context, w fleet.State, p *homelabv
 	hasNews := len(sr.req.Text) > 0 || p.GetSpecChange() != nil || own.Destroyed || own.Recovered
 	stores := sr.req.StoresSpec(p) && hasNews && !sr.refusesSpec(w, p)
 	if stores {
-		updates = append(updates, w.Specs.Released(sp)...)
+		updates = append(updates, w.Specs.RecordsAfterRelease(sp)...)
 	}
 
 	for _, record := range updates {
@@ -65,7 +65,7 @@ func (sr *specRecords) storeSpec(ctx context.Context, w fleet.State, p *homelabv
 		return err
 	}
 
-	for _, gone := range w.Specs.Superseded(sp) {
+	for _, gone := range w.Specs.SupersededSpecs(sp) {
 		if err := table.Delete(ctx, sr.lock, gone.ID); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (sr *specRecords) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 		want.Last = &empty
 	}
 
-	refused := sr.req.RefusedVersion(sr.fleet, w).Blocks() || plan.RefusesSpec(sr.req.WithoutChoices(p), want, seen, sr.fleet.Now())
+	refused := sr.req.CheckVersion(sr.fleet, w).Blocks() || plan.RefusesSpec(sr.req.WithoutChoices(p), want, seen, sr.fleet.Now())
 	if w.Specs.Own.SetAside || !refused {
 		return false
 	}
@@ -130,7 +130,7 @@ func (sr *specRecords) changeSpec(ctx context.Context, change func(*store.Spec) 
 
 	for _, one := range set.All {
 		record := one.Spec
-		if one.ID != sr.specID || !one.Stored() || !change(&record) {
+		if one.ID != sr.specID || !one.IsStored() || !change(&record) {
 			continue
 		}
 		if record.Destroyed && !one.Destroyed && !one.Temporary() {
@@ -141,26 +141,26 @@ func (sr *specRecords) changeSpec(ctx context.Context, change func(*store.Spec) 
 	return nil
 }
 
-// noteResult records that the run has destroyed its Spec, or has repaired what a restore left. It also forgets the Specs of
+// recordResult records that the run has destroyed its Spec, or has repaired what a restore left. It also forgets the Specs of
 // which nothing is left.
-func (sr *specRecords) noteResult() {
+func (sr *specRecords) recordResult() {
 	if sr.req.Unattended || !sr.progress.isFlawless() {
 		return
 	}
 
 	err := sr.changeSpec(sr.life, func(record *store.Spec) bool {
 		destroyed := sr.req.Is(assess.OpDestroy) && !record.Destroyed
-		repaired := sr.req.Options.Op == nil && record.GivenUpFor != ""
+		repaired := sr.req.Options.Op == nil && record.DiscardedFor != ""
 		if destroyed {
 			record.Destroyed = true
 		}
 		if repaired {
-			record.GivenUpFor = ""
+			record.DiscardedFor = ""
 		}
 		return destroyed || repaired
 	})
 
-	if err == nil && !sr.req.OfSelftest() {
+	if err == nil && !sr.req.IsSelftest() {
 		err = sr.forgetEndedSpecs(sr.life)
 	}
 	if err != nil {
@@ -179,11 +179,11 @@ func (sr *specRecords) forgetEndedSpecs(ctx context.Context) error {
 		}
 	}
 
-	mem, err := sr.fleet.Stored(ctx, sr.req.Spec)
+	mem, err := sr.fleet.ReadRecords(ctx, sr.req.Spec)
 	if err != nil {
 		return err
 	}
-	for _, ended := range mem.Specs.Ended(sr.fleet.Now()) {
+	for _, ended := range mem.Specs.EndedSpecs(sr.fleet.Now()) {
 		if err := sr.fleet.Store.Specs.Delete(ctx, sr.lock, ended.ID); err != nil {
 			return err
 		}
@@ -196,7 +196,7 @@ func (sr *specRecords) forgetEndedSpecs(ctx context.Context) error {
 // too. The journal must be closed, because it writes some of those.
 func (sr *specRecords) forgetSelftest(w fleet.State) {
 	destroysAll := sr.req.Is(assess.OpDestroy) && sr.req.Options.Op.All
-	if !destroysAll || !sr.req.OfSelftest() || !sr.progress.isFlawless() {
+	if !destroysAll || !sr.req.IsSelftest() || !sr.progress.isFlawless() {
 		return
 	}
 	owner := store.Owner{ID: sr.specID, Guests: slices.Concat(sr.req.Spec.GuestNames(), w.Specs.Own.Guests())}

@@ -69,17 +69,17 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 		}
 	}
 	if sr.req.Expired != "" {
-		return nil, sr.recorder.abortRun(ctx, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because %s\n  %v", sr.req.Expired, sr.planning.toContinue("to see the plan and continue")))
+		return nil, sr.recorder.abortRun(ctx, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because %s\n  %v", sr.req.Expired, sr.planning.continueFix("to see the plan and continue")))
 	}
 
 	if sr.req.Number > 1 && !sr.req.Resumed {
-		sr.req.Patience.Report = sr.timing.Patience(sr.fleet, sr.progress.emit).Report
+		sr.req.WaitPolicy.Report = sr.timing.WaitPolicy(sr.fleet, sr.progress.emit).Report
 		if err := sr.planner.Inspect(ctx, &sr.req.Request); err != nil {
 			return nil, sr.recorder.abortRun(ctx, err)
 		}
 	}
 
-	sr.planning.keepToApproval()
+	sr.planning.restrictToApproval()
 	w, p, err := sr.planning.planWhenIdle(ctx)
 	if err != nil {
 		return nil, sr.recorder.abortRun(ctx, err)
@@ -108,11 +108,11 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	rpc.AddAuditTargets(ctx, AuditTargets(p)...)
 	sr.recorder.reportPlan(p)
 	sr.runSteps(ctx, w, p)
-	return sr.conclude(ctx, w, p), nil
+	return sr.finishStage(ctx, w, p), nil
 }
 
-// conclude stores what the steps of p have left, and ends the run. It returns the stage that follows, or nil.
-func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Plan) *request.Stage {
+// finishStage stores what the steps of p have left, and ends the run. It returns the stage that follows, or nil.
+func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1.Plan) *request.Stage {
 	complete := sr.progress.hasDoneAll(p)
 	if p.GetForgetsCluster() {
 		complete = sr.progress.isFlawless() && sr.specs.forgetCluster(w)
@@ -128,11 +128,11 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 		if complete {
 			w = sr.awaitResult(ctx, p, before, w)
 		}
-		sr.specs.unchooseVersion(w)
+		sr.specs.rollBackVersion(w)
 	}
 
 	sr.forgetDeletedGuests(w)
-	sr.maintenance.forgetDeleted(w)
+	sr.maintenance.forgetDeletedMachines(w)
 	if ctx.Err() != nil {
 		reason := stopReason(ctx)
 		if sr.goal.IsStored() && errors.Is(reason, ErrShutdown) {
@@ -152,7 +152,7 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	if sr.req.Options.Op.RollsBack() {
 		sr.rollback.endDrain(w, len(sr.req.Stages) == 0)
 	} else {
-		sr.drains.forgetReturned(w)
+		sr.drains.forgetDrainsOfReturnedHosts(w)
 	}
 
 	complete = sr.maintenance.recordRunEnd(w, p, complete)
@@ -165,7 +165,7 @@ func (sr *stageRun) conclude(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	if sr.planning.restoring != "" {
 		sr.specs.endRestore()
 	}
-	sr.specs.noteResult()
+	sr.specs.recordResult()
 	sr.window.recordWindowUsed(p)
 	next := sr.goal.Advance(sr.result(w, p, complete))
 	sr.completeRun(ctx, w, nil, next)
@@ -182,7 +182,7 @@ func (sr *stageRun) result(w fleet.State, p *homelabv1.Plan, complete bool) Resu
 		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_SKIPPED, "the remaining phases are skipped: "+stopped)
 	}
 	return Result{
-		Outcome: goal.Outcome{Plan: p, Summary: &sr.progress.sum, Complete: complete, Cause: cmp.Or(sr.progress.leftUndone, stopped), Resumed: sr.req.Stored != nil},
+		Outcome: goal.Outcome{Plan: p, Summary: &sr.progress.sum, Complete: complete, Cause: cmp.Or(sr.progress.incompleteReason, stopped), Resumed: sr.req.Stored != nil},
 		Stage:   *sr.req, State: w, Succeeded: sr.progress.succeeded, Failed: sr.progress.failed, Stopped: stopped,
 	}
 }
@@ -197,11 +197,11 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	defer sr.fleet.SetBusy(nil)
 	sr.recorder.recordGuests(guests)
 
-	sr.progress.mayStayOn = mayStayOn(w, p)
+	sr.progress.maySkipReboot = maySkipReboot(w, p)
 	sr.run.runSteps(ctx, w, p)
 
-	if sr.progress.calledOffBy != nil && MayRollBack(ctx) {
-		sr.dropReboot(w)
+	if sr.progress.rebootSkippedBy != nil && MayRollBack(ctx) {
+		sr.skipReboot(w)
 		return
 	}
 	if !MayRollBack(ctx) {
@@ -213,15 +213,15 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	}
 }
 
-// dropReboot ends the drain of a host that stays on, and changes the stages that follow.
-func (sr *stageRun) dropReboot(w fleet.State) {
+// skipReboot ends the drain of a host that stays on, and changes the stages that follow.
+func (sr *stageRun) skipReboot(w fleet.State) {
 	op := sr.req.Options.Op
 	sr.drains.endDrainForSpec(w, op.Host)
 	if err := sr.maintenance.change(records.HostMachine(op.Host), func(m *records.Maintenance) { m.ExpectBack("", time.Time{}) }); err != nil {
 		sr.fleet.Log.Warn("end of the turn not stored", "host", op.Host, "error", err)
 	}
-	sr.req.Stages = plan.WithoutReboot(slices.Concat([]plan.Stage{{Spec: sr.req.Spec, Op: op}}, sr.req.Stages))
-	sr.progress.reportStepEvent(sr.progress.calledOffBy, &homelabv1.Event{
+	sr.req.Stages = plan.StagesWithoutReboot(slices.Concat([]plan.Stage{{Spec: sr.req.Spec, Op: op}}, sr.req.Stages))
+	sr.progress.reportStepEvent(sr.progress.rebootSkippedBy, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: noteName(homelabv1.NoteKind_NOTE_KIND_INFO),
 		Text: op.Host + " is not rebooted, because it has no new kernel to boot",
 	})
@@ -229,13 +229,13 @@ func (sr *stageRun) dropReboot(w fleet.State) {
 
 // observeResult observes again, so that the summary reports the real state and not the intended one.
 func (sr *stageRun) observeResult(w fleet.State) fleet.State {
-	stored, err := sr.fleet.Stored(sr.life, sr.req.Spec)
+	stored, err := sr.fleet.ReadRecords(sr.life, sr.req.Spec)
 	if err != nil {
 		sr.fleet.Log.Warn("memory not read after the run", "error", err)
 		stored = w.Stored
 	}
 	stored.Request = sr.req.Options
-	return sr.fleet.Survey(sr.life, sr.req.Spec, stored, nil, true)
+	return sr.fleet.ObserveWithRecords(sr.life, sr.req.Spec, stored, nil, true)
 }
 
 // awaitResult observes until the hosts of the steps and the k3s API answer, so that a brief outage does not make a complete run
@@ -246,8 +246,8 @@ func (sr *stageRun) awaitResult(ctx context.Context, p *homelabv1.Plan, before, 
 		return w
 	}
 
-	sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: why, Limit: durationpb.New(sr.timing.Answer)})
-	wait.Until(ctx, sr.timing.Poll, sr.timing.Answer, func() bool {
+	sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: why, Limit: durationpb.New(sr.timing.ResponseTimeout)})
+	wait.Until(ctx, sr.timing.Poll, sr.timing.ResponseTimeout, func() bool {
 		w = sr.observeResult(w)
 		return sr.whyResultUnknown(p, before, w) == "" || w.Paused != ""
 	})
@@ -258,8 +258,8 @@ func (sr *stageRun) awaitResult(ctx context.Context, p *homelabv1.Plan, before, 
 // for the API, because it returns only after the last of them.
 func (sr *stageRun) whyResultUnknown(p *homelabv1.Plan, before, w fleet.State) string {
 	for _, s := range p.GetSteps() {
-		if host := s.GetHost(); !fleet.Answers(w.Hosts[host]) && host != p.GetDrain().GetHost() {
-			return fleet.HostSilence(host)
+		if host := s.GetHost(); !fleet.IsReachable(w.Hosts[host]) && host != p.GetDrain().GetHost() {
+			return fleet.WhyHostUnreachable(host)
 		}
 	}
 
@@ -267,7 +267,7 @@ func (sr *stageRun) whyResultUnknown(p *homelabv1.Plan, before, w fleet.State) s
 	case !sr.isAPIUnreachable(w):
 		return ""
 	case slices.ContainsFunc(p.GetSteps(), (*homelabv1.Step).GetEtcdFull):
-	case sr.isAPIUnreachable(before), cmp.Or(sr.fleet.Assess(sr.req.Spec, w).ClusterSilence(), w.SilenceSince(before.Hosts)) == "":
+	case sr.isAPIUnreachable(before), cmp.Or(sr.fleet.Assess(sr.req.Spec, w).WhyClusterUnreachable(), w.WhyUnreachableSince(before.Hosts)) == "":
 		return ""
 	}
 	return "the k3s API does not respond"
@@ -277,7 +277,7 @@ func (sr *stageRun) whyResultUnknown(p *homelabv1.Plan, before, w fleet.State) s
 // on a host that answers.
 func (sr *stageRun) isAPIUnreachable(w fleet.State) bool {
 	sp := sr.req.Spec
-	if goesDown := sr.req.Is(assess.OpHostTurn) && sr.req.Options.Op.Reboot() != nil; goesDown {
+	if goesDown := sr.req.Is(assess.OpHostUpdate) && sr.req.Options.Op.Reboot() != nil; goesDown {
 		return false
 	}
 	if sp.K3s == nil || w.Cluster == nil {
@@ -295,7 +295,7 @@ func (sr *stageRun) isAPIUnreachable(w fleet.State) bool {
 		runs := func(vm *homelabv1.VirtualMachine) bool {
 			return vm.GetUuid() == rec.UUID && vm.GetPower() == homelabv1.Power_POWER_RUNNING
 		}
-		return joinedServer && fleet.Answers(host) && slices.ContainsFunc(host.Observation.GetVms(), runs)
+		return joinedServer && fleet.IsReachable(host) && slices.ContainsFunc(host.Observation.GetVms(), runs)
 	})
 }
 

@@ -21,7 +21,7 @@ type Timing struct {
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
 	// ResponseTimeout is how long a run retries while a host, a guest or the cluster is unreachable.
-	Answer time.Duration
+	ResponseTimeout time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
 	RunLock time.Duration
 	// StepsInFlight is how long a run waits for the steps of an earlier run.
@@ -33,9 +33,9 @@ type Timing struct {
 	// HostReboot is how long a host may take to come back from a reboot.
 	HostReboot time.Duration
 	// PodMinWait is the shortest wait for a failing workload. Right after an uncordon, its pods still report that they are unschedulable.
-	PodLeast time.Duration
+	PodMinWait time.Duration
 	// PodExtraWait is how much longer a wait for pods may last while something is in progress.
-	PodExtra time.Duration
+	PodExtraWait time.Duration
 	// HealRetry is the pause after a healing run that failed.
 	HealRetry time.Duration
 	// SnapshotRetry is the pause after a periodic snapshot that failed, and after updates that could not begin.
@@ -45,13 +45,13 @@ type Timing struct {
 var defaultTiming = Timing{
 	Poll: time.Second, ReleaseHost: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
 	EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
-	HostReboot: 20 * time.Minute, Answer: wait.Patience,
-	PodLeast: 15 * time.Second, PodExtra: workload.ExtraTime,
+	HostReboot: 20 * time.Minute, ResponseTimeout: wait.UnreachableTimeout,
+	PodMinWait: 15 * time.Second, PodExtraWait: workload.ExtraTime,
 }
 
-// Patience returns what a command that begins now waits for. emit gets an event for each wait.
-func (t *Timing) Patience(f *fleet.Fleet, emit func(*homelabv1.Event)) fleet.Patience {
-	return fleet.Patience{Seen: f.Observer.All(), Poll: t.Poll, Limit: t.Answer, Report: func(why string) {
-		emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(f.Now()), Text: why, Limit: durationpb.New(t.Answer)})
+// WaitPolicy returns what a command that begins now waits for. emit gets an event for each wait.
+func (t *Timing) WaitPolicy(f *fleet.Fleet, emit func(*homelabv1.Event)) fleet.WaitPolicy {
+	return fleet.WaitPolicy{Seen: f.Observer.All(), Poll: t.Poll, Timeout: t.ResponseTimeout, Report: func(why string) {
+		emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(f.Now()), Text: why, Limit: durationpb.New(t.ResponseTimeout)})
 	}}
 }

@@ -34,13 +34,13 @@ type poller struct {
 	pauseReason func() string
 	progress    *progress
 	// timedOut is true once something has stayed unreachable for the whole of Timing.ResponseTimeout.
-	gaveUp atomic.Bool
+	timedOut atomic.Bool
 }
 
 // awaitAnswer repeats ask while its result is unknown, for Timing.ResponseTimeout.
 func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) (err error) {
 	reported := ""
-	answered, stopped := p.waitUntil(p.timing.Answer, func() bool {
+	answered, stopped := p.waitUntil(p.timing.ResponseTimeout, func() bool {
 		err = ask()
 		if errdefs.IsUnknown(err) {
 			p.reportWait(s, &reported, err)
@@ -56,25 +56,25 @@ func (p *poller) awaitAnswer(s *homelabv1.Step, ask func() error) (err error) {
 
 // reportWait tells the user why a step waits, unless that is what was last reported.
 func (p *poller) reportWait(s *homelabv1.Step, last *string, cause error) {
-	why := human.FirstLine(remediation.TextOf(cause).Fact())
+	why := human.FirstLine(remediation.TextOf(cause).WithoutFixes())
 	if why == *last {
 		return
 	}
 	*last = why
 	p.progress.reportStepEvent(s, &homelabv1.Event{
-		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(p.timing.Answer),
+		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(s.GetAction()).Phase, Text: "waiting: " + why, Limit: durationpb.New(p.timing.ResponseTimeout),
 	})
 }
 
 // giveUp returns the error for a result that has stayed unknown.
 func (p *poller) giveUp(cause error) error {
-	p.gaveUp.Store(true)
-	return errdefs.Unknownf("timed out after %s: %v", human.Span(p.timing.Answer), cause)
+	p.timedOut.Store(true)
+	return errdefs.Unknownf("timed out after %s: %v", human.Span(p.timing.ResponseTimeout), cause)
 }
 
 // waitUntil is wait.Until for a step. It returns an error if the run stops first.
-func (p *poller) waitUntil(limit time.Duration, holds func() bool) (held bool, stopped error) {
-	poll := wait.Poll{Interval: func() time.Duration { return p.timing.Poll }, Limit: limit, Wake: p.stopped}
+func (p *poller) waitUntil(timeout time.Duration, holds func() bool) (held bool, stopped error) {
+	poll := wait.Poll{Interval: func() time.Duration { return p.timing.Poll }, Timeout: timeout, Wake: p.stopped}
 	waited := false
 	poll.Until(context.Background(), func() bool {
 		if waited {

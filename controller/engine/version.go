@@ -16,7 +16,7 @@ import (
 
 // assignVersion assigns the version of an upgrade to a Spec that leaves the version open. It does so before the first
 // step, so that any apply finishes an interrupted upgrade. An upgrade that is refused or skipped changes nothing.
-func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
+func (sr *specRecords) assignVersion(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
 	if !sr.req.Options.Op.Is(assess.OpUpgrade) || sr.req.Spec.K3s == nil {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (sr *specRecords) chooseVersion(ctx context.Context, w fleet.State, p *home
 
 // rollBackVersion restores the previously assigned version after an upgrade that has not remained on any node. Otherwise no
 // node could be recreated until a user notices.
-func (sr *specRecords) unchooseVersion(w fleet.State) {
+func (sr *specRecords) rollBackVersion(w fleet.State) {
 	if sr.versionBefore == "" || len(fleet.StepsInFlight(w.Hosts)) > 0 {
 		return
 	}
@@ -47,7 +47,7 @@ func (sr *specRecords) unchooseVersion(w fleet.State) {
 
 // anyNodeHasVersion reports whether any node has the version of the run's Spec, and whether all nodes were seen.
 func (sr *specRecords) anyNodeHasVersion(w fleet.State) (has, known bool) {
-	all, unseen := sr.fleet.Assess(sr.req.Spec, w).MemberVersions()
+	all, unseen := sr.fleet.Assess(sr.req.Spec, w).NodeVersions()
 	return slices.ContainsFunc(all, func(v k3s.Version) bool { return v.String() == sr.req.Spec.K3s.Version }), len(unseen) == 0
 }
 

@@ -66,7 +66,7 @@ func (uw *updateWindow) whyNoNodeUpdate(s *homelabv1.Step) string {
 func (uw *updateWindow) recordWindowUsed(p *homelabv1.Plan) {
 	op := uw.req.Options.Op
 	failed := len(uw.progress.failed) > 0
-	if !op.Is(assess.OpUpdate, assess.OpHostTurn) || (len(goal.Blockers(p)) > 0 && !failed) {
+	if !op.Is(assess.OpUpdate, assess.OpHostUpdate) || (len(goal.Blockers(p)) > 0 && !failed) {
 		return
 	}
 
@@ -75,7 +75,7 @@ func (uw *updateWindow) recordWindowUsed(p *homelabv1.Plan) {
 	case op.InWindow():
 		uw.record.Result = uw.windowResult(p)
 		err = uw.storeWindow(p)
-	case !failed && len(op.On()) > 0:
+	case !failed && len(op.NamedGuests()) > 0:
 		err = uw.resumeWindows()
 	}
 	if err != nil {
@@ -87,17 +87,17 @@ func (uw *updateWindow) recordWindowUsed(p *homelabv1.Plan) {
 func (uw *updateWindow) storeWindow(p *homelabv1.Plan) (err error) {
 	op := uw.req.Options.Op
 	reasons := whySkipped(p)
-	for guest := range installsIn(p) {
-		reasons[guest] = uw.progress.leftUndone
+	for guest := range guestsWithInstallStep(p) {
+		reasons[guest] = uw.progress.incompleteReason
 	}
 
 	for _, s := range uw.progress.failed {
-		guest := cmp.Or(s.GetGuest(), s.GetThrough(), op.On()[0]) // a snapshot belongs to no guest
+		guest := cmp.Or(s.GetGuest(), s.GetThrough(), op.NamedGuests()[0]) // a snapshot belongs to no guest
 		err = errors.Join(err, uw.maintenance.change(records.GuestMachine(guest), func(m *records.Maintenance) { m.StopWindows(uw.record.GetRun()) }))
 	}
-	for _, guest := range op.On() {
+	for _, guest := range op.NamedGuests() {
 		if reasons[guest] != "" && !uw.progress.hasDone(guest, homelabv1.Action_ACTION_INSTALL) {
-			err = errors.Join(err, uw.maintenance.change(records.GuestMachine(guest), func(m *records.Maintenance) { m.MissWindow(reasons[guest]) }))
+			err = errors.Join(err, uw.maintenance.change(records.GuestMachine(guest), func(m *records.Maintenance) { m.RecordMissedWindow(reasons[guest]) }))
 		}
 	}
 	return errors.Join(err, uw.fleet.Store.Windows.Put(uw.life, uw.lock, uw.specID, store.Window{Closed: op.Maintenance.WindowCloses}))
@@ -117,8 +117,8 @@ func (uw *updateWindow) resumeWindows() error {
 	return uw.fleet.Store.Windows.Put(uw.life, uw.lock, uw.specID, store.Window{Closed: last.Closed})
 }
 
-// mostNames is how many guests a line of a notification names.
-const mostNames = 8
+// maxListedGuests is how many guests a line of a notification names.
+const maxListedGuests = 8
 
 // windowResult says what a run in a window has done, and what it has left. It has no output of a guest.
 func (uw *updateWindow) windowResult(p *homelabv1.Plan) string {
@@ -137,7 +137,7 @@ func (uw *updateWindow) windowResult(p *homelabv1.Plan) string {
 		guests []string
 	}{{"updated", did(homelabv1.Action_ACTION_INSTALL)}, {"restarted", did(homelabv1.Action_ACTION_START)}} {
 		if len(sum.guests) > 0 {
-			sums = append(sums, sum.word+" "+human.Abbreviate(sum.guests, mostNames))
+			sums = append(sums, sum.word+" "+human.Abbreviate(sum.guests, maxListedGuests))
 		}
 	}
 	if n := uw.progress.sum.GetUnchanged(); n > 0 {
@@ -146,13 +146,13 @@ func (uw *updateWindow) windowResult(p *homelabv1.Plan) string {
 
 	left := goal.BlockedGuests(p)
 	for _, n := range p.GetNotes() {
-		if left[n.GetGuest()] && len(lines) < mostNames {
+		if left[n.GetGuest()] && len(lines) < maxListedGuests {
 			first := human.FirstLine(n.GetText())
 			lines = append(lines, "- "+n.GetGuest()+": "+first)
 		}
 	}
 	lines = append(lines, uw.budgetLines(p)...)
-	switch why := human.FirstLine(uw.progress.leftUndone); {
+	switch why := human.FirstLine(uw.progress.incompleteReason); {
 	case len(uw.progress.failed) > 0:
 		lines = append(lines, "Failed: "+why, remediation.Update.To("Automatic updates are suspended until you run").ForSpec(p.GetSpec()).String())
 	case why != "":
@@ -173,10 +173,10 @@ func (uw *updateWindow) budgetLines(p *homelabv1.Plan) (lines []string) {
 	for _, remark := range workload.Remarks(&uw.progress.sum) {
 		lines = append(lines, "- "+remark)
 	}
-	if len(lines) > mostNames {
-		lines = append(lines[:mostNames], fmt.Sprintf("- and %d more", len(lines)-mostNames))
+	if len(lines) > maxListedGuests {
+		lines = append(lines[:maxListedGuests], fmt.Sprintf("- and %d more", len(lines)-maxListedGuests))
 	}
-	if len(deferred) > 0 && !uw.req.Spec.K3s.KeepsBudgets(false) {
+	if len(deferred) > 0 && !uw.req.Spec.K3s.RespectsBudgets(false) {
 		lines = append(lines, remediation.Update.To("To restart anyway").ForSpec(p.GetSpec()).String())
 	}
 	return lines

@@ -53,7 +53,7 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: fence,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: timing.Poll, HostTimeout: timing.ReleaseHost,
-		PodLeast: timing.PodLeast, PodExtra: timing.PodExtra,
+		PodMinWait: timing.PodMinWait, PodExtraWait: timing.PodExtraWait,
 	})
 	r.workloads = &workloadGuard{
 		cluster: r.dispatch.Workloads, changeMaintenance: sr.maintenance.change,

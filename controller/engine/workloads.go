@@ -43,30 +43,30 @@ type workloadGuard struct {
 type workloadTracker interface {
 	NodeOf(guest string) string
 	Timeout(*homelabv1.Step) time.Duration
-	Record(context.Context, *homelabv1.Step) (*homelabv1.Impact, error)
-	Moved(context.Context) (records.Workloads, error)
-	Check(context.Context, records.Workloads) ([]*homelabv1.WorkloadState, error)
-	Conclude(context.Context, records.Workloads, []*homelabv1.WorkloadState, records.Overdue) error
-	Settle(context.Context, fleet.State, time.Duration) error
+	RecordReadiness(context.Context, *homelabv1.Step) (*homelabv1.Impact, error)
+	LoadMoved(context.Context) (records.Workloads, error)
+	ReadStates(context.Context, records.Workloads) ([]*homelabv1.WorkloadState, error)
+	StoreStates(context.Context, records.Workloads, []*homelabv1.WorkloadState, records.OverdueFunc) error
+	FinishDrains(context.Context, fleet.State, time.Duration) error
 }
 
 // sendFunc sends one step until it has a final result.
 type sendFunc func() (*agentv1.StepResult, stepOutcome)
 
 // executeStep executes a step, with the checks and waits that protect workloads.
-func (g *workloadGuard) carryOut(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
+func (g *workloadGuard) executeStep(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
 	if err := g.waitForEarlierWorkloads(s); err != nil {
 		return nil, stepOutcome{err: err}
 	}
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_AWAIT:
 		text, err := g.awaitWorkloads(s, func(all records.Workloads) records.Workloads {
-			own, _ := all.Awaited(s.GetNode())
+			own, _ := all.SplitByNode(s.GetNode())
 			return own
 		})
 		return &agentv1.StepResult{Text: text}, stepOutcome{err: err}
 	case s.GetGuardsWorkloads():
-		return g.endPods(s, send)
+		return g.terminatePods(s, send)
 	}
 	return send()
 }
@@ -80,7 +80,7 @@ func (g *workloadGuard) waitForEarlierWorkloads(s *homelabv1.Step) error {
 	g.earlierWorkloadsOnce.Do(func() {
 		node := g.cluster.NodeOf(s.GetGuest())
 		_, g.earlierWorkloadsErr = g.awaitWorkloads(s, func(all records.Workloads) records.Workloads {
-			_, others := all.Awaited(node)
+			_, others := all.SplitByNode(node)
 			return others
 		})
 	})
@@ -88,10 +88,10 @@ func (g *workloadGuard) waitForEarlierWorkloads(s *homelabv1.Step) error {
 }
 
 // terminatePods records the workloads of a Node, and then sends the drain or the stop that terminates their pods.
-func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
+func (g *workloadGuard) terminatePods(s *homelabv1.Step, send sendFunc) (*agentv1.StepResult, stepOutcome) {
 	var impact *homelabv1.Impact
 	err := g.poller.awaitAnswer(s, func() (err error) {
-		impact, err = g.cluster.Record(g.life, s)
+		impact, err = g.cluster.RecordReadiness(g.life, s)
 		return err
 	})
 	switch tooOld := errors.Is(err, errdefs.ErrUnsupported); {
@@ -116,10 +116,10 @@ func (g *workloadGuard) endPods(s *homelabv1.Step, send sendFunc) (*agentv1.Step
 		g.warnOfLostClaims(s, impact)
 	}
 	if v.err == nil && !impact.GetOutage().GetDrained() {
-		g.noteUndrained(s, impact)
+		g.recordUndrainedStop(s, impact)
 	}
 	if errors.Is(v.err, errdefs.ErrRefused) {
-		g.noteFailing(s, time.Since(began))
+		g.recordFailingWorkloads(s, time.Since(began))
 	}
 	return result, v
 }
@@ -137,11 +137,11 @@ func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
 		return
 	}
 
-	timeout := spec.DefaultVerify
+	timeout := spec.DefaultVerifyTimeout
 	if g.req.Unattended || !g.progress.isFlawless() {
-		timeout = g.timing.PodLeast + workload.RoutingTime
+		timeout = g.timing.PodMinWait + workload.RoutingTime
 	}
-	err := g.cluster.Settle(ctx, w, timeout)
+	err := g.cluster.FinishDrains(ctx, w, timeout)
 	if err == nil {
 		return
 	}
@@ -154,12 +154,12 @@ func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
 
 // recordFailingWorkloads records a problem for each workload for which a drain's wait has timed out. If that fails, the
 // background checks do it later.
-func (g *workloadGuard) noteFailing(s *homelabv1.Step, waited time.Duration) {
+func (g *workloadGuard) recordFailingWorkloads(s *homelabv1.Step, waited time.Duration) {
 	ws := g.cluster
-	all, _ := ws.Moved(g.life)
-	own, _ := all.Awaited(s.GetNode())
-	states, _ := ws.Check(g.life, own)
-	_ = ws.Conclude(g.life, own, workload.Awaited(states), records.After(ws.Timeout(s)-waited, g.timing.PodExtra))
+	all, _ := ws.LoadMoved(g.life)
+	own, _ := all.SplitByNode(s.GetNode())
+	states, _ := ws.ReadStates(g.life, own)
+	_ = ws.StoreStates(g.life, own, workload.Awaited(states), records.OverdueAfter(ws.Timeout(s)-waited, g.timing.PodExtraWait))
 }
 
 // awaitWorkloads waits until the workloads that pick selects are as Ready as before, and describes the result. It calls pick
@@ -167,20 +167,20 @@ func (g *workloadGuard) noteFailing(s *homelabv1.Step, waited time.Duration) {
 func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Workloads) records.Workloads) (string, error) {
 	ws := g.cluster
 	began := time.Now()
-	deadline := workload.NewDeadline(began, ws.Timeout(s), g.timing.PodExtra)
+	deadline := workload.NewDeadline(began, ws.Timeout(s), g.timing.PodExtraWait)
 	reported := ""
 
 	var asked records.Workloads
 	var states, missing []*homelabv1.WorkloadState
 	var err error
 	_, stopped := g.poller.waitUntil(wait.Forever, func() bool {
-		if asked, err = ws.Moved(g.life); err != nil {
+		if asked, err = ws.LoadMoved(g.life); err != nil {
 			return true
 		}
 		asked = pick(asked)
 		states, err = g.checkWorkloads(s, asked, deadline)
 		missing = workload.Awaited(states)
-		if err != nil || len(missing) == 0 || deadline.Left(time.Now()) <= 0 {
+		if err != nil || len(missing) == 0 || deadline.Remaining(time.Now()) <= 0 {
 			return true
 		}
 
@@ -201,10 +201,10 @@ func (g *workloadGuard) awaitWorkloads(s *homelabv1.Step, pick func(records.Work
 	case err != nil:
 		return "", err
 	case len(missing) == 0:
-		return g.reportWorkloadOutcome(s, states), ws.Conclude(g.life, asked, states, records.NotYet)
+		return g.reportWorkloadOutcome(s, states), ws.StoreStates(g.life, asked, states, records.NotOverdue)
 	}
-	notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.NotBack(missing, time.Since(began)))
-	return "", errors.Join(notBack, ws.Conclude(g.life, asked, states, records.After(0, 0)))
+	notBack := errdefs.Errorf(errdefs.ErrRefused, "%s", workload.DescribeNotRecovered(missing, time.Since(began)))
+	return "", errors.Join(notBack, ws.StoreStates(g.life, asked, states, records.OverdueAfter(0, 0)))
 }
 
 // checkWorkloads asks until it has an answer. A workload that is starting extends the deadline. So does an unreachable cluster, in which
@@ -213,7 +213,7 @@ func (g *workloadGuard) checkWorkloads(s *homelabv1.Step, asked records.Workload
 	attempts := 0
 	err = g.poller.awaitAnswer(s, func() error {
 		attempts++
-		states, err = g.cluster.Check(g.life, asked)
+		states, err = g.cluster.ReadStates(g.life, asked)
 		return err
 	})
 	if attempts > 1 || workload.AnyStarting(states) {
@@ -225,7 +225,7 @@ func (g *workloadGuard) checkWorkloads(s *homelabv1.Step, asked records.Workload
 func (g *workloadGuard) reportMissing(s *homelabv1.Step, missing []*homelabv1.WorkloadState, text remediation.Text) {
 	limit := g.cluster.Timeout(s)
 	if workload.AnyStarting(missing) {
-		limit += g.timing.PodExtra
+		limit += g.timing.PodExtraWait
 	}
 	g.progress.reportStepEvent(s, setEventText(&homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS, Phase: action.Of(homelabv1.Action_ACTION_AWAIT).ColumnPhase(),
@@ -241,7 +241,7 @@ func (g *workloadGuard) reportWorkloadOutcome(s *homelabv1.Step, states []*homel
 		}
 	}
 
-	back, needNode := workload.Outcome(states)
+	back, needNode := workload.DescribeOutcome(states)
 	if needNode != "" {
 		g.progress.warn(s, needNode)
 	}

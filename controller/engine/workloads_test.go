@@ -33,15 +33,15 @@ func (*fakeCluster) NodeOf(guest string) string { return guest }
 
 func (*fakeCluster) Timeout(*homelabv1.Step) time.Duration { return podTimeout }
 
-func (c *fakeCluster) Moved(context.Context) (records.Workloads, error) { return c.moved, nil }
+func (c *fakeCluster) LoadMoved(context.Context) (records.Workloads, error) { return c.moved, nil }
 
-func (c *fakeCluster) Record(context.Context, *homelabv1.Step) (*homelabv1.Impact, error) {
+func (c *fakeCluster) RecordReadiness(context.Context, *homelabv1.Step) (*homelabv1.Impact, error) {
 	return c.impact, nil
 }
 
-func (c *fakeCluster) Check(_ context.Context, asked records.Workloads) (states []*homelabv1.WorkloadState, _ error) {
+func (c *fakeCluster) ReadStates(_ context.Context, asked records.Workloads) (states []*homelabv1.WorkloadState, _ error) {
 	if !time.Now().Before(c.backAt) {
-		c.recovery = workload.Back
+		c.recovery = workload.Recovered
 	}
 	for _, w := range asked.Messages() {
 		states = append(states, &homelabv1.WorkloadState{Workload: w, Recovery: c.recovery, Reason: "not Ready"})
@@ -49,7 +49,7 @@ func (c *fakeCluster) Check(_ context.Context, asked records.Workloads) (states 
 	return states, nil
 }
 
-func (c *fakeCluster) Conclude(_ context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.Overdue) error {
+func (c *fakeCluster) StoreStates(_ context.Context, asked records.Workloads, states []*homelabv1.WorkloadState, overdue records.OverdueFunc) error {
 	c.moved = c.moved.Observe(asked, states, time.Now(), overdue)
 	return nil
 }
@@ -97,7 +97,7 @@ func TestWorkloadsAreAwaitedUntilTheirDeadline(t *testing.T) {
 			cluster.recovery = c.recovery
 			cluster.backAt = began.Add(c.backAfter)
 
-			_, v := g.carryOut(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
+			_, v := g.executeStep(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
 			expect.ErrorOf(t, name, v.err, c.err)
 			expect.Equal(t, name+": wait", time.Since(began), c.waits)
 			expect.Equal(t, name+": overdue workloads", len(cluster.moved.Missing()), c.overdue)
@@ -110,8 +110,8 @@ func TestWorkloadsAreNotOverdueAfterAPause(t *testing.T) {
 		g, cluster := newGuard(t, nil)
 		g.poller.pauseReason = func() string { return "paused" }
 
-		_, v := g.carryOut(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
-		expect.ErrorOf(t, "carryOut", v.err, stoppedError("paused"))
+		_, v := g.executeStep(webStep(homelabv1.Action_ACTION_AWAIT), cluster.send)
+		expect.ErrorOf(t, "executeStep", v.err, stoppedError("paused"))
 		expect.Equal(t, "overdue workloads", len(cluster.moved.Missing()), 0)
 	})
 }
@@ -120,7 +120,7 @@ func TestWorkloadsOfEarlierRunsBlockOnlyOtherGuests(t *testing.T) {
 	for guest, want := range map[string]error{"web": nil, "db": errdefs.ErrRefused} {
 		synctest.Test(t, func(t *testing.T) {
 			g, cluster := newGuard(t, nil)
-			_, v := g.carryOut(&homelabv1.Step{Guest: guest, Gated: true}, cluster.send)
+			_, v := g.executeStep(&homelabv1.Step{Guest: guest, Gated: true}, cluster.send)
 			expect.ErrorOf(t, guest, v.err, want)
 			expect.Equal(t, guest+": sent", cluster.sent == 1, want == nil)
 		})
@@ -133,13 +133,13 @@ func TestWorkloadBudgetRefusesAStopOrCountsAsOverridden(t *testing.T) {
 	stop := guardedStop()
 
 	stop.KeepsBudgets = true
-	_, v := g.carryOut(stop, cluster.send)
+	_, v := g.executeStep(stop, cluster.send)
 	expect.Equal(t, "deferred outside a window", g.deferRestart(stop, v.err), false)
 	expect.ErrorOf(t, "a stop that keeps budgets", addDrainBlockedFixes(stop, v.err), errdefs.ErrRefused)
 	expect.Equal(t, "steps sent", cluster.sent, 0)
 
 	stop.KeepsBudgets = false
-	_, v = g.carryOut(stop, cluster.send)
+	_, v = g.executeStep(stop, cluster.send)
 	expect.ErrorOf(t, "a stop that overrides budgets", v.err, nil)
 	expect.Equal(t, "overrides", len(g.progress.sum.GetOverrides()), 1)
 }
@@ -150,7 +150,7 @@ func TestWorkloadJobDefersARestartForTwoWindows(t *testing.T) {
 	cluster.impact = &homelabv1.Impact{Jobs: []string{"db/backup"}}
 
 	for i, deferred := range []bool{true, true, false} {
-		_, v := g.carryOut(guardedStop(), cluster.send)
+		_, v := g.executeStep(guardedStop(), cluster.send)
 		expect.Equal(t, fmt.Sprint("deferred in window ", i+1), g.deferRestart(guardedStop(), v.err), deferred)
 	}
 	expect.Equal(t, "steps sent", cluster.sent, 1)

@@ -28,11 +28,13 @@ type Cluster struct {
 	Last store.SnapshotStatus
 }
 
-// Has reports whether a snapshot is of the Spec's present cluster.
-func (c Cluster) Has(snap *homelabv1.Snapshot) bool { return snapshot.IsOf(snap, c.Spec, c.Record) }
+// HasSnapshot reports whether a snapshot is of the Spec's present cluster.
+func (c Cluster) HasSnapshot(snap *homelabv1.Snapshot) bool {
+	return snapshot.BelongsToCluster(snap, c.Spec, c.Record)
+}
 
-// Had reports whether a snapshot was taken for this Spec, of any of its clusters.
-func (c Cluster) Had(snap *homelabv1.Snapshot) bool {
+// TookSnapshot reports whether a snapshot was taken for this Spec, of any of its clusters.
+func (c Cluster) TookSnapshot(snap *homelabv1.Snapshot) bool {
 	likeLast := c.Last.Cluster != "" && c.Last.Cluster == snap.GetCluster()
 	if snap.GetSpec() == "" {
 		return likeLast || c.Last.Name == snap.GetName() || c.Spec.Guests[snap.GetGuest()] != nil
@@ -56,7 +58,7 @@ func (f *Fleet) Clusters(ctx context.Context) (Clusters, error) {
 		c := Cluster{ID: one.ID, Spec: one.Complete, Recovered: one.Recovered}
 		if one.SetAside {
 			c.Spec = &spec.Spec{Name: one.Name, Guests: map[string]*spec.Guest{}}
-			for _, guest := range one.Left {
+			for _, guest := range one.DroppedGuests {
 				c.Spec.Guests[guest] = &spec.Guest{}
 			}
 		}
@@ -73,7 +75,7 @@ func (f *Fleet) Clusters(ctx context.Context) (Clusters, error) {
 }
 
 // IdentifySnapshots fills in the cluster of the snapshot copies that older releases have taken or store.
-func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
+func (all Clusters) IdentifySnapshots(copies []*homelabv1.Snapshot) {
 	for _, snap := range copies {
 		for _, other := range copies {
 			knowsMore := other.GetSpec() != "" || snap.GetCluster() == ""
@@ -82,7 +84,7 @@ func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
 				snap.Spec = other.GetSpec()
 			}
 		}
-		if i := slices.IndexFunc(all, func(c Cluster) bool { return c.Has(snap) }); i >= 0 {
+		if i := slices.IndexFunc(all, func(c Cluster) bool { return c.HasSnapshot(snap) }); i >= 0 {
 			snap.Cluster = snapshot.ClusterID(all[i].Record)
 		}
 	}
@@ -90,10 +92,10 @@ func (all Clusters) Identify(copies []*homelabv1.Snapshot) {
 
 // SnapshotsOfSpec returns the snapshots of the clusters that one Spec has or had. It includes snapshots whose cluster is
 // unknown, unless they were taken for another Spec.
-func (all Clusters) Only(name string, copies []*homelabv1.Snapshot) []*homelabv1.Snapshot {
+func (all Clusters) SnapshotsOfSpec(name string, copies []*homelabv1.Snapshot) []*homelabv1.Snapshot {
 	owners := all.SpecNames()
 	ownerOf := func(snap *homelabv1.Snapshot) string {
-		if i := slices.IndexFunc(all, func(c Cluster) bool { return c.Had(snap) }); i >= 0 {
+		if i := slices.IndexFunc(all, func(c Cluster) bool { return c.TookSnapshot(snap) }); i >= 0 {
 			return all[i].Spec.Name
 		}
 		return ""

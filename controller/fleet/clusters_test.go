@@ -15,7 +15,7 @@ func TestSnapshotsOfOneSpecAreThoseOfItsClusters(t *testing.T) {
 	}
 	for name, want := range map[string]string{"home": "renamed unknown", "trial": "destroyed released unknown"} {
 		var got []string
-		for _, snap := range all.Only(name, []*homelabv1.Snapshot{
+		for _, snap := range all.SnapshotsOfSpec(name, []*homelabv1.Snapshot{
 			{Name: "renamed", Cluster: "h", Spec: "trial"}, {Name: "destroyed", Cluster: "t", Spec: "trial"}, {Name: "released", Guest: "try-1"}, {Name: "unknown"},
 		}) {
 			got = append(got, snap.GetName())

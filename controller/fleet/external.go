@@ -17,7 +17,7 @@ func (f *Fleet) probeExternalCluster(ctx context.Context, sp *spec.Spec, hosts m
 	if sp.K3s == nil || sp.K3s.Existing == nil {
 		return nil
 	}
-	resp, err := f.AskExternal(ctx, sp, hosts)
+	resp, err := f.QueryExternalCluster(ctx, sp, hosts)
 	if err != nil {
 		why := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: err.Error()}
 		return &homelabv1.K3SLook{Looked: why, Nodes: &homelabv1.NodesView{Known: why}, Etcd: &homelabv1.EtcdView{Known: why}}
@@ -28,15 +28,15 @@ func (f *Fleet) probeExternalCluster(ctx context.Context, sp *spec.Spec, hosts m
 	}
 }
 
-// AskExternal asks the existing cluster's server for its token and Nodes. Each agent has its own SSH key, so it
+// QueryExternalCluster asks the existing cluster's server for its token and Nodes. Each agent has its own SSH key, so it
 // tries the agents until the server accepts one.
-func (f *Fleet) AskExternal(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
+func (f *Fleet) QueryExternalCluster(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
 	last := errdefs.Errorf(errdefs.ErrUnavailable, "no host agent is available to contact the server")
 	for _, host := range sp.HostNames() {
-		if !Answers(hosts[host]) {
+		if !IsReachable(hosts[host]) {
 			continue
 		}
-		resp, err := f.askExternalFrom(ctx, sp, host, hosts[host].Address)
+		resp, err := f.queryExternalClusterFrom(ctx, sp, host, hosts[host].Address)
 		if err == nil {
 			return resp, nil
 		}
@@ -45,7 +45,7 @@ func (f *Fleet) AskExternal(ctx context.Context, sp *spec.Spec, hosts map[string
 	return nil, last
 }
 
-func (f *Fleet) askExternalFrom(ctx context.Context, sp *spec.Spec, host, address string) (*agentv1.CredentialsResponse, error) {
+func (f *Fleet) queryExternalClusterFrom(ctx context.Context, sp *spec.Spec, host, address string) (*agentv1.CredentialsResponse, error) {
 	client, err := f.Agents.Client(host, address)
 	if err != nil {
 		return nil, err

@@ -26,15 +26,15 @@ func webAddress(s HostState, now time.Time) string {
 	return netip.AddrPortFrom(at.Addr(), webPort).String()
 }
 
-// ProbeSilentHosts records which hosts accept a connection at their webAddress. It sends no request there.
-func (o *Observer) ProbeSilentHosts(ctx context.Context) {
+// ProbeUnreachableHosts records which hosts accept a connection at their webAddress. It sends no request there.
+func (o *Observer) ProbeUnreachableHosts(ctx context.Context) {
 	var probes sync.WaitGroup
 	for name, before := range o.All() {
 		if address := webAddress(before, o.now()); address != "" {
 			probes.Go(func() {
 				answers := CheckReachable(ctx, address) == nil
 				o.updateHost(name, func(s HostState) HostState {
-					s.WebAnswers = answers && s.State == before.State
+					s.WebReachable = answers && s.State == before.State
 					return s
 				})
 			})

@@ -77,8 +77,8 @@ type PlanOptions struct {
 	Prune bool
 }
 
-// Busy reports whether a run of this controller works on a guest.
-func (f *Fleet) Busy(guest string) bool {
+// IsBusy reports whether a run of this controller works on a guest.
+func (f *Fleet) IsBusy(guest string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.busy[guest]

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	sampleEvery = time.Hour
-	sampleAge   = 4 * day // older samples are dropped
-	day         = 24 * time.Hour
+	sampleEvery  = time.Hour
+	maxSampleAge = 4 * day // older samples are dropped
+	day          = 24 * time.Hour
 	// minSamples is the smallest number of samples in which one jump cannot decide the median.
-	leastSamples = 5
+	minSamples = 5
 )
 
 // Growth samples the used space of all storages, and estimates how fast it grows.
@@ -64,13 +64,13 @@ func (g *Growth) add(host string, s HostState, now time.Time) (next store.Storag
 	defer g.mu.Unlock()
 
 	old := g.samples[host]
-	if !Answers(s) || !fact.IsYes(s.Observation.GetStoragesKnown()) || now.Sub(old.At).Abs() < sampleEvery {
+	if !IsReachable(s) || !fact.IsYes(s.Observation.GetStoragesKnown()) || now.Sub(old.At).Abs() < sampleEvery {
 		return next, false
 	}
 
 	next = store.StorageUse{At: now, Storages: map[string][]store.UseSample{}}
 	for _, st := range s.Observation.GetStorages() {
-		outdated := func(u store.UseSample) bool { return now.Sub(u.At) > sampleAge || u.At.After(now) }
+		outdated := func(u store.UseSample) bool { return now.Sub(u.At) > maxSampleAge || u.At.After(now) }
 		list := slices.DeleteFunc(slices.Clone(old.Storages[st.GetName()]), outdated)
 		if fact.IsYes(st.GetSpaceKnown()) && st.GetTotalBytes() > 0 {
 			list = append(list, store.UseSample{At: now, Bytes: st.GetTotalBytes() - st.GetFreeBytes()})
@@ -96,7 +96,7 @@ func growthOf(use store.StorageUse) map[string]int64 {
 // bytesPerDay returns the median growth between samples that are a day apart. So neither a new disk nor a backup that
 // comes and goes each night counts as growth. While there are few samples, it compares nearer ones.
 func bytesPerDay(samples []store.UseSample) int64 {
-	if len(samples) < leastSamples {
+	if len(samples) < minSamples {
 		return 0
 	}
 	lag := min(int(day/sampleEvery), max(1, (len(samples)-1)/3))

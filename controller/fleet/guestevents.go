@@ -36,7 +36,7 @@ func stateOf(c assess.Condition) (state, text string) {
 	if c.Health == assess.Unhealthy {
 		seen.Signal = string(c.Signal)
 	}
-	return human.Join("/", string(c.Health), string(c.Signal)), seen.Stored()
+	return human.Join("/", string(c.Health), string(c.Signal)), seen.StoredText()
 }
 
 // reportState adds an entry to a guest's event log when its health changes, and when its repair is suspended.
@@ -45,7 +45,7 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	f.Tracker.mu.Lock()
 	last, known := f.Tracker.reported[g.Name]
 	f.Tracker.mu.Unlock()
-	now := reportedState{state: state, repairSuspended: g.ParkedText() != ""}
+	now := reportedState{state: state, repairSuspended: g.WhyRepairSuspended() != ""}
 	if known && last == now {
 		return nil
 	}
@@ -60,11 +60,11 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 	}
 
 	if !known {
-		story, err := f.Store.GuestEvents.Latest(ctx, g.Name, 0)
+		history, err := f.Store.GuestEvents.Latest(ctx, g.Name, 0)
 		if err != nil {
 			return err
 		}
-		last = lastReported(story)
+		last = lastReported(history)
 	}
 
 	if last.state != now.state && (last.state != "" || g.VM != nil) {
@@ -73,8 +73,8 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 		}
 	}
 	if now.repairSuspended && !last.repairSuspended {
-		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.ParkedText())
-		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindRepairSuspended, Text: g.ParkedText(), State: stateRepairSuspended}); err != nil {
+		f.Log.Warn("guest parked", "guest", g.Name, "reason", g.WhyRepairSuspended())
+		if err := f.Store.GuestEvents.Append(ctx, g.Name, store.GuestEvent{At: f.Now(), Kind: kindRepairSuspended, Text: g.WhyRepairSuspended(), State: stateRepairSuspended}); err != nil {
 			return err
 		}
 	}
@@ -86,9 +86,9 @@ func (f *Fleet) reportState(ctx context.Context, g *assess.Guest) error {
 }
 
 // lastReported returns the last state that an event log shows.
-func lastReported(story []store.GuestEvent) reportedState {
+func lastReported(history []store.GuestEvent) reportedState {
 	var t reportedState
-	for _, e := range story {
+	for _, e := range history {
 		switch {
 		case e.State == stateRepairSuspended:
 			t.repairSuspended = true

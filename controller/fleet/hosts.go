@@ -50,9 +50,9 @@ func (f *Fleet) StoreHosts(ctx context.Context) error {
 	return nil
 }
 
-// ForgetRemoved forgets removed hosts that no Spec names. No guest of ours belongs there, so their VMIDs
+// ForgetRemovedHosts forgets removed hosts that no Spec names. No guest of ours belongs there, so their VMIDs
 // need not stay reserved.
-func (f *Fleet) ForgetRemoved(ctx context.Context) error {
+func (f *Fleet) ForgetRemovedHosts(ctx context.Context) error {
 	for name := range f.Observer.removedHosts(ctx) {
 		if slices.ContainsFunc(f.specsBeside(nil), func(o assess.OtherSpec) bool { return o.Spec.Hosts[name] != nil }) {
 			continue

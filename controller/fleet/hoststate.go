@@ -22,38 +22,38 @@ import (
 
 // HostState is the last known state of a host.
 type HostState struct {
-	name        string
-	State       homelabv1.HostState
-	Since       time.Time // when a state other than online began; zero if unknown
-	OnlineSince time.Time
-	LastSeen    time.Time // when the agent last answered; zero if it never did
-	Reason      string
-	Address     string // IP:PORT of the agent
-	Version     string
-	Observation *homelabv1.Observation // the latest, without its guest probes; nil if there was none
-	ObservedAt  time.Time              // when Observation was requested
-	Looks       map[string]*homelabv1.GuestLook
-	probedAt    time.Time
-	ClockOffset time.Duration // the host's clock minus ours
-	offsetAt    time.Time
-	VMIDs       []int32   // in use when the host was last seen
-	Removed     bool      // set only by Cached: the agent's certificate is revoked
-	WebAnswers  bool      // the host is unreachable, but Proxmox's web interface answers
-	otherRoot   bool      // the agent answers, but does not trust the same root
-	expiredAt   time.Time // when the certificate with which the agent answers has expired; else zero
+	name         string
+	State        homelabv1.HostState
+	Since        time.Time // when a state other than online began; zero if unknown
+	OnlineSince  time.Time
+	LastSeen     time.Time // when the agent last answered; zero if it never did
+	Reason       string
+	Address      string // IP:PORT of the agent
+	Version      string
+	Observation  *homelabv1.Observation // the latest, without its guest probes; nil if there was none
+	ObservedAt   time.Time              // when Observation was requested
+	Probes       map[string]*homelabv1.GuestLook
+	probedAt     time.Time
+	ClockOffset  time.Duration // the host's clock minus ours
+	offsetAt     time.Time
+	VMIDs        []int32   // in use when the host was last seen
+	Removed      bool      // set only by Cached: the agent's certificate is revoked
+	WebReachable bool      // the host is unreachable, but Proxmox's web interface answers
+	otherRoot    bool      // the agent answers, but does not trust the same root
+	expiredAt    time.Time // when the certificate with which the agent answers has expired; else zero
 }
 
 // Observed returns the state as the planner takes it.
 func (s HostState) Observed() inventory.Observed {
-	return inventory.Observed{State: s.State, Since: s.Since, Reason: s.Reason, Observation: s.Observation, ClockOffset: s.ClockOffset, Looked: s.Looks}
+	return inventory.Observed{State: s.State, Since: s.Since, Reason: s.Reason, Observation: s.Observation, ClockOffset: s.ClockOffset, Probes: s.Probes}
 }
 
 // Status returns the state as hlctl gets it.
 func (s HostState) Status(name string) *homelabv1.HostStatus {
 	return &homelabv1.HostStatus{
 		Name: name, State: s.State, Address: s.Address, Version: s.Version, Reason: s.Reason, Observation: s.Observation,
-		ClockOffsetMs: s.ClockOffset.Milliseconds(), Since: status.Stamp(s.Since), OnlineSince: status.Stamp(s.OnlineSince),
-		WebAnswers: s.WebAnswers, Removed: s.Removed, OtherRoot: s.otherRoot, CertificateExpired: status.Stamp(s.expiredAt),
+		ClockOffsetMs: s.ClockOffset.Milliseconds(), Since: status.Timestamp(s.Since), OnlineSince: status.Timestamp(s.OnlineSince),
+		WebAnswers: s.WebReachable, Removed: s.Removed, OtherRoot: s.otherRoot, CertificateExpired: status.Timestamp(s.expiredAt),
 	}
 }
 
@@ -66,8 +66,8 @@ func HostStatuses(hosts map[string]HostState) []*homelabv1.HostStatus {
 	return list
 }
 
-// Answers reports whether the host's agent answered the last request, so that its observation is current.
-func Answers(s HostState) bool {
+// IsReachable reports whether the host's agent answered the last request, so that its observation is current.
+func IsReachable(s HostState) bool {
 	return s.Observation != nil && (s.State == homelabv1.HostState_HOST_STATE_ONLINE || s.State == homelabv1.HostState_HOST_STATE_DEGRADED)
 }
 
@@ -87,7 +87,7 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 		s.Address = a.address
 	}
 	if a.probesRequested || a.probed { // the earlier results are outdated
-		s.Looks = probesOfOtherSpecs(s.Looks, a.ofOthers)
+		s.Probes = probesOfOtherSpecs(s.Probes, a.ofOthers)
 	}
 
 	if a.err != nil {
@@ -111,11 +111,11 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 
 	if a.probed {
 		s.probedAt = a.at
-		if s.Looks == nil {
-			s.Looks = make(map[string]*homelabv1.GuestLook, len(a.obs.GetLooks()))
+		if s.Probes == nil {
+			s.Probes = make(map[string]*homelabv1.GuestLook, len(a.obs.GetLooks()))
 		}
 		for _, l := range a.obs.GetLooks() {
-			s.Looks[l.GetIdentity().GetGuest()] = l
+			s.Probes[l.GetIdentity().GetGuest()] = l
 		}
 	}
 
@@ -127,14 +127,14 @@ func nextState(s HostState, a answer, now time.Time) HostState {
 
 // probesOfOtherSpecs returns a new map with the probes of the guests of other Specs, or nil if there are none.
 func probesOfOtherSpecs(all map[string]*homelabv1.GuestLook, ofOthers func(string) bool) (kept map[string]*homelabv1.GuestLook) {
-	for guest, look := range all {
+	for guest, probe := range all {
 		if ofOthers == nil || !ofOthers(guest) {
 			continue
 		}
 		if kept == nil {
 			kept = map[string]*homelabv1.GuestLook{}
 		}
-		kept[guest] = look
+		kept[guest] = probe
 	}
 	return kept
 }
@@ -146,7 +146,7 @@ func stateToKeep(s, next HostState, a answer) HostState {
 		return next
 	}
 	if a.probesRequested && a.at.After(s.probedAt) {
-		s.Looks = next.Looks
+		s.Probes = next.Probes
 		s.probedAt = a.at
 	}
 	return s
@@ -157,7 +157,7 @@ func withState(s HostState, state homelabv1.HostState, reason string, since time
 	if s.State != state {
 		s.Since = time.Time{}
 		s.OnlineSince = time.Time{}
-		s.WebAnswers = false
+		s.WebReachable = false
 		switch state {
 		case homelabv1.HostState_HOST_STATE_ONLINE:
 			s.OnlineSince = since
@@ -192,7 +192,7 @@ func failureState(s HostState, a answer) homelabv1.HostState {
 	switch {
 	case s.LastSeen.IsZero():
 		return homelabv1.HostState_HOST_STATE_UNKNOWN
-	case a.reach == gossip.Silent:
+	case a.reach == gossip.Unreachable:
 		return homelabv1.HostState_HOST_STATE_SILENT
 	}
 	return homelabv1.HostState_HOST_STATE_AGENT_GONE
@@ -208,7 +208,7 @@ func failureReason(s HostState, a answer) string {
 		return "the host agent has a different root certificate; " + remediation.AddHost.To("to issue a new certificate", "root@"+ip, "--replace").String()
 	case s.LastSeen.IsZero():
 		return a.err.Error()
-	case a.reach == gossip.Silent:
+	case a.reach == gossip.Unreachable:
 		return "no response from " + a.address
 	case a.reach == gossip.AgentGone:
 		return fmt.Sprintf("%s refuses the connection; %v", a.address, remediation.CheckAgent)
@@ -311,7 +311,7 @@ func VMOf(s HostState, rec records.Guest) *homelabv1.VirtualMachine {
 func StepsInFlight(hosts map[string]HostState) []*homelabv1.StepInFlight {
 	var steps []*homelabv1.StepInFlight
 	for _, name := range slices.Sorted(maps.Keys(hosts)) {
-		if s := hosts[name]; Answers(s) {
+		if s := hosts[name]; IsReachable(s) {
 			steps = append(steps, s.Observation.GetSteps()...)
 		}
 	}

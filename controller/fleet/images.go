@@ -16,7 +16,7 @@ import (
 func (f *Fleet) recoverImages(sp *spec.Spec, w *State) {
 	for _, name := range sp.ImageNames() {
 		i := sp.Images[name]
-		present := assess.Desired{Images: w.Images}.Present(i)
+		present := assess.Desired{Images: w.Images}.CurrentImage(i)
 		if present.SHA256 != "" && present.Bytes > 0 {
 			continue
 		}
@@ -67,7 +67,7 @@ func isFileOf(file *homelabv1.ImageCopy, i *spec.Image, present records.Image) b
 
 	return slices.ContainsFunc(append([]string{i.URL}, i.Mirrors...), func(url string) bool {
 		// A file's recorded URL lacks the query, which may be what selects the file.
-		return file.GetUrl() == records.Address(url) && !strings.Contains(url, "?")
+		return file.GetUrl() == records.RedactURL(url) && !strings.Contains(url, "?")
 	})
 }
 

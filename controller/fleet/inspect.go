@@ -59,8 +59,8 @@ func (f *Fleet) Inspect(ctx context.Context, m Machines) (assess.Inspection, err
 	return found, nil
 }
 
-// InspectionIncomplete reports whether an inspection lacks a host whose agent is up, and new enough for it.
-func (f *Fleet) InspectionIncomplete(host string, found assess.Inspection) bool {
+// IsInspectionIncomplete reports whether an inspection lacks a host whose agent is up, and new enough for it.
+func (f *Fleet) IsInspectionIncomplete(host string, found assess.Inspection) bool {
 	seen := f.Observer.All()[host]
 	return found.Hosts[host] == nil && seen.State == homelabv1.HostState_HOST_STATE_ONLINE && seen.Observation.GetBootId() != ""
 }
@@ -107,7 +107,7 @@ func (f *Fleet) inspectRequests(ctx context.Context, m Machines) (map[string]*ag
 // inspectOn asks one agent. If that fails, the packages of its guests are unknown for that reason.
 func (f *Fleet) inspectOn(ctx context.Context, host string, req *agentv1.InspectRequest) *agentv1.InspectResponse {
 	why := "the host is unreachable"
-	if Answers(f.Observer.Observe(ctx, []Target{{Name: host}})[host]) {
+	if IsReachable(f.Observer.Observe(ctx, []Target{{Name: host}})[host]) {
 		client, err := f.Agents.Client(host, f.AddressOf(host))
 		if err == nil {
 			var resp *agentv1.InspectResponse

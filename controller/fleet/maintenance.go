@@ -15,7 +15,7 @@ import (
 func (f *Fleet) StoreOutcomes(ctx context.Context, sp *spec.Spec, w State) error {
 	var st *assess.State
 	for machine, old := range w.Maintenance {
-		if !old.Watched() && len(old.Awaited) == 0 {
+		if !old.IsWatched() && len(old.Awaited) == 0 {
 			continue
 		}
 
@@ -39,12 +39,12 @@ func (f *Fleet) StoreOutcomes(ctx context.Context, sp *spec.Spec, w State) error
 	return nil
 }
 
-// StoreReturns ends the drains of the hosts that have booted since. So a drain excuses only one absence.
-func (f *Fleet) StoreReturns(ctx context.Context, sp *spec.Spec, w State) error {
+// StoreHostReturns ends the drains of the hosts that have booted since. So a drain excuses only one absence.
+func (f *Fleet) StoreHostReturns(ctx context.Context, sp *spec.Spec, w State) error {
 	if len(w.Drained) == 0 {
 		return nil
 	}
-	_, back := assess.Drained(f.Desired(sp, w), Observed(sp, w), f.Now())
+	_, back := assess.DrainedHosts(f.Desired(sp, w), Observed(sp, w), f.Now())
 	for _, host := range back {
 		d := w.Drained[host]
 		if d.Ended || w.Hosts[host].ObservedAt.Before(d.At) {

@@ -39,8 +39,8 @@ type Target struct {
 	usedElsewhere bool
 	// probeGuests asks the agent to probe the guests in probes. If probes is empty, the host has no guests any more,
 	// and the earlier results are dropped.
-	inside bool
-	probes []*agentv1.LookRequest
+	probeGuests bool
+	probes      []*agentv1.LookRequest
 	// ofOthers reports whether a guest's earlier result stays, because the checks of another Spec renew it. It may be nil.
 	ofOthers func(guest string) bool
 	rate     int64 // the limit for image downloads, in bytes a second; 0 for none
@@ -67,8 +67,8 @@ type Observer struct {
 	gossip Gossip
 	log    *slog.Logger
 	now    func() time.Time
-	// Removed returns the hosts that must not be asked. It may be nil.
-	Removed func(context.Context) map[string]bool
+	// RemovedHosts returns the hosts that must not be asked. It may be nil.
+	RemovedHosts func(context.Context) map[string]bool
 	// imageRate returns the lowest limit that a stored Spec sets for a host's downloads, or 0.
 	imageRate func(host string) int64
 
@@ -190,10 +190,10 @@ func (o *Observer) Cached(ctx context.Context, targets []Target) map[string]Host
 }
 
 func (o *Observer) removedHosts(ctx context.Context) map[string]bool {
-	if o.Removed == nil {
+	if o.RemovedHosts == nil {
 		return nil
 	}
-	return o.Removed(ctx)
+	return o.RemovedHosts(ctx)
 }
 
 func (o *Observer) updateHost(name string, change func(HostState) HostState) {
@@ -229,7 +229,7 @@ func (o *Observer) addressOf(t Target, peer gossip.Peer) string {
 // observeHost observes one host. If the gossip has lost the host, it first tries a plain TCP connection, so that a host
 // that is off costs only connectTimeout.
 func (o *Observer) observeHost(ctx context.Context, t Target, peer gossip.Peer, gossiped bool) answer {
-	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, probesRequested: t.inside, ofOthers: t.ofOthers}
+	a := answer{at: o.now(), address: o.addressOf(t, peer), peer: peer, probesRequested: t.probeGuests, ofOthers: t.ofOthers}
 	if a.address == "" {
 		a.err = errdefs.Errorf(errdefs.ErrUnavailable, "no host agent is named %s; %v; %v", t.Name, remediation.ListAgents, remediation.InstallAgent)
 		return a
@@ -247,7 +247,7 @@ func (o *Observer) observeHost(ctx context.Context, t Target, peer gossip.Peer, 
 		a.err = err
 		return a
 	}
-	a = o.callAgent(ctx, client, t, t.inside, a)
+	a = o.callAgent(ctx, client, t, t.probeGuests, a)
 	if a.err != nil && len(t.probes) > 0 && errors.Is(a.err, context.DeadlineExceeded) && ctx.Err() == nil {
 		// A guest was too slow, not the host. Observe the host without its guests.
 		a = o.callAgent(ctx, client, t, false, a)
@@ -267,13 +267,13 @@ func CheckReachable(ctx context.Context, address string) error {
 	return gossip.CheckReachable(ctx, address)
 }
 
-func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceClient, t Target, inside bool, a answer) answer {
+func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceClient, t Target, probeGuests bool, a answer) answer {
 	timeout := observeTimeout
-	looks := t.probes
-	if !inside {
-		looks = nil
+	probes := t.probes
+	if !probeGuests {
+		probes = nil
 	}
-	if len(looks) > 0 {
+	if len(probes) > 0 {
 		timeout = guestProbeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -282,7 +282,7 @@ func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceCli
 	start := o.now()
 	resp, err := client.Observe(ctx, &agentv1.ObserveRequest{
 		// A caller that probes guests decides on the result, so the agent must not answer from its cache.
-		Looks: looks, Fresh: inside, ImagesRate: lowerRate(t.rate, o.imageRate(t.Name)),
+		Looks: probes, Fresh: probeGuests, ImagesRate: lowerRate(t.rate, o.imageRate(t.Name)),
 	})
 	if err != nil {
 		a.err = err
@@ -295,7 +295,7 @@ func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceCli
 
 	a.err = nil
 	a.obs = resp.GetObservation()
-	a.probed = inside
+	a.probed = probeGuests
 	a.rtt = o.now().Sub(start)
 	a.offset = clockOffset(start, a.rtt, a.obs.GetAt().AsTime())
 	return a

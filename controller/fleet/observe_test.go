@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/gossip"
 )
 
-func wellObservation() *homelabv1.Observation {
+func healthyObservation() *homelabv1.Observation {
 	return &homelabv1.Observation{
 		Host: "pve1", NodeName: "node1", PveCluster: fact.Yes(""), Quorate: fact.Yes(""), Driver: fact.Yes(""),
 		VmsKnown: fact.Yes(""), ClusterVmidsKnown: fact.Yes(""), Vms: []*homelabv1.VirtualMachine{{Vmid: 201}}, LeftoverVmids: []int32{150},
@@ -25,9 +25,9 @@ func TestStateOfAHostFollowsItsAnswers(t *testing.T) {
 	mute := errors.New("no answer")
 	was := HostState{State: homelabv1.HostState_HOST_STATE_ONLINE, LastSeen: fleettest.Noon.Add(-10 * time.Second), OnlineSince: fleettest.Noon.Add(-time.Hour)}
 	lostAt := gossip.Peer{Alive: false, Since: fleettest.Noon.Add(-3 * time.Second)}
-	noDriver := wellObservation()
-	noPVE := wellObservation()
-	notTold := wellObservation()
+	noDriver := healthyObservation()
+	noPVE := healthyObservation()
+	notTold := healthyObservation()
 	noDriver.Driver = fact.No("")
 	noPVE.PveCluster = fact.No("")
 	notTold.Quorate = nil
@@ -40,7 +40,7 @@ func TestStateOfAHostFollowsItsAnswers(t *testing.T) {
 		since  time.Time
 	}{
 		{
-			name: "answers", before: HostState{}, answer: answer{at: fleettest.Noon, obs: wellObservation()},
+			name: "answers", before: HostState{}, answer: answer{at: fleettest.Noon, obs: healthyObservation()},
 			state: homelabv1.HostState_HOST_STATE_ONLINE, since: time.Time{},
 		},
 		{
@@ -67,23 +67,23 @@ func TestStateOfAHostFollowsItsAnswers(t *testing.T) {
 			state:  homelabv1.HostState_HOST_STATE_AGENT_GONE, since: was.LastSeen,
 		},
 		{
-			name: "silent", before: was, answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Silent},
+			name: "silent", before: was, answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Unreachable},
 			state: homelabv1.HostState_HOST_STATE_SILENT, since: was.LastSeen,
 		},
 		{
 			name: "silent since the gossip lost it", before: was,
-			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Silent, peer: lostAt},
+			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Unreachable, peer: lostAt},
 			state:  homelabv1.HostState_HOST_STATE_SILENT, since: lostAt.Since,
 		},
 		{
 			name:   "still silent",
 			before: HostState{State: homelabv1.HostState_HOST_STATE_SILENT, LastSeen: fleettest.Noon.Add(-time.Hour), Since: fleettest.Noon.Add(-time.Minute)},
-			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Silent},
+			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Unreachable},
 			state:  homelabv1.HostState_HOST_STATE_SILENT, since: fleettest.Noon.Add(-time.Minute),
 		},
 		{
 			name: "never seen", before: HostState{},
-			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Silent},
+			answer: answer{at: fleettest.Noon, err: mute, reach: gossip.Unreachable},
 			state:  homelabv1.HostState_HOST_STATE_UNKNOWN, since: time.Time{},
 		},
 	} {
@@ -103,11 +103,11 @@ func TestStateOfAHostFollowsItsAnswers(t *testing.T) {
 }
 
 func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
-	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon)
+	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: healthyObservation()}, fleettest.Noon)
 	if want := []int32{110, 150, 201}; !cmp.Equal(s.VMIDs, want) {
 		t.Fatalf("VMIDs %v", s.VMIDs)
 	}
-	gone := wellObservation()
+	gone := healthyObservation()
 	gone.VmsKnown = fact.No("")
 	gone.Vms = nil
 	gone.ClusterVmids = nil
@@ -116,50 +116,50 @@ func TestVMIDsOfAHostStayTakenWhileTheyCannotBeListed(t *testing.T) {
 	if !cmp.Equal(s.VMIDs, []int32{110, 150, 201}) {
 		t.Errorf("/etc/pve gone: VMIDs %v", s.VMIDs)
 	}
-	s = nextState(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Silent}, fleettest.Noon)
+	s = nextState(s, answer{at: fleettest.Noon, err: errors.New("x"), reach: gossip.Unreachable}, fleettest.Noon)
 	if len(s.VMIDs) != 3 {
 		t.Errorf("silent: VMIDs %v", s.VMIDs)
 	}
 }
 
 func TestGuestChecksThatTimeOutDropEarlierResults(t *testing.T) {
-	obs := wellObservation()
+	obs := healthyObservation()
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
 	s := nextState(HostState{}, answer{at: fleettest.Noon, obs: obs, probesRequested: true, probed: true}, fleettest.Noon)
-	if s.Looks["k3s-1"] == nil {
-		t.Fatalf("Looks = %v, want one of k3s-1", s.Looks)
+	if s.Probes["k3s-1"] == nil {
+		t.Fatalf("Looks = %v, want one of k3s-1", s.Probes)
 	}
-	if looks := s.Observation.GetLooks(); len(looks) != 0 {
-		t.Fatalf("looks in the observation = %v, want none", looks)
+	if probes := s.Observation.GetLooks(); len(probes) != 0 {
+		t.Fatalf("looks in the observation = %v, want none", probes)
 	}
 
-	if kept := nextState(s, answer{at: fleettest.Noon, obs: wellObservation()}, fleettest.Noon); kept.Looks["k3s-1"] == nil {
+	if kept := nextState(s, answer{at: fleettest.Noon, obs: healthyObservation()}, fleettest.Noon); kept.Probes["k3s-1"] == nil {
 		t.Error("a cheap observation dropped the looks")
 	}
-	if slow := nextState(s, answer{at: fleettest.Noon, obs: wellObservation(), probesRequested: true}, fleettest.Noon); slow.Looks["k3s-1"] != nil {
+	if slow := nextState(s, answer{at: fleettest.Noon, obs: healthyObservation(), probesRequested: true}, fleettest.Noon); slow.Probes["k3s-1"] != nil {
 		t.Error("an old look passes for a new one")
 	}
 }
 
 func TestSlowCheckOfTheGuestsCountsAlthoughACheapObservationOvertookIt(t *testing.T) {
-	obs := wellObservation()
+	obs := healthyObservation()
 	later := fleettest.Noon.Add(2 * time.Second)
 	obs.Looks = []*homelabv1.GuestLook{{Identity: &homelabv1.Identity{Guest: "k3s-1"}}}
 	slow := answer{at: fleettest.Noon, obs: obs, probesRequested: true, probed: true}
 
-	s := nextState(HostState{}, answer{at: later, obs: wellObservation()}, later)
+	s := nextState(HostState{}, answer{at: later, obs: healthyObservation()}, later)
 	s = stateToKeep(s, nextState(s, slow, later), slow)
-	if s.Looks["k3s-1"] == nil {
-		t.Errorf("Looks = %v, want one of k3s-1", s.Looks)
+	if s.Probes["k3s-1"] == nil {
+		t.Errorf("Looks = %v, want one of k3s-1", s.Probes)
 	}
 	if !s.ObservedAt.Equal(later) {
 		t.Errorf("ObservedAt = %s, want %s", s.ObservedAt, later)
 	}
 
-	s = nextState(s, answer{at: later, obs: wellObservation(), probesRequested: true, probed: true}, later)
+	s = nextState(s, answer{at: later, obs: healthyObservation(), probesRequested: true, probed: true}, later)
 	s = stateToKeep(s, nextState(s, slow, later), slow)
-	if len(s.Looks) > 0 {
-		t.Errorf("an earlier check replaced a later one: %v", s.Looks)
+	if len(s.Probes) > 0 {
+		t.Errorf("an earlier check replaced a later one: %v", s.Probes)
 	}
 }
 

@@ -39,8 +39,8 @@ func (f *Fleet) Servers(sp *spec.Spec, names []string, guests map[string]records
 	return servers
 }
 
-// Credentials reads a secret from a server guest.
-func (f *Fleet) Credentials(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (k3s.Secret, error) {
+// ReadCredentials reads a secret from a server guest.
+func (f *Fleet) ReadCredentials(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (k3s.Secret, error) {
 	resp, err := f.askServer(ctx, sp, sv, kind)
 	return k3s.NewSecret(string(resp.GetSecret())), err
 }
@@ -59,8 +59,8 @@ func (t Tokens) AddTo(req *agentv1.RunRequest) {
 	req.AgentToken = t.Agent.Bytes()
 }
 
-// Tokens reads the join tokens from a server.
-func (f *Fleet) Tokens(ctx context.Context, sp *spec.Spec, sv Server) (Tokens, error) {
+// ReadTokens reads the join tokens from a server.
+func (f *Fleet) ReadTokens(ctx context.Context, sp *spec.Spec, sv Server) (Tokens, error) {
 	resp, err := f.askServer(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
 	return TokensOf(resp), err
 }
@@ -95,10 +95,10 @@ func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 		if !g.IsServer() || rec.Name == "" {
 			continue
 		}
-		if !Answers(w.Hosts[rec.Host]) || !fact.IsYes(cluster.Node(g.NodeName()).GetReady()) {
+		if !IsReachable(w.Hosts[rec.Host]) || !fact.IsYes(cluster.Node(g.NodeName()).GetReady()) {
 			continue
 		}
-		member := cluster.Member(g.NodeName(), Addresses(sp, g, rec))
+		member := cluster.EtcdMember(g.NodeName(), Addresses(sp, g, rec))
 		if member == nil || member.GetLearner() || !fact.IsYes(member.GetHealthy()) {
 			continue
 		}

@@ -24,27 +24,27 @@ func (s Signer) Identity(g records.Guest) *homelabv1.Identity {
 	}
 }
 
-// Holder returns the identity of the VM that holds a guest's data disks. This placeholder VM outlives the generation in
+// PlaceholderIdentity returns the identity of the VM that holds a guest's data disks. This placeholder VM outlives the generation in
 // which it was created, so the identity names that generation.
-func (s Signer) Holder(g records.Guest) *homelabv1.Identity {
-	return s.Identity(records.Guest{Name: assess.HolderName(g.Name), VMID: g.Holder.VMID, UUID: g.Holder.UUID, Generation: g.Holder.Generation})
+func (s Signer) PlaceholderIdentity(g records.Guest) *homelabv1.Identity {
+	return s.Identity(records.Guest{Name: assess.PlaceholderName(g.Name), VMID: g.Placeholder.VMID, UUID: g.Placeholder.UUID, Generation: g.Placeholder.Generation})
 }
 
 // RenameIdentities returns the identities of a placeholder VM or a rollback-disk VM before and after its guest is renamed. Both
 // are nil unless the VM retains disks of the guest oldName.
-func (s Signer) Renamed(vm *homelabv1.VirtualMachine, was, name string) (before, after *homelabv1.Identity) {
+func (s Signer) RenameIdentities(vm *homelabv1.VirtualMachine, oldName, name string) (before, after *homelabv1.Identity) {
 	m, err := mark.Parse(vm.GetMark())
 	rec := records.Guest{Name: m.Guest, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: m.Generation}
 	before = s.Identity(rec)
 
-	switch kept, keeps := mark.KeptOf(m.Guest); {
+	switch retained, keeps := mark.ParseRetainedDisk(m.Guest); {
 	case err != nil || before.GetMark() != vm.GetMark():
 		return nil, nil
-	case keeps && kept.Guest == was:
-		kept.Guest = name
-		rec.Name = kept.Name()
-	case m.Guest == assess.HolderName(was):
-		rec.Name = assess.HolderName(name)
+	case keeps && retained.Guest == oldName:
+		retained.Guest = name
+		rec.Name = retained.Name()
+	case m.Guest == assess.PlaceholderName(oldName):
+		rec.Name = assess.PlaceholderName(name)
 	default:
 		return nil, nil
 	}

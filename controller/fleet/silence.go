@@ -16,30 +16,30 @@ import (
 // A run waits for a host or a guest that was reachable when its command began, and is unreachable now. It does not wait for a
 // machine that was unreachable already, because the confirmed plan does without that machine, or repairs it.
 
-// Patience says what a command waits for. The zero value waits for nothing.
-type Patience struct {
+// WaitPolicy says what a command waits for. The zero value waits for nothing.
+type WaitPolicy struct {
 	// Seen are the hosts when the command began.
-	Seen        map[string]HostState
-	Poll, Limit time.Duration
+	Seen          map[string]HostState
+	Poll, Timeout time.Duration
 	// Report tells the user what is awaited.
 	Report func(why string)
 }
 
 // WhyUnreachableSince names a host or a running guest that was reachable in before, and is unreachable now. Otherwise it returns "".
-func (w State) SilenceSince(before map[string]HostState) string {
+func (w State) WhyUnreachableSince(before map[string]HostState) string {
 	for _, name := range slices.Sorted(maps.Keys(w.Hosts)) {
 		host := w.Hosts[name]
 		mayReboot := w.Maintenance[records.HostMachine(name)].State == records.Rebooting
-		if !Answers(before[name]) || host.State == homelabv1.HostState_HOST_STATE_DISABLED || mayReboot {
+		if !IsReachable(before[name]) || host.State == homelabv1.HostState_HOST_STATE_DISABLED || mayReboot {
 			continue
 		}
-		if !Answers(host) {
-			return HostSilence(name)
+		if !IsReachable(host) {
+			return WhyHostUnreachable(name)
 		}
 
-		for _, guest := range slices.Sorted(maps.Keys(before[name].Looks)) {
-			answered := fact.IsYes(before[name].Looks[guest].GetBooted()) && !w.Specs.OfAnother(guest)
-			if answered && isStalled(VMOf(host, w.Guests[guest]), host.Looks[guest]) {
+		for _, guest := range slices.Sorted(maps.Keys(before[name].Probes)) {
+			answered := fact.IsYes(before[name].Probes[guest].GetBooted()) && !w.Specs.IsOwnedByOtherSpec(guest)
+			if answered && isStalled(VMOf(host, w.Guests[guest]), host.Probes[guest]) {
 				return whyGuestUnreachable(guest)
 			}
 		}
@@ -48,25 +48,25 @@ func (w State) SilenceSince(before map[string]HostState) string {
 }
 
 // isStalled reports whether a VM has a process, and that process or the guest in it has not answered. vm and probe may be nil.
-func isStalled(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
+func isStalled(vm *homelabv1.VirtualMachine, probe *homelabv1.GuestLook) bool {
 	if vm.GetPower() == homelabv1.Power_POWER_UNSPECIFIED {
 		return fact.IsYes(vm.GetProcess())
 	}
-	unanswered := fact.IsUnknown(look.GetBooted()) || fact.IsUnknown(look.GetK3S().GetLooked())
-	return vm.GetPower() == homelabv1.Power_POWER_RUNNING && look != nil && unanswered
+	unanswered := fact.IsUnknown(probe.GetBooted()) || fact.IsUnknown(probe.GetK3S().GetLooked())
+	return vm.GetPower() == homelabv1.Power_POWER_RUNNING && probe != nil && unanswered
 }
 
 // WhyHostUnreachable returns the message for a host whose agent does not respond.
-func HostSilence(host string) string { return "the host agent of " + host + " does not respond" }
+func WhyHostUnreachable(host string) string { return "the host agent of " + host + " does not respond" }
 
 func whyGuestUnreachable(guest string) string { return guest + " does not respond" }
 
 // InspectWithRetries repeats Inspect while a machine that was reachable before is missing from the result.
-func (f *Fleet) InspectPatiently(ctx context.Context, m Machines, p Patience) (found assess.Inspection, err error) {
+func (f *Fleet) InspectWithRetries(ctx context.Context, m Machines, p WaitPolicy) (found assess.Inspection, err error) {
 	reported := ""
-	wait.Until(ctx, p.Poll, p.Limit, func() bool {
+	wait.Until(ctx, p.Poll, p.Timeout, func() bool {
 		found, err = f.Inspect(ctx, m)
-		why := p.findOwed(m, found)
+		why := p.whyIncomplete(m, found)
 		if err != nil || why == "" {
 			return true
 		}
@@ -80,19 +80,19 @@ func (f *Fleet) InspectPatiently(ctx context.Context, m Machines, p Patience) (f
 	return found, err
 }
 
-// findOwed names a machine that an inspection lacks although it answered before, or returns "".
-func (p Patience) findOwed(m Machines, found assess.Inspection) string {
+// whyIncomplete names a machine that an inspection lacks although it answered before, or returns "".
+func (p WaitPolicy) whyIncomplete(m Machines, found assess.Inspection) string {
 	for _, name := range slices.Sorted(maps.Keys(p.Seen)) {
 		host := p.Seen[name]
-		if !Answers(host) || host.Observation.GetBootId() == "" { // an agent without it is too old for an inspection
+		if !IsReachable(host) || host.Observation.GetBootId() == "" { // an agent without it is too old for an inspection
 			continue
 		}
 		if slices.Contains(m.Hosts, name) && found.Hosts[name] == nil {
-			return HostSilence(name)
+			return WhyHostUnreachable(name)
 		}
 
 		for _, guest := range m.Guests {
-			if fact.IsYes(host.Looks[guest].GetBooted()) && found.Guests[guest].GetKnown().GetCause() == homelabv1.Cause_CAUSE_NO_ANSWER {
+			if fact.IsYes(host.Probes[guest].GetBooted()) && found.Guests[guest].GetKnown().GetCause() == homelabv1.Cause_CAUSE_NO_ANSWER {
 				return whyGuestUnreachable(guest)
 			}
 		}

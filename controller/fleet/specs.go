@@ -37,18 +37,18 @@ func (f *Fleet) LastSpec(ctx context.Context) (*spec.Spec, error) {
 }
 
 // retainedDisks returns the guests whose disks were last seen in VMs of their own.
-func (f *Fleet) retainedDisks() map[string]specs.Kept {
-	guests := map[string]specs.Kept{}
+func (f *Fleet) retainedDisks() map[string]specs.RetainedDisks {
+	guests := map[string]specs.RetainedDisks{}
 	for _, h := range f.Observer.All() {
 		for _, vm := range h.Observation.GetVms() {
 			m, err := mark.Parse(vm.GetMark())
 			if err != nil || m.Fleet != f.Name {
 				continue
 			}
-			if guest, ok := assess.HeldGuest(m.Guest); ok {
-				guests[guest] = specs.Kept{DataDisks: true, Until: guests[guest].Until}
-			} else if kept, ok := mark.KeptOf(m.Guest); ok && kept.Until.After(guests[kept.Guest].Until) {
-				guests[kept.Guest] = specs.Kept{DataDisks: guests[kept.Guest].DataDisks, Until: kept.Until}
+			if guest, ok := assess.GuestOfPlaceholder(m.Guest); ok {
+				guests[guest] = specs.RetainedDisks{DataDisks: true, Until: guests[guest].Until}
+			} else if kept, ok := mark.ParseRetainedDisk(m.Guest); ok && kept.Until.After(guests[kept.Guest].Until) {
+				guests[kept.Guest] = specs.RetainedDisks{DataDisks: guests[kept.Guest].DataDisks, Until: kept.Until}
 			}
 		}
 	}
@@ -78,12 +78,14 @@ func (f *Fleet) otherSpecs(ctx context.Context, scope specs.Scope, sp *spec.Spec
 	return all, nil
 }
 
-// OfOthers returns the guests that the request must leave alone. It includes those that were only found by their marks.
-func (s Stored) OfOthers(sp *spec.Spec) map[string]bool {
+// GuestsOfOtherSpecs returns the guests that the request must leave alone. It includes those that were only found by their marks.
+func (s Stored) GuestsOfOtherSpecs(sp *spec.Spec) map[string]bool {
 	scope := s.Specs
 	scope.Use.Guests = s.Guests
-	others := scope.OfOthers(sp, s.Request.deletesUnnamed())
-	maps.DeleteFunc(others, func(guest string, _ bool) bool { return s.Request.Delete[guest] != "" && !scope.OfAnother(guest) }) // a count names it
+	others := scope.GuestsOfOtherSpecs(sp, s.Request.deletesUnnamed())
+	maps.DeleteFunc(others, func(guest string, _ bool) bool {
+		return s.Request.Delete[guest] != "" && !scope.IsOwnedByOtherSpec(guest)
+	}) // a count names it
 	return others
 }
 
@@ -91,7 +93,7 @@ func (s Stored) OfOthers(sp *spec.Spec) map[string]bool {
 func (o PlanOptions) deletesUnnamed() bool { return o.Prune || o.Op.Is(assess.OpDestroy) }
 
 // GuestsRetainedIn returns the guests whose retained disks were last seen in a VM. host may be empty for any host.
-func (f *Fleet) GuestsKeptIn(host string, vmid int32) (guests []string) {
+func (f *Fleet) GuestsRetainedIn(host string, vmid int32) (guests []string) {
 	for name, h := range f.Observer.All() {
 		for _, vm := range h.Observation.GetVms() {
 			if m, err := mark.Parse(vm.GetMark()); err == nil && vm.GetVmid() == vmid && cmp.Or(host, name) == name {

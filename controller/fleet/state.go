@@ -45,7 +45,7 @@ type Stored struct {
 func (s Stored) SpecID() store.SpecID { return s.ownSpec().ID }
 
 // IsRecovered reports whether the Spec came from a backup, and was not applied since. Its retention may be lower than in the user's file.
-func (s Stored) Recovered() bool { return s.ownSpec().Recovered }
+func (s Stored) IsRecovered() bool { return s.ownSpec().Recovered }
 
 func (s Stored) ownSpec() *specs.Spec { return cmp.Or(s.Specs.Own, &specs.Spec{}) }
 
@@ -66,8 +66,8 @@ type State struct {
 	external        *homelabv1.K3SLook
 }
 
-// Stored reads the records of earlier runs for a Spec, or for the default Spec if sp is nil.
-func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error) {
+// ReadRecords reads the records of earlier runs for a Spec, or for the default Spec if sp is nil.
+func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err error) {
 	set, err := f.Specs(ctx)
 	if err != nil {
 		return Stored{}, err
@@ -76,7 +76,7 @@ func (f *Fleet) Stored(ctx context.Context, sp *spec.Spec) (s Stored, err error)
 		return Stored{}, err
 	}
 
-	s.Specs = set.ScopeOf(sp, specs.Usage{Guests: s.Guests, Kept: sync.OnceValue(f.retainedDisks)})
+	s.Specs = set.ScopeOf(sp, specs.Usage{Guests: s.Guests, Retained: sync.OnceValue(f.retainedDisks)})
 	s.LastSpec = s.Specs.Own.Complete
 	s.Removed = f.Observer.removedHosts(ctx)
 	s.histories = f.Tracker.histories()
@@ -120,19 +120,19 @@ func (f *Fleet) Verifier(s Stored) func(*homelabv1.VirtualMachine, string) inven
 }
 
 // Observe reads the records, and then calls ObserveWithRecords.
-func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, keep bool) (State, error) {
-	mem, err := f.Stored(ctx, sp)
+func (f *Fleet) Observe(ctx context.Context, sp *spec.Spec, ask PlanOptions, persist bool) (State, error) {
+	mem, err := f.ReadRecords(ctx, sp)
 	if err != nil {
 		return State{}, err
 	}
 	mem.Request = ask
-	return f.Survey(ctx, sp, mem, nil, keep), nil
+	return f.ObserveWithRecords(ctx, sp, mem, nil, persist), nil
 }
 
 // ObserveWithRecords observes all hosts of the Spec, and probes the guests that have records. It also recovers lost records
 // from the marks on the VMs, and probes those guests. Recovered records are returned, but not stored. With
 // persist, it stores the guests' histories.
-func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []Target, keep bool) State {
+func (f *Fleet) ObserveWithRecords(ctx context.Context, sp *spec.Spec, mem Stored, spare []Target, persist bool) State {
 	w := State{Stored: mem}
 	w.Images = maps.Clone(mem.Images)
 	w.Guests = maps.Clone(mem.Guests)
@@ -144,17 +144,17 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 	there := byHost(w.Guests)
 	for _, name := range sp.HostNames() {
 		t := targetOf(sp.Hosts[name], w.Others)
-		t.ofOthers = w.Specs.OfAnother
-		t.inside = true
+		t.ofOthers = w.Specs.IsOwnedByOtherSpec
+		t.probeGuests = true
 		t.probes = f.probeRequests(sp, w.Stored, w.Request.Op, there[name])
 		targets = append(targets, t)
 	}
 	w.Hosts, w.unlisted = f.Observer.observeWithOthers(ctx, targets)
 
-	byMarks := correct.Marks(f.Desired(sp, w), Observed(sp, w), f.Now())
+	byMarks := correct.FromMarks(f.Desired(sp, w), Observed(sp, w), f.Now())
 	w.CorrectedGuests = byMarks.Guests
 	w.FormerNames = byMarks.FormerNames
-	again := byMarks.LookAgain
+	again := byMarks.HostsToProbe
 	if len(again) > 0 {
 		there = byHost(w.Guests)
 	}
@@ -172,29 +172,29 @@ func (f *Fleet) Survey(ctx context.Context, sp *spec.Spec, mem Stored, spare []T
 
 	f.recoverImages(sp, &w)
 	w.external = f.probeExternalCluster(ctx, sp, w.Hosts)
-	if keep && ctx.Err() == nil {
+	if persist && ctx.Err() == nil {
 		f.external.Store(w.SpecID(), w.external)
 	}
 
-	w.CorrectedGuests = append(w.CorrectedGuests, correct.Looks(f.Desired(sp, w), Observed(sp, w))...)
-	f.TrackGuests(ctx, sp, &w, keep)
+	w.CorrectedGuests = append(w.CorrectedGuests, correct.FromProbes(f.Desired(sp, w), Observed(sp, w))...)
+	f.TrackGuests(ctx, sp, &w, persist)
 	return w
 }
 
 // ReadState returns the state of all hosts for a stored Spec, which is nil before the first apply. With fresh, it observes
 // the hosts now. With probes, it also probes the guests from inside, and stores their histories.
-func (f *Fleet) Look(ctx context.Context, sp *spec.Spec, fresh, looks bool) (State, error) {
-	mem, err := f.Stored(ctx, sp)
+func (f *Fleet) ReadState(ctx context.Context, sp *spec.Spec, fresh, probes bool) (State, error) {
+	mem, err := f.ReadRecords(ctx, sp)
 	if err != nil {
 		return State{}, err
 	}
-	if looks && sp != nil {
-		return f.Survey(ctx, sp, mem, f.targetsBeside(ctx, sp), true), ctx.Err()
+	if probes && sp != nil {
+		return f.ObserveWithRecords(ctx, sp, mem, f.targetsBeside(ctx, sp), true), ctx.Err()
 	}
 
 	w := State{Stored: mem}
-	if look, ok := f.external.Load(mem.SpecID()); ok {
-		w.external, _ = look.(*homelabv1.K3SLook)
+	if probe, ok := f.external.Load(mem.SpecID()); ok {
+		w.external, _ = probe.(*homelabv1.K3SLook)
 	}
 	if fresh {
 		w.Hosts = f.Observer.Observe(ctx, f.Targets(ctx, sp))
@@ -215,7 +215,7 @@ func byHost(guests map[string]records.Guest) map[string][]records.Guest {
 
 // probeRequests returns a request to probe each guest that has a VM and is in the Spec.
 func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, guests []records.Guest) []*agentv1.LookRequest {
-	var looks []*agentv1.LookRequest
+	var probes []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
 		if rec.UUID == "" || sp.Guests[name] == nil {
@@ -227,24 +227,24 @@ func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, g
 			continue
 		}
 
-		look := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
-		look.FindKubeVips = look.GetCluster() && op.Recreates()
-		look.VolumeFolders = mem.histories[name].FoldersToCheck()
+		probe := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
+		probe.FindKubeVips = probe.GetCluster() && op.Recreates()
+		probe.VolumeFolders = mem.histories[name].FoldersToCheck()
 		for _, d := range sp.Guests[name].DataDisks {
 			if d.Mount != "" {
-				look.Folders = append(look.Folders, d.Mount)
+				probe.Folders = append(probe.Folders, d.Mount)
 			}
 		}
 
 		hasVIP := sp.K3s != nil && sp.K3s.VIP.IsValid()
-		if look.GetCluster() && rec.Lifecycle().InCluster() && hasVIP && !mem.Cluster.GetStale() {
-			look.Vip = sp.K3s.VIP.String()
-			look.FindKubeVips = op.Recreates() || records.IsVIPPending(sp, mem.Guests)
-			look.CaHash = mem.Cluster.GetCaHash()
+		if probe.GetCluster() && rec.Lifecycle().InCluster() && hasVIP && !mem.Cluster.GetStale() {
+			probe.Vip = sp.K3s.VIP.String()
+			probe.FindKubeVips = op.Recreates() || records.IsVIPPending(sp, mem.Guests)
+			probe.CaHash = mem.Cluster.GetCaHash()
 		}
-		looks = append(looks, look)
+		probes = append(probes, probe)
 	}
-	return looks
+	return probes
 }
 
 // Assess returns the planner's assessment of a state.
@@ -259,15 +259,15 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		vmids[name] = s.VMIDs
 	}
 
-	others := w.OfOthers(sp)
+	others := w.GuestsOfOtherSpecs(sp)
 	ownerless := []string(nil)
 	if w.Request.deletesUnnamed() {
-		ownerless = w.Specs.Ownerless(others)
+		ownerless = w.Specs.OwnerlessGuests(others)
 	}
 
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
-		OfOthers: others, Ownerless: ownerless, Others: w.Others, GivenUpFor: w.ownSpec().GivenUpFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
+		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
 		Volumes: w.volumes, Archives: w.archives, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
@@ -283,13 +283,13 @@ func Observed(sp *spec.Spec, w State) assess.Observed {
 	}
 
 	ofOthers := func(guest string, _ *homelabv1.GuestLook) bool {
-		return sp.Guests[guest] == nil && w.Specs.OfAnother(guest)
+		return sp.Guests[guest] == nil && w.Specs.IsOwnedByOtherSpec(guest)
 	}
 	for _, states := range []map[string]HostState{w.unlisted, w.Hosts} {
 		for name, s := range states {
 			if len(w.Others) > 0 { // their servers describe other clusters
-				s.Looks = maps.Clone(s.Looks)
-				maps.DeleteFunc(s.Looks, ofOthers)
+				s.Probes = maps.Clone(s.Probes)
+				maps.DeleteFunc(s.Probes, ofOthers)
 			}
 			hosts[name] = s.Observed()
 		}
@@ -299,6 +299,6 @@ func Observed(sp *spec.Spec, w State) assess.Observed {
 
 // OwnGuests returns the recorded guests, except those of other Specs, which have their own clusters.
 func (w State) OwnGuests(sp *spec.Spec) []string {
-	others := w.OfOthers(sp)
+	others := w.GuestsOfOtherSpecs(sp)
 	return slices.DeleteFunc(slices.Collect(maps.Keys(w.Guests)), func(name string) bool { return others[name] })
 }

@@ -69,7 +69,7 @@ func (f *Fleet) targetsBeside(ctx context.Context, sp *spec.Spec) []Target {
 func (f *Fleet) specsBeside(sp *spec.Spec) (others []assess.OtherSpec) {
 	set := f.specs.Last()
 	for _, one := range set.Managed() {
-		if sp == nil || one != cmp.Or(set.Named(sp.Name), set.Named(sp.Was)) {
+		if sp == nil || one != cmp.Or(set.ByName(sp.Name), set.ByName(sp.Was)) {
 			others = append(others, assess.OtherSpec{Spec: one.Complete})
 		}
 	}
@@ -79,9 +79,9 @@ func (f *Fleet) specsBeside(sp *spec.Spec) (others []assess.OtherSpec) {
 // ListTimeout limits the listing of volumes or snapshots on one host, which may start programs there.
 const ListTimeout = time.Minute
 
-// AskAll calls ask for all hosts that answer, in parallel. It returns a note for each host that could not be asked,
+// QueryHosts calls ask for all hosts that answer, in parallel. It returns a note for each host that could not be asked,
 // sorted by host. It omits the hosts that the Spec disables.
-func (f *Fleet) AskAll(ctx context.Context, hosts map[string]HostState, ask func(context.Context, string, agentv1.AgentServiceClient) error) []*homelabv1.Note {
+func (f *Fleet) QueryHosts(ctx context.Context, hosts map[string]HostState, ask func(context.Context, string, agentv1.AgentServiceClient) error) []*homelabv1.Note {
 	var mu sync.Mutex
 	var unknown []*homelabv1.Note
 	var wg sync.WaitGroup
@@ -91,7 +91,7 @@ func (f *Fleet) AskAll(ctx context.Context, hosts map[string]HostState, ask func
 		}
 		wg.Go(func() {
 			err := UnavailableError(at)
-			if Answers(at) {
+			if IsReachable(at) {
 				var client agentv1.AgentServiceClient
 				if client, err = f.Agents.Client(host, at.Address); err == nil {
 					ctx, cancel := context.WithTimeout(ctx, ListTimeout)
@@ -116,7 +116,7 @@ func (f *Fleet) AskAll(ctx context.Context, hosts map[string]HostState, ask func
 
 // imageRate returns the lowest limit for a host's downloads in any Spec. An agent has only one limit, which each observation sets.
 func (f *Fleet) imageRate(host string) (rate int64) {
-	for _, one := range f.specs.Last().On(host) {
+	for _, one := range f.specs.Last().OnHost(host) {
 		rate = lowerRate(rate, one.Complete.Hosts[host].Limits.Images)
 	}
 	return rate

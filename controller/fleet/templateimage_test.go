@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestCopyOfATemplateTellsItsBuildAfterTheRecordsAreLost(t *testing.T) {
+func TestTemplateBuildIsRecoveredFromCopyAfterRecordsAreLost(t *testing.T) {
 	withFile := func(sha256, url string) (h HostState) {
 		h.Observation = &homelabv1.Observation{Images: []*homelabv1.ImageCopy{{Name: "golden", Sha256: sha256, Url: url}}}
 		return h

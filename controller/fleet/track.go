@@ -92,7 +92,7 @@ func (t *Tracker) updateHistories(track func(map[string]assess.History) map[stri
 		names[name] = true
 	}
 	for name := range t.stored { // also remove the guests that the Spec dropped
-		if !scope.OfAnother(name) {
+		if !scope.IsOwnedByOtherSpec(name) {
 			names[name] = true
 		}
 	}
@@ -132,12 +132,12 @@ func sameSignals(a, b assess.History) bool {
 // TrackGuests adds the observations in w to the guests' histories. With persist, it stores the histories, and updates
 // the guests' records and event logs, and the records of unmanaged nodes and of volumes.
 // Without persist, it changes only w, which suits a Spec that is not applied.
-func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep bool) {
+func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, persist bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have
-		return f.Assess(sp, *w).Track()
+		return f.Assess(sp, *w).UpdatedHistories()
 	}
-	if !keep {
+	if !persist {
 		w.histories = track(f.Tracker.histories())
 		return
 	}
@@ -173,7 +173,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, keep b
 	f.Tracker.mu.Unlock()
 
 	for _, g := range states {
-		if f.Busy(g.Name) {
+		if f.IsBusy(g.Name) {
 			continue // the steps of the run write the guest's event log
 		}
 
@@ -200,7 +200,7 @@ var errNothingNew = errors.New("nothing new")
 // same change for the store, or nil if nothing changed.
 func (f *Fleet) markHealthy(w *State, name string) (well func(*records.Guest) error) {
 	rec, ok := w.Guests[name]
-	if !ok || !rec.Healthy(f.Now()) {
+	if !ok || !rec.MarkHealthy(f.Now()) {
 		return nil
 	}
 	w.Guests[name] = rec
@@ -208,7 +208,7 @@ func (f *Fleet) markHealthy(w *State, name string) (well func(*records.Guest) er
 		if stored.UUID != rec.UUID || stored.Generation != rec.Generation {
 			return errNothingNew // the record is not stored yet, or belongs to another VM by now
 		}
-		stored.Healthy(f.Now())
+		stored.MarkHealthy(f.Now())
 		return nil
 	}
 }

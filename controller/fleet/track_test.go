@@ -16,7 +16,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 	since := func(signal assess.Signal, last time.Time) assess.History {
 		return assess.History{{Signal: signal, Since: fleettest.Noon, Last: last, UUID: "u"}}
 	}
-	look := func(h assess.History, now time.Time) map[string]assess.History {
+	observe := func(h assess.History, now time.Time) map[string]assess.History {
 		_, changed := tr.updateHistories(func(map[string]assess.History) map[string]assess.History {
 			return map[string]assess.History{"k3s-1": h}
 		}, []string{"k3s-1"}, specs.Scope{}, now)
@@ -42,7 +42,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 		},
 		{name: "well", after: 90 * time.Second, see: nil, wrote: true},
 	} {
-		if changed := look(c.see, fleettest.Noon.Add(c.after)); (len(changed) == 1) != c.wrote {
+		if changed := observe(c.see, fleettest.Noon.Add(c.after)); (len(changed) == 1) != c.wrote {
 			t.Errorf("%s: stored %v, want a write: %t", c.name, changed, c.wrote)
 		}
 		if now := tr.histories()["k3s-1"]; !reflect.DeepEqual(now, c.see) {
@@ -50,7 +50,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 		}
 	}
 
-	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
+	observe(since(assess.SignalUnreachable, fleettest.Noon), fleettest.Noon.Add(2*time.Minute))
 	nothing := func(map[string]assess.History) map[string]assess.History { return nil }
 	_, changed := tr.updateHistories(nothing, nil, specs.Scope{}, fleettest.Noon.Add(3*time.Minute))
 	if len(changed) != 1 {
@@ -60,7 +60,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 		t.Errorf("after the Spec dropped the guest: histories = %v, want none", got)
 	}
 
-	look(since(assess.SignalSilent, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
+	observe(since(assess.SignalUnreachable, fleettest.Noon), fleettest.Noon.Add(4*time.Minute))
 	tr.Forget("k3s-1")
 	if len(tr.histories()) != 0 {
 		t.Errorf("not forgotten: %v", tr.histories())
@@ -69,7 +69,7 @@ func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
 
 func TestLastReportedStateInAnEventLog(t *testing.T) {
 	seen := func(state string) store.GuestEvent { return store.GuestEvent{Kind: kindSeen, State: state} }
-	parked := store.GuestEvent{Kind: kindRepairSuspended, State: stateRepairSuspended}
+	suspended := store.GuestEvent{Kind: kindRepairSuspended, State: stateRepairSuspended}
 	resumed := store.GuestEvent{Kind: KindDone, State: StateResumed}
 	for _, c := range []struct {
 		name  string
@@ -78,9 +78,9 @@ func TestLastReportedStateInAnEventLog(t *testing.T) {
 	}{
 		{"nothing", nil, reportedState{}},
 		{"seen", []store.GuestEvent{seen("healthy"), {Kind: KindDone, Text: "x"}, seen("unwell/stopped")}, reportedState{state: "unwell/stopped"}},
-		{"parked", []store.GuestEvent{seen("unwell/stopped"), parked}, reportedState{state: "unwell/stopped", repairSuspended: true}},
-		{"parked and resumed", []store.GuestEvent{seen("unwell/stopped"), parked, resumed}, reportedState{state: "unwell/stopped"}},
-		{"parked and well again", []store.GuestEvent{parked, seen("healthy")}, reportedState{state: "healthy"}},
+		{"parked", []store.GuestEvent{seen("unwell/stopped"), suspended}, reportedState{state: "unwell/stopped", repairSuspended: true}},
+		{"parked and resumed", []store.GuestEvent{seen("unwell/stopped"), suspended, resumed}, reportedState{state: "unwell/stopped"}},
+		{"parked and well again", []store.GuestEvent{suspended, seen("healthy")}, reportedState{state: "healthy"}},
 	} {
 		if got := lastReported(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)

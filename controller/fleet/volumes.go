@@ -62,7 +62,7 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 	for host, at := range f.Observer.All() {
 		for key, s := range records.BackupStorages(host, at.Observation) {
 			list := lists[key]
-			if asked[key] || !Answers(at) || f.Now().Sub(list.Asked) < maxAge {
+			if asked[key] || !IsReachable(at) || f.Now().Sub(list.Asked) < maxAge {
 				continue
 			}
 

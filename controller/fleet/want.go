@@ -60,12 +60,12 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 		return nil, err
 	}
 	for i, nic := range hardware.GetNics() {
-		if rec.Unused(i) {
+		if rec.IsNICUnused(i) {
 			nic.Address = ""
 			nic.Gateway = ""
 			nic.Subnet = ""
 		} else if rec.UUID != "" {
-			nic.NextAddress = change.NextAddress(rec.Inside, i, sp.Guests[rec.Name].NICs[i].Address)
+			nic.NextAddress = change.NextAddress(rec.GuestSettings, i, sp.Guests[rec.Name].NICs[i].Address)
 		}
 	}
 
@@ -80,7 +80,7 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 		JoinTimeout:      durationpb.New(g.Timeouts.Join),
 		VerifyTimeout:    durationpb.New(g.Timeouts.Verify),
 		HostKeys:         rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
-		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation, TakesBack: !rec.Fresh(),
+		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation, TakesBack: !rec.IsBeforeFirstBoot(),
 		ReserveMemoryBytes: host.Reserve.Memory, K3S: g.K3s != nil,
 		OwnCni: sp.OwnCNI(), Proxy: sp.ProxyOf(g),
 	}, nil

@@ -22,7 +22,7 @@ func testSigner(t *testing.T) Signer {
 	return NewSigner(fleettest.Name, key)
 }
 
-func TestGuestIsResolvedFromTheSpecAndWhatIsRemembered(t *testing.T) {
+func TestGuestWantCombinesSpecAndRecord(t *testing.T) {
 	text := strings.Replace(string(fleettest.Spec(4)), "    vmid: 201\n", "    vmid: 201\n    memory: 30%\n    firmware: ovmf\n    machine: q35\n    pci: [\"0000:b3:00.0,pcie=1\"]\n", 1)
 	sp := fleettest.Parse(t, []byte(text))
 	rec := records.Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 2, MACs: []string{"BC:24:11:00:00:01"}, MemoryBytes: 5 << 30, HostKeys: []string{"ssh-ed25519 A"}}
@@ -88,9 +88,9 @@ func TestEveryServerGetsTheSameNames(t *testing.T) {
 
 func TestPlaceholderKeepsItsOriginalGeneration(t *testing.T) {
 	s := testSigner(t)
-	rec := records.Guest{Name: "k3s-1", VMID: 201, UUID: "u-1", Generation: 2, Holder: records.Holder{VMID: 250, UUID: "u-2", Generation: 1}}
-	id := s.Holder(rec)
-	generation, err := mark.Verify(s.Key, fleettest.Name, assess.HolderName("k3s-1"), 250, "u-2", id.GetMark())
+	rec := records.Guest{Name: "k3s-1", VMID: 201, UUID: "u-1", Generation: 2, Placeholder: records.PlaceholderVM{VMID: 250, UUID: "u-2", Generation: 1}}
+	id := s.PlaceholderIdentity(rec)
+	generation, err := mark.Verify(s.Key, fleettest.Name, assess.PlaceholderName("k3s-1"), 250, "u-2", id.GetMark())
 	if err != nil {
 		t.Fatalf("Verify: %v", err)
 	}
@@ -106,7 +106,7 @@ func TestPlaceholderKeepsItsOriginalGeneration(t *testing.T) {
 	}
 }
 
-func TestFileIsNotKnownByAnAddressWithAQuery(t *testing.T) {
+func TestImageFileIsNotMatchedByURLWithQuery(t *testing.T) {
 	file := &homelabv1.ImageCopy{Name: "noble", Url: "https://images.example/get"}
 	if i := (&spec.Image{Name: "noble", URL: "https://me:secret@images.example/get"}); !isFileOf(file, i, records.Image{}) {
 		t.Error("the file of this very address is not known by it")

@@ -59,8 +59,8 @@ func (f *Fleet) readWorkloadsOn(ctx context.Context, sp *spec.Spec, sv Server, r
 func (w State) HasRollingTaint(sp *spec.Spec) bool {
 	tainted := func(n *homelabv1.Node) bool { return slices.Contains(n.GetTaints(), k3s.RollingTaint) }
 	for _, host := range w.Hosts {
-		for guest, look := range host.Looks {
-			if sp.Guests[guest] != nil && slices.ContainsFunc(look.GetK3S().GetNodes().GetNodes(), tainted) {
+		for guest, probe := range host.Probes {
+			if sp.Guests[guest] != nil && slices.ContainsFunc(probe.GetK3S().GetNodes().GetNodes(), tainted) {
 				return true
 			}
 		}

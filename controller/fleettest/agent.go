@@ -174,12 +174,12 @@ func Renew(ctx context.Context, at string, creds *rpc.Credentials) error {
 // this number, and fails after 5 s.
 func (f *Fleet) AwaitRevocations(number int64, agents ...*Agent) {
 	f.T.Helper()
-	limit := time.After(5 * time.Second)
+	timeout := time.After(5 * time.Second)
 	for _, a := range agents {
 		for a.Creds().Revocations().Number() < number {
 			select {
 			case <-f.Sent:
-			case <-limit:
+			case <-timeout:
 				f.T.Fatalf("%s has list %d, want %d", a.Name, a.Creds().Revocations().Number(), number)
 			}
 		}

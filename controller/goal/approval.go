@@ -23,8 +23,8 @@ func ApprovalOf(p *homelabv1.Plan) *Approval {
 	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: next.GetRepairs(), Recreates: next.GetRecreates()}
 }
 
-// Remaining returns an approval without the steps that have succeeded. No approval counts twice.
-func Remaining(a *Approval, succeeded []*homelabv1.Step) *Approval {
+// RemainingApproval returns an approval without the steps that have succeeded. No approval counts twice.
+func RemainingApproval(a *Approval, succeeded []*homelabv1.Step) *Approval {
 	done := map[string]bool{}
 	destroyed := map[string]bool{}
 	for _, s := range succeeded {
@@ -57,8 +57,8 @@ func effectKey(s *homelabv1.Step) string {
 	return fmt.Sprintf("%s %s %d %s", s.GetAction(), cmp.Or(s.GetGuest(), s.GetId()), s.GetVmid(), s.GetTarget())
 }
 
-// Unapproved returns the steps of a later stage that destroy or interrupt more than confirmed names.
-func Unapproved(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
+// UnapprovedSteps returns the steps of a later stage that destroy or interrupt more than confirmed names.
+func UnapprovedSteps(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 	stopped := map[string]bool{}
 	shown := make(map[string]*homelabv1.Step)
 	for _, s := range confirmed.GetPreview().GetSteps() {

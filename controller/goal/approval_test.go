@@ -48,7 +48,7 @@ func TestConfirmedPreviewCoverage(t *testing.T) {
 	} {
 		step := proto.CloneOf(c.from)
 		c.change(step)
-		if covered := len(Unapproved(&homelabv1.Plan{Steps: []*homelabv1.Step{step}}, confirmed)) == 0; covered != c.covered {
+		if covered := len(UnapprovedSteps(&homelabv1.Plan{Steps: []*homelabv1.Step{step}}, confirmed)) == 0; covered != c.covered {
 			t.Errorf("%s: covered = %t, want %t", name, covered, c.covered)
 		}
 	}
@@ -63,7 +63,7 @@ func TestRestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 		step(leave, "restored"), step(join, "restored"), step(leave, "dropped"), step(halt, "working"), step(leave, "working"), step(join, "working"),
 	}}
 
-	left := WithoutRestoredNodes(Unapproved(p, nil), p)
+	left := WithoutRestoredNodes(UnapprovedSteps(p, nil), p)
 	if want := []*homelabv1.Step{p.GetSteps()[2], p.GetSteps()[3]}; !slices.Equal(left, want) {
 		t.Errorf("unapproved steps = %v, want %v", left, want)
 	}
@@ -75,7 +75,7 @@ func TestApprovedStopCoversTheDrainOfThatGuest(t *testing.T) {
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{
 		{Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-1"}, {Action: homelabv1.Action_ACTION_DRAIN, Guest: "k3s-2"},
 	}}
-	if left := Unapproved(p, approval); len(left) != 1 || left[0].GetGuest() != "k3s-2" {
+	if left := UnapprovedSteps(p, approval); len(left) != 1 || left[0].GetGuest() != "k3s-2" {
 		t.Errorf("Unapproved = %v, want only the drain of k3s-2", left)
 	}
 }
@@ -84,7 +84,7 @@ func TestApprovalCountsOnlyOnce(t *testing.T) {
 	first := &homelabv1.Step{Id: "reboot/pve1", Action: homelabv1.Action_ACTION_REBOOT}
 	second := &homelabv1.Step{Id: "reboot/pve2", Action: homelabv1.Action_ACTION_REBOOT}
 	p := &homelabv1.Plan{Steps: []*homelabv1.Step{first, second}}
-	left := Unapproved(p, Remaining(ApprovalOf(p), []*homelabv1.Step{first}))
+	left := UnapprovedSteps(p, RemainingApproval(ApprovalOf(p), []*homelabv1.Step{first}))
 	if len(left) != 1 || left[0] != first {
 		t.Errorf("Unapproved = %v, want only %v", left, first)
 	}
@@ -103,10 +103,10 @@ func TestRepairApprovalCoversARecreationOnlyOnceAndIfShown(t *testing.T) {
 	}{
 		"in place":              {approval: &Approval{Repairs: []string{"web"}}, want: []*homelabv1.Step{drain, destroy}},
 		"with a recreation":     {approval: shown},
-		"after that recreation": {approval: Remaining(shown, []*homelabv1.Step{destroy}), want: p.GetSteps()},
+		"after that recreation": {approval: RemainingApproval(shown, []*homelabv1.Step{destroy}), want: p.GetSteps()},
 		"of another guest":      {approval: &Approval{Repairs: []string{"db"}}, want: p.GetSteps()},
 	} {
-		if got := Unapproved(p, c.approval); !slices.Equal(got, c.want) {
+		if got := UnapprovedSteps(p, c.approval); !slices.Equal(got, c.want) {
 			t.Errorf("%s: Unapproved = %v, want %v", name, got, c.want)
 		}
 	}

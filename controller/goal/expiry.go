@@ -8,10 +8,10 @@ import (
 
 const (
 	// resumeTimeout is how long after the start of its stage an interrupted goal still resumes automatically.
-	goalLife = 24 * time.Hour
+	resumeTimeout = 24 * time.Hour
 	// untouchedResumeTimeout replaces resumeTimeout for a restore that has not touched the cluster yet, because people may have
 	// used the cluster since.
-	untouchedLife = 15 * time.Minute
+	untouchedResumeTimeout = 15 * time.Minute
 )
 
 // WhyExpired says why the approval of an interrupted goal is no longer valid, or returns "". specDigest is that of the stored Spec.
@@ -21,7 +21,7 @@ func (g *Goal) WhyExpired(specDigest string, untouched bool, now time.Time) stri
 	switch {
 	case specDigest != g.SpecDigest:
 		return "the Spec has changed in the meantime"
-	case age > goalLife, untouched && age > untouchedLife:
+	case age > resumeTimeout, untouched && age > untouchedResumeTimeout:
 		return "it was confirmed " + human.Span(age) + " ago"
 	}
 	return ""

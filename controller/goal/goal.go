@@ -18,8 +18,8 @@ type Goal struct {
 	ID   string `json:"id"`
 	By   string `json:"by"`
 	What string `json:"what"`
-	// Part is the number of the present stage, from 1. Since is when that began.
-	Part  int       `json:"part"`
+	// Phase is the number of the present stage, from 1. Since is when that began.
+	Phase int       `json:"part"`
 	Since time.Time `json:"since"`
 	// SpecDigest identifies the version of the Spec that was confirmed.
 	SpecDigest string `json:"specDigest"`
@@ -32,9 +32,9 @@ type Goal struct {
 	NoRestart     bool              `json:"noRestart,omitempty"`
 	Prune         bool              `json:"prune,omitempty"`
 	Escalate      bool              `json:"escalate,omitempty"`
-	// AllParts is true if another stage may follow. Then has the names of the Specs for which the operation follows.
-	AllParts bool     `json:"allParts,omitempty"`
-	Then     []string `json:"then,omitempty"`
+	// AllPhases is true if another stage may follow. Then has the names of the Specs for which the operation follows.
+	AllPhases bool     `json:"allParts,omitempty"`
+	Then      []string `json:"then,omitempty"`
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []Stage `json:"agenda,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.

@@ -18,8 +18,8 @@ type Outcome struct {
 	Resumed bool
 }
 
-// Judge returns what the outcome of its last run means for a goal. A guest that is only skipped fails no goal.
-func (g *Goal) Judge(o Outcome) Event {
+// JudgeOutcome returns what the outcome of its last run means for a goal. A guest that is only skipped fails no goal.
+func (g *Goal) JudgeOutcome(o Outcome) Event {
 	blockers := Blockers(o.Plan)
 	skipped := o.Summary.GetSkipped() > 0 && o.Summary.GetRefused() == 0
 	if g.IsMaintenance() {

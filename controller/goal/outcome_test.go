@@ -20,7 +20,7 @@ func outcomeWithNote(kind homelabv1.NoteKind, guest string, resumed bool) Outcom
 func TestGoalOutcomeOfLastRun(t *testing.T) {
 	const skipped, refused = homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED
 	apply := &Goal{}
-	update := &Goal{Operation: stageOn(assess.OpHostTurn, "pve2")}
+	update := &Goal{Operation: stageOn(assess.OpHostUpdate, "pve2")}
 	window := &Goal{Operation: &assess.Operation{Kind: assess.OpUpdate, Maintenance: &assess.MaintenanceStage{WindowCloses: noon}}}
 	failedStep := Outcome{Summary: &homelabv1.Summary{Failed: 1, Skipped: 2}, Cause: "install web", Resumed: true}
 	skippedStep := Outcome{Summary: &homelabv1.Summary{Skipped: 1}, Cause: "closed"}
@@ -43,7 +43,7 @@ func TestGoalOutcomeOfLastRun(t *testing.T) {
 		"an apply beside a host that is off":  {apply, outcomeWithNote(skipped, "", false), Event{Kind: Succeed}},
 		"a restore that lacks a guest":        {apply, outcomeWithNote(skipped, "web", true), Event{Kind: Block}},
 	} {
-		if got := c.goal.Judge(c.outcome); got != c.want {
+		if got := c.goal.JudgeOutcome(c.outcome); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Rest returns the command that plans what the goal has not done. It repeats no reboot, and no recreation that may have begun.
-func (g *Goal) Rest(purpose string) remediation.Way {
+// ContinueCommand returns the command that plans what the goal has not done. It repeats no reboot, and no recreation that may have begun.
+func (g *Goal) ContinueCommand(purpose string) remediation.Fix {
 	op := g.Operation
 	switch {
 	case g.IsMaintenance():
-		return g.restOfMaintenance(purpose)
+		return g.continueMaintenanceCommand(purpose)
 	case op.Is(assess.OpRecreateOutdated):
-		return remediation.Renew.To(purpose, op.On()...)
+		return remediation.RecreateOutdated.To(purpose, op.NamedGuests()...)
 	case op.Is(assess.OpRecreate) && g.Confirmed != nil && !op.Finishes:
 		return remediation.Recreate.To(purpose, op.Guest)
 	case op.Is(assess.OpRestore):
@@ -38,7 +38,7 @@ func (g *Goal) Rest(purpose string) remediation.Way {
 	return remediation.Apply.To(purpose, flags...)
 }
 
-func (g *Goal) restOfMaintenance(purpose string) remediation.Way {
+func (g *Goal) continueMaintenanceCommand(purpose string) remediation.Fix {
 	switch c := g.Command; {
 	case c == nil: // a window, or the record of an earlier release
 		return remediation.Command(g.What).To(purpose)
@@ -53,8 +53,8 @@ func (g *Goal) restOfMaintenance(purpose string) remediation.Way {
 }
 
 // Fix returns how to finish a goal that has stopped: the end of the drain that it has left, if any, and then ContinueCommand.
-func (g *Goal) WayOut(drained map[string]records.Drain) remediation.Way {
-	rest := g.Rest("to finish the remaining work")
+func (g *Goal) Fix(drained map[string]records.Drain) remediation.Fix {
+	rest := g.ContinueCommand("to finish the remaining work")
 	if !g.IsMaintenance() || rest.Command == remediation.Undrain {
 		return rest
 	}
@@ -62,5 +62,5 @@ func (g *Goal) WayOut(drained map[string]records.Drain) remediation.Way {
 	if _, left := drained[host]; !left {
 		return rest
 	}
-	return remediation.Undrain.To("when "+host+" is running, to start its guests", host).FollowedBy(g.Rest("then"))
+	return remediation.Undrain.To("when "+host+" is running, to start its guests", host).FollowedBy(g.ContinueCommand("then"))
 }

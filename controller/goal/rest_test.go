@@ -17,7 +17,7 @@ func TestFixDoesNotRepeatFinishedWork(t *testing.T) {
 	reboot := &Command{Name: remediation.RebootHost, Args: []string{"pve1", "pve2", "pve3"}}
 	update := &Command{Name: remediation.Update, Args: []string{"--hosts"}}
 	waits := stageOn(assess.OpUndrain, "pve2")
-	third := Stage{Operation: stageOn(assess.OpHostTurn, "pve3")}
+	third := Stage{Operation: stageOn(assess.OpHostUpdate, "pve3")}
 	const undrain = "when pve2 is running, to start its guests: hlctl hosts undrain pve2\n"
 	for want, g := range map[string]Goal{
 		undrain + "then: hlctl hosts reboot pve3":                {Command: reboot, Operation: waits, Stages: []Stage{third, third}},
@@ -27,13 +27,13 @@ func TestFixDoesNotRepeatFinishedWork(t *testing.T) {
 		"to finish the remaining work: hlctl --spec a update":    {What: "update", Operation: stageOn(assess.OpUpdate, "")},
 		"to finish the remaining work: hlctl --spec a apply":     {Operation: &assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-1"}},
 	} {
-		if got := g.WayOut(map[string]records.Drain{"pve2": {}}).ForSpec("a").String(); got != want {
+		if got := g.Fix(map[string]records.Drain{"pve2": {}}).ForSpec("a").String(); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
 }
 
-func TestWhichRequestSettlesAFailedGoal(t *testing.T) {
+func TestIsSupersededBy(t *testing.T) {
 	of := func(kind assess.OperationKind) *Goal {
 		return &Goal{Operation: &assess.Operation{Kind: kind, Host: "pve2"}}
 	}
@@ -42,7 +42,7 @@ func TestWhichRequestSettlesAFailedGoal(t *testing.T) {
 		return &Goal{Command: &Command{Name: name, Args: args}, Operation: stageOn(assess.OpUndrain, "pve2")}
 	}
 	update := typed(remediation.Update, "--hosts")
-	update.Stages = []Stage{{Operation: stageOn(assess.OpHostTurn, "pve3")}}
+	update.Stages = []Stage{{Operation: stageOn(assess.OpHostUpdate, "pve3")}}
 	update.Stages[0].Operation.Guests = []string{"web"}
 	lastReboot := typed(remediation.RebootHost, "pve2")
 
@@ -64,20 +64,20 @@ func TestWhichRequestSettlesAFailedGoal(t *testing.T) {
 		"a snapshot after a restore":   {failed: of(assess.OpRestore), later: of(assess.OpSnapshot), sameSpec: true, want: false},
 		"the destruction of that Spec": {failed: update, later: of(assess.OpDestroy), sameSpec: true, want: true},
 	} {
-		if got := c.failed.IsSettledBy(c.later, c.sameSpec); got != c.want {
-			t.Errorf("%s: IsSettledBy = %t, want %t", name, got, c.want)
+		if got := c.failed.IsSupersededBy(c.later, c.sameSpec); got != c.want {
+			t.Errorf("%s: IsSupersededBy = %t, want %t", name, got, c.want)
 		}
 	}
 }
 
-func TestRestRepeatsTheCommandOfAGoal(t *testing.T) {
+func TestContinueCommandRepeatsCommandOfGoal(t *testing.T) {
 	for _, c := range []struct {
 		goal    Goal
 		command remediation.Command
 		args    []string
 	}{
 		{goal: Goal{NoRestart: true, Prune: true}, command: remediation.Apply, args: []string{"--no-restart", "--prune"}},
-		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpRecreateOutdated, Guest: "web"}}, command: remediation.Renew, args: []string{"web"}},
+		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpRecreateOutdated, Guest: "web"}}, command: remediation.RecreateOutdated, args: []string{"web"}},
 		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpRecreate, Guest: "web"}, Confirmed: &Approval{}}, command: remediation.Recreate, args: []string{"web"}},
 		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpRecreate, Guest: "web", Finishes: true}, Confirmed: &Approval{}}, command: remediation.Apply},
 		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpRestore, Snapshot: &homelabv1.Snapshot{Name: "s"}}}, command: remediation.Restore, args: []string{"s"}},
@@ -85,18 +85,18 @@ func TestRestRepeatsTheCommandOfAGoal(t *testing.T) {
 		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpDrain, Host: "pve2"}}, command: remediation.Drain, args: []string{"pve2"}},
 		{goal: Goal{Operation: &assess.Operation{Kind: assess.OpUndrain, Host: "pve2"}}, command: remediation.Undrain, args: []string{"pve2"}},
 	} {
-		if got, want := c.goal.Rest("then").String(), c.command.To("then", c.args...).String(); got != want {
+		if got, want := c.goal.ContinueCommand("then").String(), c.command.To("then", c.args...).String(); got != want {
 			t.Errorf("Rest = %q, want %q", got, want)
 		}
 	}
 }
 
-func TestFailedWindowIsSettledByAnyUpdateOfItsSpec(t *testing.T) {
+func TestFailedWindowIsSupersededByAnyUpdateOfItsSpec(t *testing.T) {
 	window := &Goal{Operation: &assess.Operation{Kind: assess.OpUpdate, Guests: []string{"web"}, Maintenance: &assess.MaintenanceStage{WindowCloses: noon}}}
 	for command, want := range map[remediation.Command]bool{remediation.Update: true, remediation.RebootHost: false} {
 		later := &Goal{Command: &Command{Name: command, Args: []string{"pve1"}}}
-		if got := window.IsSettledBy(later, true); got != want {
-			t.Errorf("IsSettledBy(%s) = %t, want %t", command, got, want)
+		if got := window.IsSupersededBy(later, true); got != want {
+			t.Errorf("IsSupersededBy(%s) = %t, want %t", command, got, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestLaterStageNeedsApprovalForANewRisk(t *testing.T) {
 		"older release": {nil, pauses, 0},
 		"repair":        {safe, &homelabv1.SafetyCheck{Accepted: pauses.GetAccepted(), Urgent: true}, 0},
 	} {
-		if got := Unapproved(reboot(c.now), ApprovalOf(reboot(c.confirmed))); len(got) != c.want {
+		if got := UnapprovedSteps(reboot(c.now), ApprovalOf(reboot(c.confirmed))); len(got) != c.want {
 			t.Errorf("%s: got %d unapproved steps, want %d", name, len(got), c.want)
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// IsSettledBy reports whether a person's request includes what a failed goal has left. sameSpec is false if that request had no
+// IsSupersededBy reports whether a person's request includes what a failed goal has left. sameSpec is false if that request had no
 // stage for the goal's Spec.
-func (g *Goal) IsSettledBy(later *Goal, sameSpec bool) bool {
+func (g *Goal) IsSupersededBy(later *Goal, sameSpec bool) bool {
 	op := later.Operation
 	aboutAllSpecs := later.Command != nil && later.Command.Spec == ""
 	switch {
@@ -50,11 +50,11 @@ func (g *Goal) isIncludedIn(c *Command, sameSpec bool) bool {
 func (g *Goal) remainingMachines() (hosts, guests []string) {
 	for _, stage := range append([]Stage{{Operation: g.Operation}}, g.Stages...) {
 		op := stage.Operation
-		if op.Is(assess.OpHostTurn) {
+		if op.Is(assess.OpHostUpdate) {
 			hosts = append(hosts, op.Host)
 		}
-		if op.Is(assess.OpHostTurn, assess.OpUpdate) {
-			guests = append(guests, op.On()...)
+		if op.Is(assess.OpHostUpdate, assess.OpUpdate) {
+			guests = append(guests, op.NamedGuests()...)
 		}
 	}
 	return slices.Compact(hosts), guests

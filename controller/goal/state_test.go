@@ -7,7 +7,7 @@ import (
 
 var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
-func TestEveryStateMeetsEveryEvent(t *testing.T) {
+func TestNextForEveryStateAndEvent(t *testing.T) {
 	events := [...]EventKind{Start, Block, Hold, Fail, Succeed, Stop, Dismiss}
 	for from, after := range map[State][len(events)]State{
 		Running:   {Running, Waiting, Paused, Failed, Succeeded, Cancelled, Running},

@@ -19,25 +19,25 @@ type Adviser struct {
 	trialLimit int                        // see maxTrialGuests
 }
 
-// trialGuests limits the work for one status: the number of plans times the guests of each. Further commands are not advised.
-const trialGuests = 20_000
+// maxTrialGuests limits the work for one status: the number of plans times the guests of each. Further commands are not advised.
+const maxTrialGuests = 20_000
 
 // NewAdviser returns the Adviser for an assessment, and the observations that it was made from.
 func NewAdviser(st *assess.State, seen assess.Observed) *Adviser {
-	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, trialLimit: trialGuests}
+	return &Adviser{st: st, seen: seen, trials: map[string]*homelabv1.Plan{}, trialLimit: maxTrialGuests}
 }
 
 // bestFixes returns the two best fixes that the candidates lead to. g is the guest that the fixes should help, or nil.
-func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []remediation.Way {
-	var found []remediation.Way
+func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Fix) []remediation.Fix {
+	var found []remediation.Fix
 	var lastObstacle, beforeApply string // beforeApply is an obstacle that an apply removes, although the apply is refused for g
 	met := map[string]bool{}
 	for _, w := range candidates {
 		met[firstStepKey(w)] = true
 	}
 
-	var visit func(remediation.Way)
-	visit = func(w remediation.Way) {
+	var visit func(remediation.Fix)
+	visit = func(w remediation.Fix) {
 		obstacles, accepted := a.tryFix(w, g)
 		if accepted {
 			found = append(found, w)
@@ -61,16 +61,16 @@ func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []re
 		visit(w)
 	}
 
-	slices.SortStableFunc(found, func(x, y remediation.Way) int { return cmp.Compare(rankOf(x, g), rankOf(y, g)) })
-	look := remediation.Plan.To("to see what is needed")
+	slices.SortStableFunc(found, func(x, y remediation.Fix) int { return cmp.Compare(rankOf(x, g), rankOf(y, g)) })
+	probe := remediation.Plan.To("to see what is needed")
 	switch {
-	case len(found) == 0, rankOf(found[0], g) == triedBefore:
-		look.Because = lastObstacle
-	case rankOf(found[0], g) == onlyShows:
-		look.Because = beforeApply
+	case len(found) == 0, rankOf(found[0], g) == rankAlreadyTried:
+		probe.Because = lastObstacle
+	case rankOf(found[0], g) == rankReadOnly:
+		probe.Because = beforeApply
 	}
-	if look.Because != "" {
-		found = slices.Insert(found, 0, look)
+	if probe.Because != "" {
+		found = slices.Insert(found, 0, probe)
 	}
 
 	if len(found) > 1 && found[1].Because == found[0].Because {
@@ -80,10 +80,10 @@ func (a *Adviser) bestFixes(g *assess.Guest, candidates ...remediation.Way) []re
 }
 
 // firstStepKey returns a key that is equal for fixes with the same first step.
-func firstStepKey(w remediation.Way) string { return cmp.Or(w.Line(), w.Purpose) }
+func firstStepKey(w remediation.Fix) string { return cmp.Or(w.Line(), w.Purpose) }
 
 // tryFix plans the first step of a fix, and reports whether that helps. If not, it returns the notes that say why.
-func (a *Adviser) tryFix(w remediation.Way, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
+func (a *Adviser) tryFix(w remediation.Fix, g *assess.Guest) (obstacles []*homelabv1.Note, accepted bool) {
 	p, planned := a.planFirstStep(w)
 	if !planned || p == nil {
 		return nil, !planned
@@ -101,7 +101,7 @@ func (a *Adviser) tryFix(w remediation.Way, g *assess.Guest) (obstacles []*homel
 		switch kind := n.GetKind(); {
 		case !own && n.GetGuest() != "":
 		case kind == homelabv1.NoteKind_NOTE_KIND_WAITING && n.GetUntil() != nil: // the run waits, and then acts
-			acts = acts || (own && !isOccupied(g))
+			acts = acts || (own && !isBusyInProxmox(g))
 		case isObstacle(kind):
 			obstacles = append(obstacles, n)
 			if own && kind == homelabv1.NoteKind_NOTE_KIND_REFUSED {
@@ -136,8 +136,8 @@ func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 
 // isBusyInProxmox reports whether Proxmox is working on a guest's VM. Faults of the guest do not count meanwhile, so waiting
 // for a fault is useless.
-func isOccupied(g *assess.Guest) bool {
-	return g != nil && assess.LockOrTask(g.VM, g.VM.GetTasks()).Blocks()
+func isBusyInProxmox(g *assess.Guest) bool {
+	return g != nil && assess.CheckLockAndTasks(g.VM, g.VM.GetTasks()).Blocks()
 }
 
 func isObstacle(kind homelabv1.NoteKind) bool {
@@ -147,7 +147,7 @@ func isObstacle(kind homelabv1.NoteKind) bool {
 }
 
 // affectedGuests returns the guests whose steps and notes show whether a command helps. An empty result means the whole plan.
-func affectedGuests(w remediation.Way, g *assess.Guest) []string {
+func affectedGuests(w remediation.Fix, g *assess.Guest) []string {
 	switch {
 	case guestOperations[w.Command] != "", w.Command == remediation.Update:
 		return w.Names()
@@ -159,7 +159,7 @@ func affectedGuests(w remediation.Way, g *assess.Guest) []string {
 
 // planFirstStep returns the plan of a fix's first step. planned is false if that step runs no plan. p is nil once the trial
 // limit is exceeded.
-func (a *Adviser) planFirstStep(w remediation.Way) (p *homelabv1.Plan, planned bool) {
+func (a *Adviser) planFirstStep(w remediation.Fix) (p *homelabv1.Plan, planned bool) {
 	want, planned := DesiredFor(a.st.Desired, w)
 	p = a.trials[w.Line()]
 	if !planned || p != nil {
@@ -175,14 +175,14 @@ func (a *Adviser) planFirstStep(w remediation.Way) (p *homelabv1.Plan, planned b
 func (a *Adviser) isOverTrialLimit() bool { return len(a.trials)*len(a.st.Guests) > a.trialLimit }
 
 // fixesForNote returns the fixes for a note in the plan of w, worded for somebody who has not seen that plan.
-func (a *Adviser) fixesForNote(n *homelabv1.Note, w remediation.Way) []remediation.Way {
-	ways := remediation.Of(n.GetWaysOut())
-	if passes := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING; passes && len(ways) == 0 {
-		ways = []remediation.Way{{Kind: remediation.KindWait, Because: obstacleOf(n)}}
+func (a *Adviser) fixesForNote(n *homelabv1.Note, w remediation.Fix) []remediation.Fix {
+	fixes := remediation.FromProtos(n.GetWaysOut())
+	if passes := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING; passes && len(fixes) == 0 {
+		fixes = []remediation.Fix{{Kind: remediation.KindWait, Because: obstacleOf(n)}}
 	}
 
-	for i := range ways {
-		next := &ways[i]
+	for i := range fixes {
+		next := &fixes[i]
 		if next.Kind == remediation.KindWait && next.Until.IsZero() {
 			next.Purpose = "wait"
 		}
@@ -191,13 +191,13 @@ func (a *Adviser) fixesForNote(n *homelabv1.Note, w remediation.Way) []remediati
 		}
 		next.Because = a.unlessRedundant(n, next.Because)
 	}
-	return ways
+	return fixes
 }
 
 // obstacleOf returns the line of a note that best describes the obstacle.
 func obstacleOf(n *homelabv1.Note) string {
-	if ways := n.GetWaysOut(); len(ways) > 0 {
-		return ways[0].GetBecause()
+	if fixes := n.GetWaysOut(); len(fixes) > 0 {
+		return fixes[0].GetBecause()
 	}
 	return lastLine(n.GetText())
 }
@@ -217,32 +217,32 @@ func lastLine(text string) string { return text[strings.LastIndex(text, "\n")+1:
 type rank int
 
 const (
-	keepsAll rank = iota // a command that loses nothing, or a wait
-	byHand               // an edit, or work outside homelab
-	losesData
-	onlyShows
-	triedBefore
+	rankLossless rank = iota // a command that loses nothing, or a wait
+	rankManual               // an edit, or work outside homelab
+	rankDestructive
+	rankReadOnly
+	rankAlreadyTried
 )
 
-func rankOf(w remediation.Way, g *assess.Guest) rank {
+func rankOf(w remediation.Fix, g *assess.Guest) rank {
 	switch {
 	case g != nil && repeatsFailedStart(w, g):
-		return triedBefore
+		return rankAlreadyTried
 	case isDestructive(w):
-		return losesData
+		return rankDestructive
 	case w.Command == remediation.Orphans: // it finds a disk that the other fixes would go on without
-		return byHand
-	case w.Command.OnlyShows():
-		return onlyShows
+		return rankManual
+	case w.Command.IsReadOnly():
+		return rankReadOnly
 	case w.Kind == remediation.KindCommand, w.Kind == remediation.KindWait:
-		return keepsAll
+		return rankLossless
 	}
-	return byHand
+	return rankManual
 }
 
 // isDestructive reports whether the first commands of a fix discard a disk, a node's data or a cluster.
-func isDestructive(w remediation.Way) bool {
-	destructive := []remediation.Command{remediation.Recreate, remediation.Renew, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
+func isDestructive(w remediation.Fix) bool {
+	destructive := []remediation.Command{remediation.Recreate, remediation.RecreateOutdated, remediation.Delete, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.NewCluster}
 	if slices.Contains(destructive, w.Command) || len(w.Flag("--destroy")) > 0 {
 		return true
 	}
@@ -251,7 +251,7 @@ func isDestructive(w remediation.Way) bool {
 
 // repeatsFailedStart reports whether a fix starts a guest that was started in vain since it was last healthy. One start proves nothing:
 // the fault may have come after it.
-func repeatsFailedStart(w remediation.Way, g *assess.Guest) bool {
+func repeatsFailedStart(w remediation.Fix, g *assess.Guest) bool {
 	starts := g.Attempts(homelabv1.Action_ACTION_START)
 	switch {
 	case !slices.Contains(w.Names(), g.Name):

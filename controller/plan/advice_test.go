@@ -31,7 +31,7 @@ func TestGoldenAdvice(t *testing.T) {
 				if why, _ := refusedAdvice(p, s.want, s.seen, s.now); why != "" {
 					t.Errorf("%s: want advice that the planner accepts, got: %s", file, why)
 				}
-				if p.Cause == "" && !isEveryday(p.Advice()) {
+				if p.Cause == "" && !isCommonAdvice(p.Advice()) {
 					fmt.Fprintf(&b, "%s%s\n    %s\n", heading, p.ID(), strings.ReplaceAll(strings.Join(p.Advice(), "\n"), "\n", "\n    "))
 					heading = ""
 				}
@@ -52,8 +52,8 @@ func TestGoldenCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range parseStory(t, archive).plans() {
-			for _, way := range fixesOf(p) {
-				for w := &way; w != nil; w = w.Next {
+			for _, fix := range fixesOf(p) {
+				for w := &fix; w != nil; w = w.Next {
 					lines[strings.Join(w.Argv(), " ")] = true
 				}
 			}
@@ -81,6 +81,6 @@ func isPlainApply(want assess.Desired) bool {
 }
 
 // isCommonAdvice reports whether most stories have this advice, which would only lengthen the golden file.
-func isEveryday(advice []string) bool {
+func isCommonAdvice(advice []string) bool {
 	return len(advice) == 1 && (advice[0] == "to create what is missing: hlctl apply" || strings.HasPrefix(advice[0], "to see ") || strings.HasSuffix(advice[0], "hlctl hosts"))
 }

@@ -17,13 +17,13 @@ var guestOperations = map[remediation.Command]assess.OperationKind{
 
 // otherOperations are the other commands that need nothing but the stored Spec and the observations.
 var otherOperations = map[remediation.Command]assess.OperationKind{
-	remediation.Renew: assess.OpRecreateOutdated, remediation.Snapshot: assess.OpSnapshot, remediation.Defrag: assess.OpDefrag, remediation.NewCluster: assess.OpForgetCluster,
+	remediation.RecreateOutdated: assess.OpRecreateOutdated, remediation.Snapshot: assess.OpSnapshot, remediation.Defrag: assess.OpDefrag, remediation.NewCluster: assess.OpForgetCluster,
 	remediation.Undrain: assess.OpUndrain, remediation.PruneImages: assess.OpPruneImages, remediation.ClearOrphans: assess.OpClearOrphans,
 }
 
 // DesiredFor returns what the planner is asked when a person types the first step of a fix. It reports false for a step that
 // runs no plan, or that needs more than want has: a snapshot, another release, a name that the person chooses.
-func DesiredFor(want assess.Desired, w remediation.Way) (assess.Desired, bool) {
+func DesiredFor(want assess.Desired, w remediation.Fix) (assess.Desired, bool) {
 	want.Escalate = true
 	want.Prune = slices.Contains(w.Args, "--prune")
 	want.Destroy = map[string]bool{}

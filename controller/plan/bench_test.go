@@ -31,7 +31,7 @@ func BenchmarkMake(b *testing.B) {
 }
 
 // Each round starts both planners anew, so their heaps are alike.
-func TestBenchALargePlanAgainstTheBaseline(t *testing.T) {
+func TestBenchLargePlanAgainstBaseline(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func TestBenchALargePlan(t *testing.T) {
 		start := plantest.ProcessorTime(t)
 		p := plan.Make(want, seen, w.Now)
 		best = min(best, plantest.ProcessorTime(t)-start)
-		if n := summarise(p); n.Create != 5000 || n.Unchanged != 5000 {
+		if n := summarizePlan(p); n.Create != 5000 || n.Unchanged != 5000 {
 			t.Fatalf("plan = %+v, want 5000 new and 5000 unchanged guests", n)
 		}
 	}

@@ -35,7 +35,7 @@ func threeServers(t *testing.T) *plantest.World {
 // mustApply carries out a plan, in which no step may fail or violate the model.
 func mustApply(t *testing.T, w *plantest.World, p *homelabv1.Plan) {
 	t.Helper()
-	ok := w.Apply(p, well)
+	ok := w.Apply(p, alwaysSucceed)
 	if len(w.Violations) > 0 {
 		t.Fatalf("violations = %q, want none", w.Violations)
 	}
@@ -160,7 +160,7 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 					asked = s
 					break
 				}
-				if err := w.Carry(s, plantest.Well); err != nil {
+				if err := w.RunStep(s, plantest.Succeeds); err != nil {
 					t.Fatalf("Carry(%s): %v", s.GetId(), err)
 				}
 			}
@@ -169,7 +169,7 @@ func TestDestructiveStepsAreRecheckedBeforeTheyRun(t *testing.T) {
 			}
 
 			c.happen(w)
-			why := plan.Allowed(w.Desired(), w.Observed(), asked, w.Now).GetReason()
+			why := plan.RecheckStep(w.Desired(), w.Observed(), asked, w.Now).GetReason()
 			wantReason(t, why, c.why)
 			if len(w.Violations) > 0 {
 				t.Errorf("violations = %q, want none", w.Violations)
@@ -189,12 +189,12 @@ func TestVMWithSnapshotsMigrates(t *testing.T) {
 		t.Fatalf("it is not migrated: %v", p)
 	}
 
-	if why := plan.Allowed(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); !strings.Contains(why, "the VM has snapshots on local storage, so the VM must be stopped") {
+	if why := plan.RecheckStep(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); !strings.Contains(why, "the VM has snapshots on local storage, so the VM must be stopped") {
 		t.Errorf("while it runs: %q", why)
 	}
 
 	stopVM(w, "pve2", 202)
-	if why := plan.Allowed(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
+	if why := plan.RecheckStep(w.Desired(), w.Observed(), p.GetSteps()[i], w.Now).GetReason(); why != "" {
 		t.Errorf("the stopped VM is refused with %q, want it to migrate", why)
 	}
 }
@@ -208,12 +208,12 @@ func TestServerMigratesOnlyIfOthersHaveQuorum(t *testing.T) {
 	}
 
 	stopVM(w, "pve3", 203)
-	wantReason(t, plan.Allowed(w.Desired(), w.Observed(), migration, w.Now).GetReason(), "servers would be healthy")
+	wantReason(t, plan.RecheckStep(w.Desired(), w.Observed(), migration, w.Now).GetReason(), "servers would be healthy")
 }
 
 func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 	w := twoServers()
-	w.Apply(w.Plan(), well)
+	w.Apply(w.Plan(), alwaysSucceed)
 	want := w.Desired()
 	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
 	steps := plan.Make(want, w.Observed(), w.Now).GetSteps()
@@ -221,19 +221,19 @@ func TestOneOfTwoServersRestartsOnlyWhileTheOtherRuns(t *testing.T) {
 	if i < 0 {
 		t.Fatalf("steps = %v, want a stop", steps)
 	}
-	wantReason(t, plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason(), "")
+	wantReason(t, plan.RecheckStep(want, w.Observed(), steps[i], w.Now).GetReason(), "")
 
 	stopVM(w, "pve2", 202)
-	wantReason(t, plan.Allowed(want, w.Observed(), steps[i], w.Now).GetReason(), "the other server is down")
+	wantReason(t, plan.RecheckStep(want, w.Observed(), steps[i], w.Now).GetReason(), "the other server is down")
 }
 
 func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T) {
 	w := twoServers()
-	w.Apply(w.Plan(), well)
+	w.Apply(w.Plan(), alwaysSucceed)
 	want := w.Desired()
-	inside := want.Guests["k3s-1"].Inside
-	address := change.AddressOf(0)
-	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
+	inside := want.Guests["k3s-1"].GuestSettings
+	address := change.AddressSetting(0)
+	inside[address] = change.MarkPending(change.MarkSent(address, inside[address], "192.0.2.99/24"))
 	want.Operation = &assess.Operation{Kind: assess.OpRestart, Guest: "k3s-1"}
 	if steps := plan.Make(want, w.Observed(), w.Now).GetSteps(); len(steps) > 0 {
 		t.Errorf("it restarts: %v", steps)
@@ -242,16 +242,16 @@ func TestOneOfTwoServersDoesNotRestartIntoAnAddressThatLeftTheSpec(t *testing.T)
 
 func TestApplyRevertsAnAddressThatBlocksADrain(t *testing.T) {
 	w := twoServers()
-	w.Apply(w.Plan(), well)
-	inside := w.Desired().Guests["k3s-1"].Inside
-	address := change.AddressOf(0)
-	inside[address] = change.Arrived(change.Sent(address, inside[address], "192.0.2.99/24"))
+	w.Apply(w.Plan(), alwaysSucceed)
+	inside := w.Desired().Guests["k3s-1"].GuestSettings
+	address := change.AddressSetting(0)
+	inside[address] = change.MarkPending(change.MarkSent(address, inside[address], "192.0.2.99/24"))
 	drain := assess.Operation{Kind: assess.OpDrain, Host: "pve1", WithoutQuorum: true}
-	if p, _ := w.AskWith(drain, well); len(p.GetSteps()) > 0 {
+	if p, _ := w.RunOperationWith(drain, alwaysSucceed); len(p.GetSteps()) > 0 {
 		t.Fatalf("it is drained:\n%s", render(p))
 	}
-	w.Apply(w.Plan(), well)
-	if p, _ := w.AskWith(drain, well); len(p.GetSteps()) == 0 {
+	w.Apply(w.Plan(), alwaysSucceed)
+	if p, _ := w.RunOperationWith(drain, alwaysSucceed); len(p.GetSteps()) == 0 {
 		t.Errorf("it is still not drained:\n%s", render(p))
 	}
 }
@@ -261,7 +261,7 @@ func TestMemberRefNamesNodeAndEtcdMember(t *testing.T) {
 	stopVM(w, "pve2", 202)
 	ref := assess.Of(w.Desired(), w.Observed(), w.Now).MemberRef("k3s-2")
 	expect.Equal(t, "Node", ref.GetNode(), "k3s-2")
-	expect.Equal(t, "etcd id", ref.GetEtcdId(), w.Members["k3s-2"].ID)
+	expect.Equal(t, "etcd id", ref.GetEtcdId(), w.Nodes["k3s-2"].ID)
 	expect.Equal(t, "needed votes", ref.GetNeeded(), 2)
 	if got := ref.GetEtcdName(); !strings.HasPrefix(got, "k3s-2-") {
 		t.Errorf("etcd name = %q, want the prefix k3s-2-", got)
@@ -276,12 +276,12 @@ func TestMemberRefNamesNodeAndEtcdMember(t *testing.T) {
 func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 	w := threeServers(t)
 	track := func() assess.History {
-		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
+		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).UpdatedHistories()
 		return w.History["k3s-2"]
 	}
 	since := func(h assess.History) time.Time {
 		for _, s := range h {
-			if s.Signal == assess.SignalSilent {
+			if s.Signal == assess.SignalUnreachable {
 				return s.Since
 			}
 		}
@@ -293,7 +293,7 @@ func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 	}
 
 	vm := w.Hosts["pve2"].VMs[202]
-	vm.Mute = true
+	vm.Unreachable = true
 	began := w.Now
 	for range 3 {
 		if at := since(track()); !at.Equal(began) {
@@ -325,7 +325,7 @@ func TestHistoryTracksWhenASymptomBegan(t *testing.T) {
 		t.Errorf("after its backup it is silent since %s, not since now", at)
 	}
 
-	vm.Mute = false
+	vm.Unreachable = false
 	if at := since(track()); !at.IsZero() {
 		t.Errorf("it answers and is silent since %s", at)
 	}
@@ -341,28 +341,28 @@ func TestFindingsReportDifferencesFromTheSpec(t *testing.T) {
 		{
 			name: "a member of nobody",
 			happen: func(w *plantest.World) {
-				w.Members["old"] = &plantest.Member{Node: "old", VM: w.Hosts["pve1"].VMs[201], Server: true, ID: "99", Version: "v1.35.0+k3s1"}
+				w.Nodes["old"] = &plantest.K3sNode{Node: "old", VM: w.Hosts["pve1"].VMs[201], Server: true, ID: "99", Version: "v1.35.0+k3s1"}
 			},
 			kind: "ghost-member", text: "belongs to no guest",
 		},
 		{
-			name: "a learner", happen: func(w *plantest.World) { w.Members["k3s-3"].Learner = true },
+			name: "a learner", happen: func(w *plantest.World) { w.Nodes["k3s-3"].Learner = true },
 			kind: "learner", text: "is still a learner",
 		},
 		{
 			name:   "another version",
-			happen: func(w *plantest.World) { w.Members["k3s-3"].Version = "v1.34.0+k3s1" }, kind: "version",
+			happen: func(w *plantest.World) { w.Nodes["k3s-3"].Version = "v1.34.0+k3s1" }, kind: "version",
 			text: "v1.34.0",
 		},
 		{
 			name:   "a Node that takes no pods",
-			happen: func(w *plantest.World) { w.Members["k3s-3"].Cordoned = true }, kind: "cordoned",
+			happen: func(w *plantest.World) { w.Nodes["k3s-3"].Cordoned = true }, kind: "cordoned",
 			text: "uncordon k3s-3",
 		},
 		{
 			name: "two servers",
 			happen: func(w *plantest.World) {
-				delete(w.Members, "k3s-3")
+				delete(w.Nodes, "k3s-3")
 				w.Hosts["pve3"].VMs[203].Data = false
 				w.Hosts["pve3"].VMs[203].Active = false
 			},
@@ -373,7 +373,7 @@ func TestFindingsReportDifferencesFromTheSpec(t *testing.T) {
 			kind: "stopped-voter", text: "hlctl k3s remove k3s-3",
 		},
 		{
-			name: "no Node", happen: func(w *plantest.World) { w.Members["k3s-3"].NoNode = true },
+			name: "no Node", happen: func(w *plantest.World) { w.Nodes["k3s-3"].NoNode = true },
 			kind: "not-member", text: "hlctl k3s join k3s-3",
 		},
 		{
@@ -409,8 +409,8 @@ func TestFindingsReportVIPLeaseAndUnfinishedRestore(t *testing.T) {
 	want.Spec.K3s.VIP = netip.MustParseAddr("192.0.2.50")
 	want.Cluster.Restoring = "good"
 	for _, host := range seen.Hosts {
-		for _, look := range host.Looked {
-			for _, n := range look.GetK3S().GetNodes().GetNodes() {
+		for _, probe := range host.Probes {
+			for _, n := range probe.GetK3S().GetNodes().GetNodes() {
 				n.Address = "192.0.2.50"
 			}
 		}
@@ -428,7 +428,7 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 	w.Spec.K3s.Endpoint = "192.168.4.79"
 	seen := w.Observed()
 	for host, guest := range map[string]string{"pve1": "k3s-1", "pve2": "k3s-2", "pve3": "k3s-3"} {
-		k := seen.Hosts[host].Looked[guest].GetK3S()
+		k := seen.Hosts[host].Probes[guest].GetK3S()
 		k.ConfigYaml = "node-name: " + guest + "\ndisable: [servicelb]\n"
 		k.ServingNames = []string{"127.0.0.1", "192.168.4.79"}
 	}
@@ -436,7 +436,7 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 		t.Fatalf("findings of equal servers = %v, want none", f)
 	}
 
-	odd := seen.Hosts["pve2"].Looked["k3s-2"].GetK3S()
+	odd := seen.Hosts["pve2"].Probes["k3s-2"].GetK3S()
 	odd.ConfigYaml = "node-name: k3s-2\n"
 	odd.ServingNames = []string{"127.0.0.1"}
 	f := assess.Of(w.Desired(), seen, w.Now).Findings()
@@ -453,16 +453,16 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 func TestServerRecreationWaitsForALearner(t *testing.T) {
 	w := threeServers(t)
 	never := w.Hosts["pve2"].VMs[202]
-	w.Watch(time.Second) // an older agent lists the volumes of a guest only while it has a Node
-	delete(w.Members, "k3s-2")
+	w.ObserveFor(time.Second) // an older agent lists the volumes of a guest only while it has a Node
+	delete(w.Nodes, "k3s-2")
 	never.Data = false
 	never.Active = false
-	never.Mute = true
-	r := w.Memory["k3s-2"]
+	never.Unreachable = true
+	r := w.Records["k3s-2"]
 	r.Joined = false
-	w.Memory["k3s-2"] = r
-	w.Members["k3s-3"].Learner = true
-	w.Watch(10 * time.Minute)
+	w.Records["k3s-2"] = r
+	w.Nodes["k3s-3"].Learner = true
+	w.ObserveFor(10 * time.Minute)
 
 	p := w.Plan()
 	for _, s := range p.GetSteps() {
@@ -481,7 +481,7 @@ func TestServerRecreationWaitsForALearner(t *testing.T) {
 		t.Errorf("it is not said why k3s-2 waits: %q", text)
 	}
 
-	w.Members["k3s-3"].Learner = false
+	w.Nodes["k3s-3"].Learner = false
 	p = w.Plan()
 	for _, want := range []string{"destroy/pve2/k3s-2", "join/pve2/k3s-2"} {
 		if !slices.Contains(stepIDs(p), want) {
@@ -494,14 +494,14 @@ func TestServerRecreationWaitsForALearner(t *testing.T) {
 func TestApplyUncordonsAfterAnInterruptedRestart(t *testing.T) {
 	w := threeServers(t)
 	stopVM(w, "pve3", 203)
-	w.Members["k3s-3"].Cordoned = true
-	r := w.Memory["k3s-3"]
+	w.Nodes["k3s-3"].Cordoned = true
+	r := w.Records["k3s-3"]
 	r.Cordoned = true
-	w.Memory["k3s-3"] = r
+	w.Records["k3s-3"] = r
 	w.Spec.Guests["k3s-3"].OnUnhealthy = spec.PolicyRestart
 
-	expect.Equal(t, "the apply succeeds", w.Apply(w.Plan(), well), true)
-	expect.Equal(t, "the Node is cordoned", w.Members["k3s-3"].Cordoned, false)
+	expect.Equal(t, "the apply succeeds", w.Apply(w.Plan(), alwaysSucceed), true)
+	expect.Equal(t, "the Node is cordoned", w.Nodes["k3s-3"].Cordoned, false)
 	if p := w.Plan(); len(p.GetSteps()) > 0 {
 		t.Errorf("the second apply does something: %s", render(p))
 	}
@@ -512,16 +512,16 @@ func TestDetachedDataDiskIsNotReplacedByEmptyDisk(t *testing.T) {
 	w := threeServers(t)
 	disks := w.Spec.Guests["k3s-2"].DataDisks
 	w.Spec.Guests["k3s-2"].DataDisks = nil
-	w.Apply(w.Plan(), well)
-	w.Watch(time.Hour)
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.ObserveFor(time.Hour)
 
 	w.Spec.Guests["k3s-2"].DataDisks = disks
 	p := w.Plan()
 	expect.Contains(t, render(p), "attach/pve2/k3s-2")
 	expect.Absent(t, render(p), "change/pve2/k3s-2")
 
-	w.Apply(p, well)
-	w.Watch(time.Hour)
+	w.Apply(p, alwaysSucceed)
+	w.ObserveFor(time.Hour)
 	w.Spec.Guests["k3s-2"].DataDisks = nil
 	if got := render(w.Plan()); !strings.Contains(got, "detach/pve2/k3s-2") {
 		t.Errorf("the disk that came back has left the Spec again:\n%s", got)

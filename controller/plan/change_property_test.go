@@ -35,16 +35,16 @@ var fleetChanges = []string{
 }
 
 // editableFleet is a fleet with its Spec as editable YAML.
-type written struct {
-	*people
+type editableFleet struct {
+	*userFleet
 	text  map[string]any
 	story []string // the events so far, for the failure message
 }
 
-// drawWritten draws a healthy fleet of two to four guests.
-func drawWritten(t *rapid.T) *written {
-	w := &written{text: map[string]any{}}
-	read(t, txtar.Parse([]byte(changeable)).Files[0].Data, &w.text)
+// drawEditableFleet draws a healthy fleet of two to four guests.
+func drawEditableFleet(t *rapid.T) *editableFleet {
+	w := &editableFleet{text: map[string]any{}}
+	unmarshalYAML(t, txtar.Parse([]byte(changeableSpec)).Files[0].Data, &w.text)
 	guests := w.text["guests"].(map[string]any)
 	w.text["hosts"].(map[string]any)["pve3"] = w.text["hosts"].(map[string]any)["pve1"]
 	for i := range rapid.IntRange(0, 2).Draw(t, "more guests") {
@@ -67,16 +67,16 @@ func drawWritten(t *rapid.T) *written {
 		world.Hosts["pve3"].Processor = "Other CPU"
 	}
 
-	w.people = &people{World: world, t: t}
-	w.Apply(w.Plan(), well)
-	w.Watch(time.Hour)
+	w.userFleet = &userFleet{World: world, t: t}
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.ObserveFor(time.Hour)
 	if p := w.Plan(); len(p.GetSteps()) > 0 {
 		t.Fatalf("a fresh fleet is not well: %s", render(p))
 	}
 	return w
 }
 
-func (w *written) parse(t *rapid.T) *spec.Spec {
+func (w *editableFleet) parse(t *rapid.T) *spec.Spec {
 	data, err := yaml.Marshal(w.text)
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func (w *written) parse(t *rapid.T) *spec.Spec {
 }
 
 // edit changes a key of the Spec, and reverts the change if the Spec becomes invalid.
-func (w *written) edit() {
+func (w *editableFleet) edit() {
 	where := w.text
 	from := fleetChanges
 	if rapid.IntRange(0, 9).Draw(w.t, "whose key") > 0 {
@@ -102,7 +102,7 @@ func (w *written) edit() {
 	w.story = append(w.story, what)
 	before := maps.Clone(where)
 	with := map[string]any{}
-	read(w.t, []byte(what), &with)
+	unmarshalYAML(w.t, []byte(what), &with)
 	maps.Copy(where, with)
 	maps.DeleteFunc(where, func(_ string, v any) bool { return v == nil })
 	if s := w.parse(w.t); s != nil {
@@ -116,7 +116,7 @@ func (w *written) edit() {
 
 // differingSettings returns the settings in which a guest differs from the Spec, named as in the plan's notes. It shares no
 // rule with the planner.
-func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
+func (w *editableFleet) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	var all []string
 	differs := func(word string, has, wanted any) {
 		if fmt.Sprint(has) != fmt.Sprint(wanted) {
@@ -171,12 +171,12 @@ func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 	if vm.Power == homelabv1.Power_POWER_STOPPED { // the VM gets these settings when it starts
 		network = vm.Inside
 	}
-	differs("address", network[change.AddressOf(0)], change.GuestSettings(w.Spec, g)[change.AddressOf(0)])
+	differs("address", network[change.AddressSetting(0)], change.GuestSettings(w.Spec, g)[change.AddressSetting(0)])
 	differs("gateway", network[change.Gateway], change.GuestSettings(w.Spec, g)[change.Gateway])
 	differs("dns", vm.Inside["dns"], change.GuestSettings(w.Spec, g)["dns"])
 
-	for _, m := range w.Members {
-		if m.VM == vm && g.K3s != nil && !g.Standby() {
+	for _, m := range w.Nodes {
+		if m.VM == vm && g.K3s != nil && !g.IsStandby() {
 			for key, value := range g.K3s.Config {
 				differs("k3s.config."+key, m.Config[key], value)
 			}
@@ -186,17 +186,17 @@ func (w *written) differingSettings(g *spec.Guest, vm *plantest.VM) []string {
 		}
 	}
 
-	differs(map[bool]string{true: "state: stopped", false: "not started"}[g.Standby()], vm.Power == homelabv1.Power_POWER_RUNNING, g.State == spec.StateRunning)
+	differs(map[bool]string{true: "state: stopped", false: "not started"}[g.IsStandby()], vm.Power == homelabv1.Power_POWER_RUNNING, g.State == spec.StateRunning)
 	differs("next start", vm.Power == homelabv1.Power_POWER_RUNNING && len(vm.Pending) > 0, false)
 	return all
 }
 
 // For any edit of the Spec, and also if runs are interrupted, each non-destructive change is applied and the plan explains the
 // others. No data disk is lost, no step loses the quorum (the model's Violations), and the final plan is empty.
-func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
+func TestSpecChangesAreAppliedOrExplained(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/5, func(t *rapid.T) {
-		w := drawWritten(t)
+	checkProperty(t, worldCount/5, func(t *rapid.T) {
+		w := drawEditableFleet(t)
 		for range rapid.IntRange(1, 3).Draw(t, "runs") {
 			for range rapid.IntRange(1, 3).Draw(t, "changes") {
 				w.edit()
@@ -205,7 +205,7 @@ func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 		}
 
 		for range 12 {
-			w.Watch(20 * time.Minute)
+			w.ObserveFor(20 * time.Minute)
 			if len(w.Plan().GetSteps()) == 0 {
 				break
 			}
@@ -239,7 +239,7 @@ func TestEveryChangeOfTheSpecIsDoneOrExplained(t *testing.T) {
 }
 
 // movesByRecreation reports whether a guest is to move between hosts that are in no PVE cluster, or with a device of its host.
-func (w *written) movesByRecreation(name string) bool {
+func (w *editableFleet) movesByRecreation(name string) bool {
 	vm := w.vm(name)
 	if vm == nil {
 		return true
@@ -249,16 +249,16 @@ func (w *written) movesByRecreation(name string) bool {
 }
 
 // apply makes a plan and runs it. With luck 0, all steps succeed. Only a move may destroy a VM.
-func (w *written) apply(luck int) {
+func (w *editableFleet) apply(luck int) {
 	p := w.Plan()
 	for _, s := range p.GetSteps() {
 		if s.GetDestroys() && !w.movesByRecreation(s.GetGuest()) {
 			w.t.Fatalf("%s\nstep %s destroys something for a change:\n%s", strings.Join(w.story, "\n"), s.GetId(), render(p))
 		}
 	}
-	w.Apply(anyOrder(w.t, w.World, p), func(*homelabv1.Step) plantest.Outcome {
+	w.Apply(drawStepOrder(w.t, w.World, p), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(w.t, "goes") > 0 {
-			return plantest.Well
+			return plantest.Succeeds
 		}
 		return plantest.Outcome(rapid.IntRange(0, plantest.Outcomes-1).Draw(w.t, "how"))
 	})

@@ -28,7 +28,7 @@ func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {
 		{name: "an old agent", oldAgent: true},
 	} {
 		w := plantest.NewFleet(1, 4, 0)
-		w.Apply(w.Plan(), well)
+		w.Apply(w.Plan(), alwaysSucceed)
 		w.Spec.Guests[name].Packages.Names = []string{"jq"}
 		want, seen := w.Desired(), w.Observed()
 		want.HealOnly = c.heal
@@ -38,7 +38,7 @@ func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {
 			rec.VMIn(host).Mark = w.Mark(name, rec.VMID, rec.UUID, 0)
 			rec.Generation = 0
 			want.Guests[name] = rec
-			seen.Hosts["pve0000"].Looked[name].Identity.Generation = 0
+			seen.Hosts["pve0000"].Probes[name].Identity.Generation = 0
 		}
 
 		if got := stepsOfAction(plan.Make(want, seen, w.Now), homelabv1.Action_ACTION_CHANGE); len(got) != c.want {
@@ -51,7 +51,7 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 	w := plantest.NewFleet(3, 5, 0)
 	named := map[string]bool{}
 	for i, name := range w.Spec.GuestNames() {
-		w.Run(w.Make(name, int32(10000+i)))
+		w.StartGuest(w.AddGuestVM(name, int32(10000+i)))
 		named[name] = true
 	}
 	want, seen := w.Desired(), w.Observed()
@@ -59,7 +59,7 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 		rec.ReadyAt = time.Time{}
 		rec.MachineID = ""
 		want.Guests[name] = rec
-		seen.Hosts[rec.Host].Looked[name].Booted = plantest.No("cloud-init failed: error")
+		seen.Hosts[rec.Host].Probes[name].Booted = plantest.No("cloud-init failed: error")
 	}
 
 	unasked := plan.Make(want, seen, w.Now)

@@ -34,8 +34,8 @@ func (s *story) plan() *homelabv1.Plan { return plan.Make(s.want, s.seen, s.now)
 // healthyFleet returns twoServers after its first apply.
 func healthyFleet() *plantest.World {
 	w := twoServers()
-	w.Apply(w.Plan(), well)
-	w.Watch(time.Hour)
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.ObserveFor(time.Hour)
 	return w
 }
 
@@ -56,8 +56,8 @@ func TestSoakBeforeAndAfterRecreationGetsTwoSteps(t *testing.T) {
 		g.K3s.Role = spec.RoleAgent
 		g.Timeouts.Soak = time.Minute
 	}
-	w.Apply(w.Plan(), well)
-	w.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.RunOperation(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"})
 	w.Spec.Images["noble"].SHA256 = "bb"
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRecreateOutdated} })
 	wantStepsAndText(t, p, "s", []string{
@@ -72,10 +72,10 @@ func TestHealDoesNotFinishAFirstApply(t *testing.T) {
 		if s.GetId() == "start/pve1/k3s-1" {
 			return plantest.Killed
 		}
-		return plantest.Well
+		return plantest.Succeeds
 	})
-	w.Run(w.Hosts["pve3"].VMs[203])
-	w.Watch(time.Hour)
+	w.StartGuest(w.Hosts["pve3"].VMs[203])
+	w.ObserveFor(time.Hour)
 	wantStepsAndText(t, w.PlanWith(setHealOnly), "", nil, "to create it: hlctl apply")
 }
 
@@ -92,10 +92,10 @@ func TestFlagNoRestartPostponesMoveByRecreation(t *testing.T) {
 func TestFlagNoRestartPostponesNewAddressOfReadyNode(t *testing.T) {
 	s := loadGoldenStory(t, "lease")
 	s.want.NoRestart = true
-	s.seen.Hosts["pve2"].Looked["k3s-6"].Addresses = []string{"192.0.2.56"}
+	s.seen.Hosts["pve2"].Probes["k3s-6"].Addresses = []string{"192.0.2.56"}
 	for _, h := range s.seen.Hosts { // with all voters healthy, nothing else holds k3s-6 back
-		for _, look := range h.Looked {
-			for _, e := range look.GetK3S().GetEtcd().GetMembers() {
+		for _, probe := range h.Probes {
+			for _, e := range probe.GetK3S().GetEtcd().GetMembers() {
 				e.Healthy = plantest.Yes()
 			}
 		}
@@ -154,10 +154,10 @@ func TestStepsAvoidServerThatBecameWorker(t *testing.T) {
 	agent := *w.Spec.Guests["k3s-3"]
 	agent.Name = "k3s-4"
 	agent.VMID = 204
-	agent.K3s = &spec.Member{Role: spec.RoleAgent}
+	agent.K3s = &spec.K3sNode{Role: spec.RoleAgent}
 	w.Spec.Guests[agent.Name] = &agent
-	w.Apply(w.Plan(), well)
-	w.Watch(time.Hour)
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.ObserveFor(time.Hour)
 	w.Spec.Guests["k3s-1"].K3s.Role = spec.RoleAgent
 	w.Spec.Images["noble"].SHA256 = "bb"
 	p := w.PlanWith(func(want *assess.Desired) {
@@ -182,7 +182,7 @@ func TestTwoMovesByRecreationDoNotTakeTheSameMemory(t *testing.T) {
 
 func TestWorkerUpgradeWaitsForBlockedServers(t *testing.T) {
 	w := plantest.NewFleet(3, 4, 4)
-	w.Watch(time.Hour)
+	w.ObserveFor(time.Hour)
 	w.Spec.K3s.Version = "v1.36.0+k3s1"
 	w.Hosts["pve0001"].Paused = true
 	p := w.Plan()

@@ -5,7 +5,7 @@ import (
 )
 
 // planSummary holds the totals of a plan, for output and for exit codes.
-type count struct {
+type planSummary struct {
 	Steps     int
 	Recreate  int // guests to be destroyed and recreated
 	Delete    int // guests to be destroyed permanently
@@ -20,8 +20,8 @@ type count struct {
 }
 
 // summarizePlan returns the totals of a plan. A guest is counted once, by its earliest action.
-func summarise(p *homelabv1.Plan) count {
-	c := count{Steps: len(p.GetSteps())}
+func summarizePlan(p *homelabv1.Plan) planSummary {
+	c := planSummary{Steps: len(p.GetSteps())}
 	counted := map[string]bool{}
 	creates := map[string]bool{}
 	for _, s := range p.GetSteps() {
@@ -77,4 +77,4 @@ func summarise(p *homelabv1.Plan) count {
 }
 
 // isPartial reports whether necessary work was skipped, which leads to exit code 3.
-func (c count) isPartial() bool { return c.Skipped+c.Refused > 0 }
+func (c planSummary) isPartial() bool { return c.Skipped+c.Refused > 0 }

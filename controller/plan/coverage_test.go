@@ -32,14 +32,14 @@ type backupStory struct {
 	archive *homelabv1.Archive
 }
 
-func tellBackup(t *testing.T) *backupStory {
-	s := &backupStory{story: tellVolumes(t, volumeScene{volume: photosFolder, folders: withFiles(photosFolder)})}
+func newBackupStory(t *testing.T) *backupStory {
+	s := &backupStory{story: newVolumeStory(t, volumeScene{volume: photosFolder, folders: withFiles(photosFolder)})}
 	pve1 := s.seen.Hosts["pve1"]
 	s.host = pve1.Observation
 	s.host.Storages = append(s.host.Storages, &homelabv1.Storage{Name: "nas", Shared: true, Content: []string{"backup"}})
-	s.nodes = pve1.Looked["server"].GetK3S().GetNodes()
+	s.nodes = pve1.Probes["server"].GetK3S().GetNodes()
 	s.nodes.LocalVolumes[0].Created = s.ago(10 * day)
-	s.folders = pve1.Looked["worker"].GetVolumeFolders()
+	s.folders = pve1.Probes["worker"].GetVolumeFolders()
 	s.folders.Disks = map[string]*homelabv1.FolderDisk{photosFolder: {Slot: "scsi0", Created: s.ago(10 * day)}}
 
 	s.list = records.ArchiveList{Host: "pve1", Storage: "nas", Shared: true, Listed: s.now, VMIDs: []int32{202}}
@@ -114,7 +114,7 @@ func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
 			s.seen.Hosts["pve1"] = inventory.Observed{State: homelabv1.HostState_HOST_STATE_SILENT}
 		}},
 	} {
-		s := tellBackup(t)
+		s := newBackupStory(t)
 		c.change(s)
 		v := s.observe()
 		expect.Equal(t, name, words.Backup(v, s.now), c.want)
@@ -123,7 +123,7 @@ func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
 
 func TestCoverageWarnsOnlyIfRegularBackupsStop(t *testing.T) {
 	for ages, want := range map[[3]time.Duration]bool{{3, 4, 5}: false, {4, 5, 6}: true, {6, 6, 7}: false} {
-		s := tellBackup(t)
+		s := newBackupStory(t)
 		s.list.Archives = nil
 		for _, age := range ages {
 			s.addArchive(age * day)
@@ -144,7 +144,7 @@ func TestRestoreAdviceKeepsOtherData(t *testing.T) {
 			s.archive.Disks["scsi0"] = "gone"
 		},
 	} {
-		s := tellBackup(t)
+		s := newBackupStory(t)
 		s.loseFolder()
 		change(s)
 		s.observe()
@@ -160,7 +160,7 @@ func TestRestoreAdviceKeepsOtherData(t *testing.T) {
 }
 
 func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
-	s := tellBackup(t)
+	s := newBackupStory(t)
 	s.observe()
 	s.want.Operation = &assess.Operation{Kind: assess.OpDelete, Guest: "worker"}
 	expect.Contains(t, renderProse(s.plan()), "backup of apps/photos: 25 h ago on nas")
@@ -171,7 +171,7 @@ func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
 		return func(s *backupStory) {
 			system.RollbackDiskVM = uuidOf(200)
 			rec := s.want.Guests["worker"]
-			rec.KeptSystems = map[int32]records.System{1: system}
+			rec.RetainedSystems = map[int32]records.System{1: system}
 			s.want.Guests["worker"] = rec
 		}
 	}
@@ -191,9 +191,9 @@ func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
 		"the volume is deleted": {true, func(s *backupStory) { s.nodes.LocalVolumes = nil }},
 		"--destroy":             {true, func(s *backupStory) { s.want.Destroy["worker"] = true }},
 	} {
-		s := tellBackup(t)
-		kept := mark.Kept{Guest: "worker", Until: s.now.Add(-day), UUID: uuidOf(202), Member: true}
-		s.host.Vms = append(s.host.Vms, s.vm(t, "pve1", map[string]any{"vmid": 200, "guest": kept.Name(), "power": "stopped"}))
+		s := newBackupStory(t)
+		retained := mark.RetainedDisk{Guest: "worker", Until: s.now.Add(-day), UUID: uuidOf(202), WasK3sNode: true}
+		s.host.Vms = append(s.host.Vms, s.vm(t, "pve1", map[string]any{"vmid": 200, "guest": retained.Name(), "power": "stopped"}))
 		c.change(s)
 		expect.Equal(t, name, strings.Contains(renderGraph(s.plan()), "free/"), c.deleted)
 	}

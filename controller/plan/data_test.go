@@ -16,7 +16,7 @@ func checkFixes(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	for _, n := range p.GetNotes() {
 		rest := n.GetText() + "\n"
-		for _, w := range remediation.Of(n.GetWaysOut()) {
+		for _, w := range remediation.FromProtos(n.GetWaysOut()) {
 			before, after, found := strings.Cut(rest, "\n"+w.String()+"\n")
 			if !found {
 				t.Errorf("the note lacks the way out %q:\n%s", w, n.GetText())

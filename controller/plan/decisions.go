@@ -7,14 +7,14 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// wholeKinds are the decisions that say what happens to their guest, whatever else the plan does with it.
-var wholeKinds = map[decide.Kind]homelabv1.DecisionKind{
+// dominantKinds are the decisions that say what happens to their guest, whatever else the plan does with it.
+var dominantKinds = map[decide.Kind]homelabv1.DecisionKind{
 	decide.Recreate: homelabv1.DecisionKind_DECISION_KIND_RECREATE,
 	decide.Delete:   homelabv1.DecisionKind_DECISION_KIND_DELETE,
 	decide.Forget:   homelabv1.DecisionKind_DECISION_KIND_DELETE,
 	decide.Undo:     homelabv1.DecisionKind_DECISION_KIND_UNDO,
 	decide.Rename:   homelabv1.DecisionKind_DECISION_KIND_RENAME,
-	decide.TakeBack: homelabv1.DecisionKind_DECISION_KIND_TAKE_BACK,
+	decide.Reclaim:  homelabv1.DecisionKind_DECISION_KIND_TAKE_BACK,
 }
 
 // summarizeDecisions returns one decision for each guest that has steps.
@@ -31,7 +31,7 @@ func summarizeDecisions(decided []*decide.Decision, steps []*homelabv1.Step) []*
 			all = append(all, sum)
 			byGuest[s.GetGuest()] = sum
 		}
-		sum.Action = action.Leading(sum.GetAction(), s)
+		sum.Action = action.MostSignificant(sum.GetAction(), s)
 	}
 
 	for _, d := range decided {
@@ -50,7 +50,7 @@ func summarizeDecisions(decided []*decide.Decision, steps []*homelabv1.Step) []*
 }
 
 func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
-	kind, whole := wholeKinds[d.Kind]
+	kind, whole := dominantKinds[d.Kind]
 	switch {
 	case whole:
 		sum.Kind = kind
@@ -67,7 +67,7 @@ func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
 	if d.Kind == decide.AwaitReady {
 		sum.AwaitsNode = true
 	}
-	if d.Instead.Exists() {
-		sum.Instead = remediation.Messages([]remediation.Way{d.Instead})
+	if d.Alternative.Exists() {
+		sum.Instead = remediation.ToProtos([]remediation.Fix{d.Alternative})
 	}
 }

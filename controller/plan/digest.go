@@ -35,14 +35,14 @@ func digest(steps []*homelabv1.Step, specDigest string) string {
 // confirmedFields returns the fields of a step that the digest covers.
 func confirmedFields(s *homelabv1.Step) []string {
 	fields := []string{
-		s.GetId(), s.GetGuest(), s.GetHost(), s.GetUuid(), s.GetImage(), asSet(s.GetAfter()), s.GetHolderUuid(), s.GetMemberId(),
+		s.GetId(), s.GetGuest(), s.GetHost(), s.GetUuid(), s.GetImage(), joinSorted(s.GetAfter()), s.GetHolderUuid(), s.GetMemberId(),
 		strings.Join(s.GetSlots(), "\x01"), s.GetImageSha256(), s.GetTemplateUuid(), s.GetStorage(), strings.Join(loss.Lines(s.GetLoss()), "\x01"),
-		asSet(s.GetDeletes()), asSet(s.GetSweptSnippets()), asSet(s.GetSweptKeys()),
+		joinSorted(s.GetDeletes()), joinSorted(s.GetSweptSnippets()), joinSorted(s.GetSweptKeys()),
 	}
 
 	for _, set := range [][]string{s.GetPackages().GetRemovals(), s.GetPackages().GetUnneededKernels(), s.GetSafety().GetAccepted()} {
 		if len(set) > 0 {
-			fields = append(fields, asSet(set))
+			fields = append(fields, joinSorted(set))
 		}
 	}
 	if s.GetKeepsInstallation() && s.GetAction() == homelabv1.Action_ACTION_CLEAN {
@@ -59,8 +59,8 @@ func confirmedFields(s *homelabv1.Step) []string {
 	return append(fields, strconv.FormatBool(s.GetNewest()))
 }
 
-// asSet joins texts whose order does not matter.
-func asSet(texts []string) string {
+// joinSorted joins texts whose order does not matter.
+func joinSorted(texts []string) string {
 	sorted := slices.Clone(texts)
 	slices.Sort(sorted)
 	return strings.Join(sorted, "\x01")

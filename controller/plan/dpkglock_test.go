@@ -23,7 +23,7 @@ func TestRebootStopsNothingWhileDpkgIsLocked(t *testing.T) {
 	check := func(when string, truth homelabv1.Truth) {
 		t.Helper()
 		for _, step := range p.GetSteps() {
-			if got := plan.Allowed(want, s.seen, step, s.now); action.Interrupts(step) && got.GetTruth() != truth {
+			if got := plan.RecheckStep(want, s.seen, step, s.now); action.Interrupts(step) && got.GetTruth() != truth {
 				t.Errorf("%s: %s is allowed = %v, want %v", when, step.GetId(), got, truth)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func read(t rapid.TB, text []byte, into any) {
+func unmarshalYAML(t rapid.TB, text []byte, into any) {
 	t.Helper()
 	if len(text) == 0 {
 		return
@@ -42,7 +42,7 @@ func fillMessage(t *testing.T, m protoreflect.Message, from any) {
 
 		if fd.IsMap() {
 			for name, v := range value.(map[string]any) {
-				m.Mutable(fd).Map().Set(protoreflect.ValueOfString(name).MapKey(), scalar(t, protoreflect.Value{}, fd.MapValue(), v))
+				m.Mutable(fd).Map().Set(protoreflect.ValueOfString(name).MapKey(), parseScalar(t, protoreflect.Value{}, fd.MapValue(), v))
 			}
 			continue
 		}
@@ -58,7 +58,7 @@ func fillMessage(t *testing.T, m protoreflect.Message, from any) {
 			} else if fd.Kind() == protoreflect.MessageKind && fd.Message().Name() != "Fact" {
 				fillMessage(t, m.Mutable(fd).Message(), value)
 			} else {
-				m.Set(fd, scalar(t, m.NewField(fd), fd, value))
+				m.Set(fd, parseScalar(t, m.NewField(fd), fd, value))
 			}
 			continue
 		}
@@ -71,13 +71,13 @@ func fillMessage(t *testing.T, m protoreflect.Message, from any) {
 				fillMessage(t, element.Message(), item)
 				list.Append(element)
 			} else {
-				list.Append(scalar(t, protoreflect.Value{}, fd, item))
+				list.Append(parseScalar(t, protoreflect.Value{}, fd, item))
 			}
 		}
 	}
 }
 
-func scalar(t *testing.T, empty protoreflect.Value, fd protoreflect.FieldDescriptor, value any) protoreflect.Value {
+func parseScalar(t *testing.T, empty protoreflect.Value, fd protoreflect.FieldDescriptor, value any) protoreflect.Value {
 	t.Helper()
 	text := fmt.Sprint(value)
 	switch fd.Kind() {

@@ -120,7 +120,7 @@ func TestRestoreWarnsOfSnapshotOfAnotherSpec(t *testing.T) {
 
 	story := parseStory(t, archive)
 	story.want.Operation.Snapshot.Guest = "trial-1"
-	story.want.OfOthers = map[string]bool{"trial-1": true}
+	story.want.GuestsOfOtherSpecs = map[string]bool{"trial-1": true}
 	expect.Contains(t, renderProse(plan.Make(story.want, story.seen, story.now)), "to another cluster: it was taken from trial-1")
 
 	story.want.Operation.OtherSpec = "trial"
@@ -145,7 +145,7 @@ func compareSection(t *testing.T, archive *txtar.Archive, name, got string) {
 }
 
 // No step depends on the wording of an agent's reasons.
-func TestNoStepDependsOnAText(t *testing.T) {
+func TestStepsDoNotDependOnWording(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txtar")
 	for _, file := range files {
 		archive, err := txtar.ParseFile(file)
@@ -165,8 +165,8 @@ func TestNoStepDependsOnAText(t *testing.T) {
 		var facts []*homelabv1.Fact
 		for name, h := range s.seen.Hosts {
 			collectFacts(h.Observation.ProtoReflect(), name, &facts, new([]string))
-			for guest, look := range h.Looked {
-				collectFacts(look.ProtoReflect(), guest, &facts, new([]string))
+			for guest, probe := range h.Probes {
+				collectFacts(probe.ProtoReflect(), guest, &facts, new([]string))
 			}
 		}
 		for _, f := range facts {

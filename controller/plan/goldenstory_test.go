@@ -40,7 +40,7 @@ func (s *story) plans() (all []*homelabv1.Plan) {
 		want := s.want
 		p := &homelabv1.Plan{Title: part.Op.Maintenance.Title}
 		want.Operation = part.Op
-		if !part.Op.Is(assess.OpUndrain, assess.OpGate) {
+		if !part.Op.Is(assess.OpUndrain, assess.OpHealthCheck) {
 			p = plan.Make(want, s.seen, s.now)
 		}
 		all = append(all, p)
@@ -76,14 +76,14 @@ func parseStory(t *testing.T, archive *txtar.Archive) *story {
 
 	s.want = assess.Desired{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
 	s.seen = assess.Observed{Hosts: map[string]inventory.Observed{}}
-	s.readRemembered(t, files["remembered.yaml"])
+	s.readRecords(t, files["remembered.yaml"])
 	s.readRequests(t, files["asked.yaml"], files["history.yaml"])
 
 	var cluster any
-	read(t, files["cluster.yaml"], &cluster)
+	unmarshalYAML(t, files["cluster.yaml"], &cluster)
 	if external, ok := files["existing.yaml"]; ok {
 		var node any
-		read(t, external, &node)
+		unmarshalYAML(t, external, &node)
 		s.seen.External = &homelabv1.K3SLook{}
 		fillMessage(t, s.seen.External.ProtoReflect(), node)
 	}
@@ -92,12 +92,12 @@ func parseStory(t *testing.T, archive *txtar.Archive) *story {
 		if !ok {
 			text = []byte("{}")
 		}
-		s.readSeen(t, name, text, cluster)
+		s.readObservation(t, name, text, cluster)
 	}
 
 	s.readInspection(t, files["inspection.yaml"])
 	var asked struct{ Upkeep *plan.MaintenanceRequest }
-	read(t, files["asked.yaml"], &asked)
+	unmarshalYAML(t, files["asked.yaml"], &asked)
 	if asked.Upkeep != nil {
 		asked.Upkeep.NoRestart = s.want.NoRestart
 		s.stages = plan.Stages(*asked.Upkeep, []*assess.State{assess.Of(s.want, s.seen, s.now)})
@@ -110,7 +110,7 @@ func parseStory(t *testing.T, archive *txtar.Archive) *story {
 func (s *story) readInspection(t *testing.T, text []byte) {
 	t.Helper()
 	var r struct{ Guests, Hosts, K3s map[string]any }
-	read(t, text, &r)
+	unmarshalYAML(t, text, &r)
 	found := assess.Inspection{Guests: map[string]*homelabv1.Packages{}, Hosts: map[string]*homelabv1.HostInspection{}}
 	for name, given := range r.Guests {
 		found.Guests[name] = &homelabv1.Packages{}
@@ -128,8 +128,8 @@ func (s *story) readInspection(t *testing.T, text []byte) {
 	s.want.Inspection = found
 }
 
-// readRemembered reads remembered.yaml.
-func (s *story) readRemembered(t *testing.T, text []byte) {
+// readRecords reads remembered.yaml.
+func (s *story) readRecords(t *testing.T, text []byte) {
 	t.Helper()
 	var r struct {
 		Paused    string
@@ -193,7 +193,7 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 			Guests []string
 		}
 	}
-	read(t, text, &r)
+	unmarshalYAML(t, text, &r)
 
 	s.want.Paused = r.Paused
 	s.want.LastVMIDs = r.LastVMIDs
@@ -211,7 +211,7 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 
 	s.want.Drained = map[string]records.Drain{}
 	for host, d := range r.Drained {
-		s.want.Drained[host] = records.Drain{At: s.at(t, d.At), BootID: d.Boot, Guests: d.Guests}
+		s.want.Drained[host] = records.Drain{At: s.parseTime(t, d.At), BootID: d.Boot, Guests: d.Guests}
 	}
 	for name, digest := range r.Images {
 		s.want.Images[name] = records.Image{Source: records.SourceOf(s.want.Spec.Images[name]), SHA256: digest, Bytes: 600 << 20, VirtualBytes: 3584 << 20}
@@ -226,17 +226,17 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 	for name, g := range r.Guests {
 		s.want.Guests[name] = records.Guest{
 			Name: name, Host: g.Host, VMID: g.VMID, UUID: uuidOf(g.VMID), Generation: max(g.Generation, 1), MachineID: g.Machine,
-			Joined: g.Joined, Made: g.Made, Unverified: g.Unverified, Mounts: g.Mounts, MemoryBytes: g.Memory,
-			ReadyAt: s.at(t, g.Ready), Began: s.at(t, g.Began), Failures: g.Failures, Resting: g.Resting, SQLite: g.SQLite, Recreating: g.Recreating, Cordoned: g.Cordoned, OldNode: g.OldNode,
-			BackAt: s.at(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), GivenUp: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd,
+			Joined: g.Joined, TrackedSinceCreation: g.Made, Unverified: g.Unverified, Mounts: g.Mounts, MemoryBytes: g.Memory,
+			ReadyAt: s.parseTime(t, g.Ready), Began: s.parseTime(t, g.Began), Failures: g.Failures, StoppedByHomelab: g.Resting, SQLite: g.SQLite, Recreating: g.Recreating, Cordoned: g.Cordoned, OldNode: g.OldNode,
+			BackAt: s.parseTime(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), ClusterDiscarded: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd,
 			Deleted: g.Deleted, LastSettings: g.Last, Restarting: g.Restarting,
 			VerifyFailure: g.Failed, ClusterUnverified: g.K3sVerify.Unverified, ClusterVerifyFailure: g.K3sVerify.Failed,
 		}
 
 		r := s.want.Guests[name]
 		if g.Inside != nil {
-			r.Inside = change.GuestSettings(s.want.Spec, s.want.Spec.Guests[name])
-			maps.Copy(r.Inside, g.Inside)
+			r.GuestSettings = change.GuestSettings(s.want.Spec, s.want.Spec.Guests[name])
+			maps.Copy(r.GuestSettings, g.Inside)
 		}
 		if g.AtAdoption != nil {
 			r.AtAdoption = change.Digests(s.want.Spec, s.want.Spec.Guests[name])
@@ -248,13 +248,13 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 		}
 
 		if g.Holder != 0 {
-			r.Holder = records.Holder{VMID: g.Holder, UUID: uuidOf(g.Holder)}
+			r.Placeholder = records.PlaceholderVM{VMID: g.Holder, UUID: uuidOf(g.Holder)}
 		}
 		if g.Disk != 0 {
-			r.Disk = records.DiskOf{UUID: r.UUID, Generation: g.Disk}
+			r.Disk = records.DiskOrigin{UUID: r.UUID, Generation: g.Disk}
 		}
 		if g.KeptMounts != nil {
-			r.KeptSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, RollbackDiskVM: uuidOf(200)}}
+			r.RetainedSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, RollbackDiskVM: uuidOf(200)}}
 		}
 		if g.RollbackDiskVM != 0 {
 			r.RollbackDiskVM = records.RollbackDiskVM{VMID: g.RollbackDiskVM, UUID: uuidOf(g.RollbackDiskVM)}
@@ -265,14 +265,14 @@ func (s *story) readRemembered(t *testing.T, text []byte) {
 		}
 		for _, action := range g.Tried {
 			action, at, _ := strings.Cut(action, " ")
-			r.Attempts = append(r.Attempts, records.Attempt{Action: homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(action)]), At: s.at(t, at)})
+			r.Attempts = append(r.Attempts, records.Attempt{Action: homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(action)]), At: s.parseTime(t, at)})
 		}
 		s.want.Guests[name] = r
 	}
 }
 
 // parseTime parses a time on the story's day, such as 13:58. It returns zero for an empty text.
-func (s *story) at(t *testing.T, text string) time.Time {
+func (s *story) parseTime(t *testing.T, text string) time.Time {
 	t.Helper()
 	if text == "" {
 		return time.Time{}
@@ -303,7 +303,7 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 		// VolumesUnknown is true if the cluster never listed its volumes.
 		VolumesUnknown bool `yaml:"volumesUnknown"`
 	}
-	read(t, asked, &a)
+	unmarshalYAML(t, asked, &a)
 
 	s.want.Operation = a.Operation
 	s.want.HealOnly = a.Heal
@@ -314,25 +314,25 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 	s.want.Delete = a.Delete
 	s.want.Prune = a.Prune
 	s.want.TakeOver = a.TakeOver
-	s.want.OfOthers = a.OfOthers
+	s.want.GuestsOfOtherSpecs = a.OfOthers
 	if a.Snapshot.Name != "" {
-		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.at(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
+		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.parseTime(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
 	}
 	for _, name := range a.Destroy {
 		s.want.Destroy[name] = true
 	}
 
 	var h map[string][]struct{ Signal, Since, Last, Text string }
-	read(t, history, &h)
+	unmarshalYAML(t, history, &h)
 	s.want.History = map[string]assess.History{}
 	for name, list := range h {
 		for _, x := range list {
 			last := s.now
 			if x.Last != "" {
-				last = s.at(t, x.Last)
+				last = s.parseTime(t, x.Last)
 			}
 			s.want.History[name] = append(s.want.History[name], assess.Symptom{
-				Signal: assess.Signal(x.Signal), Since: s.at(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
+				Signal: assess.Signal(x.Signal), Since: s.parseTime(t, x.Since), Last: last, UUID: uuidOf(int32(s.want.Spec.Guests[name].VMID)), Text: x.Text,
 			})
 		}
 	}
@@ -346,8 +346,8 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 
 func uuidOf(vmid int32) string { return fmt.Sprintf("11111111-0000-4000-8000-%012d", vmid) }
 
-// readSeen reads seen/HOST.yaml.
-func (s *story) readSeen(t *testing.T, name string, text []byte, cluster any) {
+// readObservation reads seen/HOST.yaml.
+func (s *story) readObservation(t *testing.T, name string, text []byte, cluster any) {
 	t.Helper()
 	var r struct {
 		State       string
@@ -358,7 +358,7 @@ func (s *story) readSeen(t *testing.T, name string, text []byte, cluster any) {
 		VMs         []map[string]any          `yaml:"vms"`
 		Looks       map[string]map[string]any `yaml:"looks"`
 	}
-	read(t, text, &r)
+	unmarshalYAML(t, text, &r)
 
 	state := homelabv1.HostState_HOST_STATE_ONLINE
 	if !s.want.Spec.Hosts[name].Enabled {
@@ -368,7 +368,7 @@ func (s *story) readSeen(t *testing.T, name string, text []byte, cluster any) {
 		state = homelabv1.HostState(homelabv1.HostState_value["HOST_STATE_"+strings.ToUpper(strings.ReplaceAll(r.State, "-", "_"))])
 	}
 
-	h := inventory.Observed{State: state, Reason: r.Reason, ClockOffset: r.Clock, Looked: map[string]*homelabv1.GuestLook{}}
+	h := inventory.Observed{State: state, Reason: r.Reason, ClockOffset: r.Clock, Probes: map[string]*homelabv1.GuestLook{}}
 	if r.Since != "" {
 		since, err := time.Parse("15:04", r.Since)
 		if err != nil {
@@ -396,8 +396,8 @@ func (s *story) readSeen(t *testing.T, name string, text []byte, cluster any) {
 		}
 	}
 
-	for guest, look := range r.Looks {
-		h.Looked[guest] = s.guestProbe(t, guest, look, cluster)
+	for guest, probe := range r.Looks {
+		h.Probes[guest] = s.guestProbe(t, guest, probe, cluster)
 	}
 	s.seen.Hosts[name] = h
 }
@@ -428,7 +428,7 @@ func (s *story) healthyObservation(t *testing.T, name string) *homelabv1.Observa
 	t.Helper()
 	o := &homelabv1.Observation{Host: name, NodeName: name}
 	var node any
-	read(t, []byte(healthyHost), &node)
+	unmarshalYAML(t, []byte(healthyHost), &node)
 	fillMessage(t, o.ProtoReflect(), node)
 	for _, other := range s.want.Spec.HostNames() {
 		o.PveNodes = append(o.PveNodes, &homelabv1.PveNode{Name: other, Online: true})
@@ -488,7 +488,7 @@ func (s *story) guestProbe(t *testing.T, guest string, given map[string]any, clu
 		Ssh: yes, GuestAgent: yes, CloudInit: yes, Booted: yes,
 		K3S: &homelabv1.K3SLook{Looked: yes, ServerActive: no, AgentActive: no, ServerData: no, AgentData: no},
 	}
-	if member, _ := given["member"].(bool); member {
+	if isNode, _ := given["member"].(bool); isNode {
 		if s.want.Spec.Guests[guest].IsServer() {
 			l.K3S.ServerActive = yes
 			l.K3S.ServerData = yes

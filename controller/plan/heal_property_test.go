@@ -45,9 +45,9 @@ func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
 		}
 		switch {
 		case i < servers:
-			g.K3s = &spec.Member{Role: spec.RoleServer}
+			g.K3s = &spec.K3sNode{Role: spec.RoleServer}
 		case rapid.IntRange(0, 3).Draw(t, "member") > 0:
-			g.K3s = &spec.Member{Role: spec.RoleAgent}
+			g.K3s = &spec.K3sNode{Role: spec.RoleAgent}
 		}
 		if i > 0 && rapid.IntRange(0, 9).Draw(t, "standby") == 0 {
 			g.State = spec.StateStopped
@@ -59,7 +59,7 @@ func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
 	}
 
 	w := plantest.New(s)
-	well := func(*homelabv1.Step) plantest.Outcome { return plantest.Well }
+	well := func(*homelabv1.Step) plantest.Outcome { return plantest.Succeeds }
 	w.Apply(w.Plan(), well)
 	w.Now = w.Now.Add(time.Hour)
 	if p := w.Plan(); len(p.GetSteps()) > 0 {
@@ -75,7 +75,7 @@ func injectFault(t *rapid.T, w *plantest.World) {
 	if vmids := slices.Sorted(maps.Keys(h.VMs)); len(vmids) > 0 {
 		vm = h.VMs[rapid.SampledFrom(vmids).Draw(t, "vm")]
 	}
-	guest := vm != nil && w.Spec.Guests[vm.Guest] != nil && !w.Spec.Guests[vm.Guest].Standby()
+	guest := vm != nil && w.Spec.Guests[vm.Guest] != nil && !w.Spec.Guests[vm.Guest].IsStandby()
 
 	kind := rapid.IntRange(0, 17).Draw(t, "breaks")
 	switch {
@@ -90,7 +90,7 @@ func injectFault(t *rapid.T, w *plantest.World) {
 	case kind == 4:
 		h.Uptime = 2 * time.Minute
 	case kind == 5: // the controller's store is lost
-		clear(w.Memory)
+		clear(w.Records)
 		w.Cluster = nil
 		w.History = nil
 	case kind == 6: // somebody takes a VMID that is not in use
@@ -101,8 +101,8 @@ func injectFault(t *rapid.T, w *plantest.World) {
 			}
 		}
 		h.VMs[free] = &plantest.VM{VMID: free, Name: "web", UUID: w.UUID(), Power: homelabv1.Power_POWER_RUNNING, Memory: 1 << 30}
-	case kind == 16 && vm != nil && !vm.Half:
-		w.Park(vm)
+	case kind == 16 && vm != nil && !vm.HalfBuilt:
+		w.AddDetachedDisk(vm)
 	case !guest:
 	case kind == 17:
 		vm.Plugged = []string{"scsi9"}
@@ -113,7 +113,7 @@ func injectFault(t *rapid.T, w *plantest.World) {
 	case kind == 10:
 		vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, rapid.SampledFrom([]string{"paused", "io-error", "guest-panicked"}).Draw(t, "qemu"), false
 	case kind == 11 && vm.Power == homelabv1.Power_POWER_RUNNING:
-		vm.Mute = true
+		vm.Unreachable = true
 	case kind == 12:
 		vm.Active = false
 	case kind == 13:
@@ -146,9 +146,9 @@ func clearFaults(w *plantest.World) {
 // This tests rules 2 to 11 against random faults and step outcomes. No two guests have the same name. No VM is destroyed that
 // is foreign, running or still in the cluster. No data disk is lost or hidden by an empty disk, and no step loses the quorum.
 // Once the faults are cleared, repeating the command leads to an empty plan.
-func TestNothingIsLostWhateverBreaks(t *testing.T) {
+func TestRandomFaultsLoseNoDataOrQuorum(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worldCount, func(t *rapid.T) {
 		w := drawFleet(t)
 		for range rapid.IntRange(1, 4).Draw(t, "rounds") {
 			for range rapid.IntRange(0, 2).Draw(t, "breaks at once") {
@@ -165,12 +165,12 @@ func TestNothingIsLostWhateverBreaks(t *testing.T) {
 		clearFaults(w)
 		var p *homelabv1.Plan
 		for range 12 {
-			w.Watch(11 * time.Minute)
+			w.ObserveFor(11 * time.Minute)
 			p = w.Plan()
 			if len(changingSteps(p)) == 0 {
 				break
 			}
-			w.Apply(p, func(*homelabv1.Step) plantest.Outcome { return plantest.Well })
+			w.Apply(p, func(*homelabv1.Step) plantest.Outcome { return plantest.Succeeds })
 			w.Now = w.Now.Add(20 * time.Minute)
 			mustNotViolate(t, w)
 		}

@@ -56,14 +56,14 @@ func (o Outage) Message() *homelabv1.Outage {
 // AddImpacts adds the impact of each outage to a plan, with warnings that summarize the impacts. The plan's digest does not change.
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	p.Impacts = impacts
-	if text := workload.Surges(impacts); text != "" {
+	if text := workload.DescribeSurges(impacts); text != "" {
 		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
 	}
 	for _, text := range workload.Warnings(impacts) {
 		p.Notes = append(p.Notes, blocker.Warning(text).Note("", ""))
 	}
 
-	var closed [takesDisk + 1][]*homelabv1.ClosedBudget
+	var closed [budgetProtectsDisk + 1][]*homelabv1.ClosedBudget
 	for i, o := range Outages(p) {
 		rule := budgetRuleOf(o[0])
 		closed[rule] = append(closed[rule], impacts[i].GetBudgets()...)
@@ -79,32 +79,32 @@ func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 type budgetRule int
 
 const (
-	overrides budgetRule = iota
-	ignores              // with --ignore-budgets
-	keeps
-	takesDisk
+	budgetOverridden budgetRule = iota
+	budgetIgnored               // with --ignore-budgets
+	budgetRespected
+	budgetProtectsDisk
 )
 
 func budgetRuleOf(s *homelabv1.Step) budgetRule {
 	switch {
 	case s.GetKeepsBudgets():
-		return keeps
+		return budgetRespected
 	case s.GetIgnoresBudgets(), stopsByName(s):
-		return ignores
+		return budgetIgnored
 	case action.ProtectsDisk(s):
-		return takesDisk
+		return budgetProtectsDisk
 	}
-	return overrides
+	return budgetOverridden
 }
 
-func (r budgetRule) warning(kept workload.RemainingPods) blocker.Reason {
-	text := kept.String() + "\nif the pods still cannot be evicted, "
+func (r budgetRule) warning(remaining workload.RemainingPods) blocker.Reason {
+	text := remaining.String() + "\nif the pods still cannot be evicted, "
 	switch r {
-	case keeps:
+	case budgetRespected:
 		return blocker.Warning(text + "the node keeps running (k3s.overrideBudgets)")
-	case takesDisk:
+	case budgetProtectsDisk:
 		return blocker.Warning(text + "the node keeps its disk and stays in the cluster, unless you name it with --ignore-budgets")
-	case ignores:
+	case budgetIgnored:
 		return blocker.Warning(text + "they are terminated when the node stops")
 	default:
 		return blocker.Warning(text + "they are terminated when the node stops").With(
@@ -116,7 +116,7 @@ func (r budgetRule) warning(kept workload.RemainingPods) blocker.Reason {
 func NodesOfStages(st *assess.State, stages []Stage) (nodes []string) {
 	for _, g := range st.Guests {
 		drains := func(s Stage) bool {
-			return s.Op.Is(assess.OpHostTurn) && s.Op.Reboot() != nil && s.Op.Host == g.Want.Host
+			return s.Op.Is(assess.OpHostUpdate) && s.Op.Reboot() != nil && s.Op.Host == g.Want.Host
 		}
 		if g.Want.IsK3sNode() && slices.ContainsFunc(stages, drains) {
 			nodes = append(nodes, g.Want.NodeName())

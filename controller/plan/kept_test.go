@@ -60,12 +60,12 @@ func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
 				notes += n.GetText() + "\n"
 			}
 
-			switch kept := destroy.GetKept() != nil; {
-			case destroy == nil || kept != (c.why == "kept"):
+			switch retained := destroy.GetKept() != nil; {
+			case destroy == nil || retained != (c.why == "kept"):
 				t.Errorf("want a destruction (disk kept: %t), got:\n%s", c.why == "kept", render(p))
-			case !kept && !strings.Contains(destroy.GetReason(), "and its system disk"):
+			case !retained && !strings.Contains(destroy.GetReason(), "and its system disk"):
 				t.Errorf("it does not say what is destroyed: %s", destroy.GetReason())
-			case !kept && (c.why == "") != !strings.Contains(notes, "is not retained") || !kept && !strings.Contains(notes, c.why):
+			case !retained && (c.why == "") != !strings.Contains(notes, "is not retained") || !retained && !strings.Contains(notes, c.why):
 				t.Errorf("notes %q, want %q", notes, c.why)
 			}
 		})

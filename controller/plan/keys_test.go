@@ -17,7 +17,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-const changeable = `
+const changeableSpec = `
 -- homelab.yaml --
 apiVersion: homelab/v1
 name: lab
@@ -105,23 +105,23 @@ var changedKeys = map[string]string{
 	"k3s": "k3s: null",
 }
 
-// atOnce are keys that change nothing in a guest: the next use takes the new value. A
+// keysWithoutGuestChange are keys that change nothing in a guest: the next use takes the new value. A
 // guest's was is read when the guest has no VM yet (testdata holds a rename). The planner never sees count
 // and hosts, which package resolve turns into guests and their host.
-var atOnce = []string{
+var keysWithoutGuestChange = []string{
 	"was", "clone", "keep", "verify", "onUnhealthy", "timeouts", "timeouts.boot", "timeouts.cloudInit", "timeouts.join", "timeouts.unwellAfter", "timeouts.soak",
 	"timeouts.drain", "timeouts.verify", "count", "hosts",
 }
 
 // For an existing guest, each change that the Spec's reference describes leads to a step or a note.
 func TestPlanMentionsEveryChangedKey(t *testing.T) {
-	archive := txtar.Parse([]byte(changeable))
+	archive := txtar.Parse([]byte(changeableSpec))
 	make := func(over string) string {
 		s := parseStory(t, archive)
 		base := s.want.Spec
 		for name, rec := range s.want.Guests {
 			g := base.Guests[name]
-			rec.User, rec.MACs, rec.Inside = g.User, []string{"BC:24:11:00:00:0" + fmt.Sprint(len(name))}, change.GuestSettings(base, g)
+			rec.User, rec.MACs, rec.GuestSettings = g.User, []string{"BC:24:11:00:00:0" + fmt.Sprint(len(name))}, change.GuestSettings(base, g)
 			hardware, err := change.Hardware(base, base.Hosts[g.Host], g, rec.MACs, rec.MemoryBytes)
 			if err != nil {
 				t.Fatal(err)
@@ -163,7 +163,7 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 		switch {
 		case k.Change == "" && key != "timeouts":
 			t.Errorf("%s has no class", key)
-		case slices.Contains(atOnce, key):
+		case slices.Contains(keysWithoutGuestChange, key):
 		case !known:
 			t.Errorf("%s: how to change it is not in changedKeys", key)
 		default:
@@ -180,8 +180,8 @@ func TestPlanMentionsEveryChangedKey(t *testing.T) {
 func changedSpec(t *testing.T, text []byte, over string) *spec.Spec {
 	t.Helper()
 	var all, with map[string]any
-	read(t, text, &all)
-	read(t, []byte(over), &with)
+	unmarshalYAML(t, text, &all)
+	unmarshalYAML(t, []byte(over), &with)
 	maps.Copy(all["guests"].(map[string]any)["db"].(map[string]any), with)
 	maps.DeleteFunc(all["guests"].(map[string]any)["db"].(map[string]any), func(_ string, v any) bool { return v == nil })
 

@@ -12,7 +12,7 @@ import (
 )
 
 // The test counts all allocations, so the peak memory is lower. The race detector would add allocations.
-func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
+func TestLargePlanAllocatesUnder300MB(t *testing.T) {
 	w := plantest.NewFleet(1000, 10000, 5000)
 	want := w.Desired()
 	seen := w.Observed()
@@ -21,8 +21,8 @@ func TestAPlanForALargeFleetAllocatesUnder300MB(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	p := plan.Make(want, seen, w.Now)
 	runtime.ReadMemStats(&after)
-	expect.Equal(t, "created guests", summarise(p).Create, 5000)
-	expect.Equal(t, "unchanged guests", summarise(p).Unchanged, 5000)
+	expect.Equal(t, "created guests", summarizePlan(p).Create, 5000)
+	expect.Equal(t, "unchanged guests", summarizePlan(p).Unchanged, 5000)
 
 	allocated := (after.TotalAlloc - before.TotalAlloc) >> 20
 	t.Logf("%d MB allocated", allocated)

@@ -31,8 +31,8 @@ func sections(t *testing.T, archive *txtar.Archive) map[string][]byte {
 		}
 
 		var below, above any
-		read(t, all[name], &below)
-		read(t, text, &above)
+		unmarshalYAML(t, all[name], &below)
+		unmarshalYAML(t, text, &above)
 		if all[name], err = yaml.Marshal(overlay(below, above)); err != nil {
 			t.Fatal(err)
 		}

@@ -50,7 +50,7 @@ func drawUpdates(t *rapid.T, w *plantest.World) {
 }
 
 // clearMaintenanceFaults clears the faults of verify commands, repositories and reboots.
-func repairMaintenance(w *plantest.World) {
+func clearMaintenanceFaults(w *plantest.World) {
 	w.ClusterFailsFrom = 0
 	for _, h := range w.Hosts {
 		h.Ceph = false
@@ -65,46 +65,46 @@ func repairMaintenance(w *plantest.World) {
 
 // operator is a person who rolls something out, and who checks each plan and step.
 type operator struct {
-	*people
-	story []string
-	calm  bool // nothing is broken, so nothing may be refused
-	lucky bool // no step fails by chance
-	steps int  // the number of steps planned so far
+	*userFleet
+	story            []string
+	noFaults         bool // nothing is broken, so nothing may be refused
+	noRandomFailures bool // no step fails by chance
+	steps            int  // the number of steps planned so far
 
 	// These fields describe the current run.
 	op    *assess.Operation
 	p     *homelabv1.Plan
 	state *assess.State
-	// shuts has the guests whose failure stops the run at the health checks between nodes: all but those that it only starts or repairs.
-	shuts map[string]bool
+	// stopsRollout has the guests whose failure stops the run at the health checks between nodes: all but those that it only starts or repairs.
+	stopsRollout map[string]bool
 }
 
 func (k *operator) fail(why string) {
 	k.t.Fatalf("%s\nafter: %s\n%s", why, strings.Join(k.story, "; "), render(k.p))
 }
 
-func (k *operator) Begin(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Plan {
-	k.op, k.p, k.state, k.shuts = op, p, assess.Of(k.Desired(), k.Observed(), k.Now), maps.Clone(k.Failed)
+func (k *operator) BeginPlan(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Plan {
+	k.op, k.p, k.state, k.stopsRollout = op, p, assess.Of(k.Desired(), k.Observed(), k.Now), maps.Clone(k.Failed)
 	k.steps += len(p.GetSteps())
-	if op.Is(assess.OpHostTurn) && plantest.IsBlocked(p) && (len(p.GetSteps()) > 0 || p.GetDrain() != nil) {
+	if op.Is(assess.OpHostUpdate) && plantest.IsBlocked(p) && (len(p.GetSteps()) > 0 || p.GetDrain() != nil) {
 		k.fail("the host is refused, and still changed")
 	}
 	if k.state.Quorum.TooFewRun { // there is no quorum to keep; a real join waits for a quorum, but the model's join fails
 		checkNoCycle(k.t, p)
 		return p
 	}
-	return anyOrder(k.t, k.World, p)
+	return drawStepOrder(k.t, k.World, p)
 }
 
-func (k *operator) How(s *homelabv1.Step, blocked string) plantest.Outcome {
-	if blocked != "" && k.calm {
+func (k *operator) ChooseOutcome(s *homelabv1.Step, blocked string) plantest.Outcome {
+	if blocked != "" && k.noFaults {
 		k.fail(s.GetId() + " is refused at its turn: " + blocked)
 	}
 	k.checkHealthCheckOrder(s)
-	if k.lucky || rapid.IntRange(0, 19).Draw(k.t, "goes") < 19 {
-		return plantest.Well
+	if k.noRandomFailures || rapid.IntRange(0, 19).Draw(k.t, "goes") < 19 {
+		return plantest.Succeeds
 	}
-	return rapid.SampledFrom([]plantest.Outcome{plantest.Fails, plantest.Unheard}).Draw(k.t, "how")
+	return rapid.SampledFrom([]plantest.Outcome{plantest.Fails, plantest.ResultLost}).Draw(k.t, "how")
 }
 
 // checkHealthCheckOrder fails if a step interrupts a guest that works, or changes a host, after a check has failed for another guest.
@@ -115,7 +115,7 @@ func (k *operator) checkHealthCheckOrder(s *homelabv1.Step) {
 	if (!ofHost && !ofGuest) || k.op.Is(assess.OpStop) {
 		return
 	}
-	k.shuts[s.GetGuest()] = true
+	k.stopsRollout[s.GetGuest()] = true
 	for name := range k.Failed {
 		if name == plantest.ClusterCheck {
 			if ofGuest && g.Want.IsK3sNode() && !g.Record.ClusterUnverified {
@@ -125,7 +125,7 @@ func (k *operator) checkHealthCheckOrder(s *homelabv1.Step) {
 		}
 		host := k.Spec.Guests[name].Host
 		awaitsReboot := k.op.Maintains(host) && slices.Contains(k.state.Desired.Drained[host].Guests, name)
-		if k.shuts[name] && !k.Failed[s.GetGuest()] && !awaitsReboot {
+		if k.stopsRollout[name] && !k.Failed[s.GetGuest()] && !awaitsReboot {
 			k.fail(s.GetId() + " runs although " + name + " has failed its verify commands")
 		}
 	}
@@ -137,14 +137,14 @@ func (k *operator) injectFault() {
 	h, vm := k.Hosts[k.Spec.Guests[name].Host], k.vm(name)
 	kind := rapid.SampledFrom([]string{"verify", "verify", "k3s.verify", "breaks", "breaks", "repository", "host's repository", "Ceph", "stays off", "bad luck"}).Draw(k.t, "trouble")
 	k.story = append(k.story, kind+" "+name)
-	k.calm = false
+	k.noFaults = false
 
 	switch {
 	case kind == "k3s.verify":
 		k.ClusterFailsFrom = rapid.IntRange(1, 3).Draw(k.t, "from")
 	case kind == "breaks":
 		injectFault(k.t, k.World)
-		if len(k.Memory) == 0 { // only the records know of a failure
+		if len(k.Records) == 0 { // only the records know of a failure
 			clear(k.Failed)
 		}
 	case kind == "host's repository":
@@ -154,7 +154,7 @@ func (k *operator) injectFault() {
 	case kind == "stays off":
 		h.StaysOff = true
 	case kind == "bad luck":
-		k.lucky = false
+		k.noRandomFailures = false
 	case vm == nil:
 	case kind == "verify":
 		vm.FailsVerify = true
@@ -165,8 +165,8 @@ func (k *operator) injectFault() {
 
 // drawRollout returns a command, and whether it has nothing to do once it has succeeded.
 func (k *operator) drawRollout() (run func() bool, ends bool) {
-	guests := slices.DeleteFunc(slices.Clone(k.Spec.GuestNames()), func(name string) bool { return k.Spec.Guests[name].Standby() })
-	request := func(op *assess.Operation) func() bool { return func() bool { return k.Request(op, false, k) } }
+	guests := slices.DeleteFunc(slices.Clone(k.Spec.GuestNames()), func(name string) bool { return k.Spec.Guests[name].IsStandby() })
+	request := func(op *assess.Operation) func() bool { return func() bool { return k.RunRequest(op, false, k) } }
 	ask := plan.MaintenanceRequest{Guests: k.Spec.GuestNames(), Everyone: true}
 	kind := rapid.SampledFrom([]string{"update --hosts", "update --hosts", "update", "hosts reboot", "update --hosts --no-restart", "apply", "restart", "recreate --outdated", "stop --all"}).Draw(k.t, "command")
 	k.story = append(k.story, kind)
@@ -184,7 +184,7 @@ func (k *operator) drawRollout() (run func() bool, ends bool) {
 		return request(&assess.Operation{Kind: assess.OpRecreateOutdated}), true
 	case "stop --all":
 		return func() bool {
-			return k.Request(&assess.Operation{Kind: assess.OpStop, Everyone: true}, false, k) && k.Request(&assess.Operation{Kind: assess.OpStart, Everyone: true}, false, k)
+			return k.RunRequest(&assess.Operation{Kind: assess.OpStop, Everyone: true}, false, k) && k.RunRequest(&assess.Operation{Kind: assess.OpStart, Everyone: true}, false, k)
 		}, false
 	case "hosts reboot":
 		ask = plan.MaintenanceRequest{Hosts: k.Spec.HostNames(), Reboots: true}
@@ -201,11 +201,11 @@ func (k *operator) runUpdateStages(ask plan.MaintenanceRequest) bool {
 	limits := map[*plantest.System]int{}
 	for _, sys := range systems(k.World) {
 		limits[sys] = sys.Boots + 1
-		if ask.NoRestart && k.calm {
+		if ask.NoRestart && k.noFaults {
 			limits[sys]--
 		}
 	}
-	ok := k.Maintain(ask, k)
+	ok := k.RunMaintenance(ask, k)
 	for sys, most := range limits {
 		if sys.Boots > most {
 			k.fail("a machine has booted too often")
@@ -217,10 +217,10 @@ func (k *operator) runUpdateStages(ask plan.MaintenanceRequest) bool {
 // Whatever is rolled out, and whatever fails meanwhile: the quorum is kept unless the plan says that Kubernetes pauses, a failed
 // check protects all other guests in that run and the next, a refused host is not changed, and no machine boots twice. Without
 // a fault the command succeeds, and then has nothing left to do.
-func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
+func TestRolloutStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/40, func(t *rapid.T) {
-		k := &operator{people: &people{World: drawFleetOn(t, rapid.IntRange(1, 3).Draw(t, "hosts")), t: t}, calm: true, lucky: true}
+	checkProperty(t, worldCount/40, func(t *rapid.T) {
+		k := &operator{userFleet: &userFleet{World: drawFleetOn(t, rapid.IntRange(1, 3).Draw(t, "hosts")), t: t}, noFaults: true, noRandomFailures: true}
 		drawVerify(t, k.World)
 		drawUpdates(t, k.World)
 		run, ends := k.drawRollout()
@@ -235,12 +235,12 @@ func TestARolloutStopsAtItsFirstFailure(t *testing.T) {
 			switch ok := run(); {
 			case len(k.Violations) > 0:
 				k.fail(strings.Join(k.Violations, "\n"))
-			case k.calm && (!ok || k.unhealthyGuests() != ""):
+			case k.noFaults && (!ok || k.unhealthyGuests() != ""):
 				k.fail("nothing is broken, and it does not succeed\n" + k.unhealthyGuests())
-			case k.calm && ends && round > 0 && k.steps > 0:
+			case k.noFaults && ends && round > 0 && k.steps > 0:
 				k.fail("it has something to do again")
 			}
-			k.Watch(11 * time.Minute)
+			k.ObserveFor(11 * time.Minute)
 		}
 	})
 }

@@ -23,15 +23,15 @@ func TestRebootWaitsForStartDelayOnAnotherHost(t *testing.T) {
 	s := loadGoldenStory(t, "upkeep-fleet")
 	st := assess.Of(s.want, s.seen, s.now)
 	st.Fleet.Hosts["pve2"].Obs.Uptimes = &homelabv1.Uptimes{Seconds: map[int32]int64{151: 10}}
-	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/pve2": {Awaited: []records.Awaited{{VMID: 151, BootID: "earlier", Up: time.Minute}}}}
+	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/pve2": {Awaited: []records.AwaitedVM{{VMID: 151, BootID: "earlier", Up: time.Minute}}}}
 	s.want.Operation = plan.Stages(plan.MaintenanceRequest{Hosts: []string{"pve1"}, Reboots: true}, []*assess.State{st})[0].Op
 	wantStepsAndText(t, plan.Make(s.want, s.seen, s.now), "", nil, "on pve2, the start delay of VM 151")
 }
 
-func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
+func TestDespiteValuesAreUnambiguous(t *testing.T) {
 	s := loadGoldenStory(t, "upkeep-fleet")
 	s.want.Maintenance = map[records.Machine]records.Maintenance{"host/old": {Suspect: records.PackageSet{Kernel: "9.9"}}}
-	vm := records.Awaited{VMID: 151, Name: "local"}
+	vm := records.AwaitedVM{VMID: 151, Name: "local"}
 
 	for _, c := range []struct {
 		name             string
@@ -50,7 +50,7 @@ func TestEachValueOfDespiteHasOneMeaning(t *testing.T) {
 	}
 }
 
-func TestHealLeavesAloneTheGuestsThatAWaitingUpdateHasStopped(t *testing.T) {
+func TestHealSkipsGuestsStoppedByPendingUpdate(t *testing.T) {
 	s := loadGoldenStory(t, "op-undrain")
 	s.want.Operation = nil
 	s.want.HealOnly = true

@@ -20,7 +20,7 @@ func TestNetworkDataNeedsNewerAgent(t *testing.T) {
 		{name: "the file is lost", host: "pve1", newer: true, want: "ACTION_SNIPPET"},
 		{name: "an older agent lacks the file", host: "pve1", newer: false, want: "hlctl hosts upgrade pve1"},
 	} {
-		m := newMover(t)
+		m := newMoveStory(t)
 		m.want.Spec.Guests["db"].Host = c.host
 		m.vm.Snippets = []string{"local:snippets/hl-lab-db-1.net", "local:snippets/hl-lab-db-1.yaml"}
 		m.from.WritesNetworkData = c.newer

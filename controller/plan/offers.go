@@ -12,18 +12,18 @@ import (
 type Offers struct{ a *Adviser }
 
 // maxOfferGuests is maxTrialGuests for Offers. The limit is low, because even a healthy fleet has this cost at each check.
-const offerGuests = 1_000
+const maxOfferGuests = 1_000
 
 // Offers returns the Offers, which reuse the plans that were made so far.
 func (a *Adviser) Offers() Offers {
 	limited := *a
-	limited.trialLimit = (len(a.trials)-1)*len(a.st.Guests) + offerGuests
+	limited.trialLimit = (len(a.trials)-1)*len(a.st.Guests) + maxOfferGuests
 	return Offers{&limited}
 }
 
-// ForKept returns the fixes that get a retained disk or its files back.
-func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
-	for _, k := range o.a.st.KeptOf(d.GetGuest()) {
+// RetainedDiskFixes returns the fixes that get a retained disk or its files back.
+func (o Offers) RetainedDiskFixes(d *homelabv1.KeptDisk) []remediation.Fix {
+	for _, k := range o.a.st.RetainedDisksOf(d.GetGuest()) {
 		if k.Host == d.GetHost() && k.VM.GetVmid() == d.GetVmid() {
 			return o.a.fixesForRetainedDisk(&k, "to restore the disk")
 		}
@@ -31,19 +31,19 @@ func (o Offers) ForKept(d *homelabv1.KeptDisk) []remediation.Way {
 	return nil
 }
 
-// ToStart returns the fix that starts a guest, if there is one.
-func (o Offers) ToStart(guest string) []remediation.Way {
-	return o.best(guest, remediation.Start.To("to start it", guest))
+// StartFixes returns the fix that starts a guest, if there is one.
+func (o Offers) StartFixes(guest string) []remediation.Fix {
+	return o.bestFix(guest, remediation.Start.To("to start it", guest))
 }
 
-// ToRenew returns the fix that recreates an outdated guest, if there is one.
-func (o Offers) ToRenew(guest string) []remediation.Way {
-	return o.best(guest, remediation.Renew.To("to recreate it", guest))
+// RecreateFixes returns the fix that recreates an outdated guest, if there is one.
+func (o Offers) RecreateFixes(guest string) []remediation.Fix {
+	return o.bestFix(guest, remediation.RecreateOutdated.To("to recreate it", guest))
 }
 
-func (o Offers) best(guest string, w remediation.Way) []remediation.Way {
-	ways := o.a.bestFixes(o.a.st.Guest(guest), w)
-	return ways[:min(len(ways), 1)]
+func (o Offers) bestFix(guest string, w remediation.Fix) []remediation.Fix {
+	fixes := o.a.bestFixes(o.a.st.Guest(guest), w)
+	return fixes[:min(len(fixes), 1)]
 }
 
 // UpgradeObstacle says why an upgrade of k3s would not run now, or returns "".
@@ -63,7 +63,7 @@ func (o Offers) UpgradeObstacle(version string) string {
 func (o Offers) UpdateObstacle() string {
 	var names []string
 	for _, g := range o.a.st.Guests {
-		if g.Look.GetPackages().GetUpdates() > 0 {
+		if g.Probe.GetPackages().GetUpdates() > 0 {
 			names = append(names, g.Name)
 		}
 	}

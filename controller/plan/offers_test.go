@@ -34,13 +34,13 @@ func TestAdviceForRetainedDiskIsNeverRefused(t *testing.T) {
 
 		s := parseStory(t, txtar.Parse(text))
 		s.want.Operation = nil
-		for _, k := range assess.Of(s.want, s.seen, s.now).KeptDisks() {
-			ways := s.offers().ForKept(k)
-			if len(ways) == 0 {
+		for _, k := range assess.Of(s.want, s.seen, s.now).DescribeRetainedDisks() {
+			fixes := s.offers().RetainedDiskFixes(k)
+			if len(fixes) == 0 {
 				t.Fatalf("%s: no advice for %v", file, k)
 			}
-			undoes[ways[0].Command == remediation.Undo]++
-			if why, _ := refusedAdvice(problem.Problem{Fix: ways[0]}, s.want, s.seen, s.now); why != "" {
+			undoes[fixes[0].Command == remediation.Undo]++
+			if why, _ := refusedAdvice(problem.Problem{Fix: fixes[0]}, s.want, s.seen, s.now); why != "" {
 				t.Errorf("%s: want advice that the planner accepts, got:%s", file, why)
 			}
 		}
@@ -52,8 +52,8 @@ func TestAdviceForRetainedDiskIsNeverRefused(t *testing.T) {
 }
 
 func TestUpdateIsNotOfferedDuringPause(t *testing.T) {
-	s := tellVolumes(t, volumeScene{folders: "{}"})
-	assess.Of(s.want, s.seen, s.now).Guest("worker").Look.Packages = &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", Updates: 1}
+	s := newVolumeStory(t, volumeScene{folders: "{}"})
+	assess.Of(s.want, s.seen, s.now).Guest("worker").Probe.Packages = &homelabv1.Packages{Known: fact.Yes(""), Manager: "apt", Updates: 1}
 	const patch = "v1.35.1+k3s1"
 	if why := s.offers().UpgradeObstacle(patch) + s.offers().UpdateObstacle(); why != "" {
 		t.Errorf("obstacles before the pause = %q, want none", why)

@@ -13,10 +13,10 @@ import (
 
 // Wherever the recreation of a server of one or two ends, the same command or a few applies bring the cluster back. The model
 // forbids a second cluster, a lost data disk, and the destruction of the only server without its snapshot.
-func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
+func TestServerRecreationInSmallClusterSurvivesInterruption(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/10, func(t *rapid.T) {
-		w := &people{World: drawFleet(t), t: t}
+	checkProperty(t, worldCount/10, func(t *rapid.T) {
+		w := &userFleet{World: drawFleet(t), t: t}
 		if w.countServers() > 2 {
 			return
 		}
@@ -24,24 +24,24 @@ func TestAServerOfASmallClusterComesBackFromAnyInterruption(t *testing.T) {
 		op := assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-1"}
 		left := rapid.IntRange(0, 14).Draw(t, "steps")
 		end := plantest.Outcome(rapid.IntRange(1, plantest.Outcomes-1).Draw(t, "end"))
-		p, _ := w.AskWith(op, func(*homelabv1.Step) plantest.Outcome {
+		p, _ := w.RunOperationWith(op, func(*homelabv1.Step) plantest.Outcome {
 			left--
 			if left == -1 {
 				return end
 			}
-			return plantest.Well
+			return plantest.Succeeds
 		})
 		if len(p.GetSteps()) == 0 {
 			t.Fatalf("it is not recreated:\n%s", render(p))
 		}
 
-		w.Pass(10 * time.Minute)
+		w.PassTime(10 * time.Minute)
 		if rapid.Bool().Draw(t, "again") {
-			w.Ask(op)
+			w.RunOperation(op)
 		}
 		for range 3 {
-			w.Pass(20 * time.Minute)
-			p = w.ApplyNaming("k3s-1")
+			w.PassTime(20 * time.Minute)
+			p = w.ApplyWithDestroy("k3s-1")
 		}
 
 		if len(w.Violations) > 0 {

@@ -16,9 +16,9 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// anyOrder checks the order that a plan demands, and returns the plan in a random one of the orders
+// drawStepOrder checks the order that a plan demands, and returns the plan in a random one of the orders
 // in which a controller may run it.
-func anyOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan {
+func drawStepOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) *homelabv1.Plan {
 	checkOrder(t, w, p)
 	mixed := proto.CloneOf(p)
 	left := slices.Clone(p.GetSteps())
@@ -132,14 +132,14 @@ func setHealOnly(w *assess.Desired) { w.HealOnly = true }
 // Heal does nothing that the Spec asks for, and nothing that --no-restart left for later.
 func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/20, func(t *rapid.T) {
-		w := drawWritten(t)
+	checkProperty(t, worldCount/20, func(t *rapid.T) {
+		w := drawEditableFleet(t)
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			w.edit()
 		}
 		if rapid.Bool().Draw(t, "--no-restart") {
-			w.Apply(anyOrder(t, w.World, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })), well)
-			w.Watch(time.Hour)
+			w.Apply(drawStepOrder(t, w.World, w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })), alwaysSucceed)
+			w.ObserveFor(time.Hour)
 		}
 		if p := w.PlanWith(setHealOnly); len(p.GetSteps()) > 0 && w.unhealthyGuests() == "" {
 			t.Fatalf("%s\nheal plans:\n%s", strings.Join(w.story, "\n"), render(p))
@@ -150,8 +150,8 @@ func TestHealPlansNothingForAHealthyFleet(t *testing.T) {
 // With one guest down and a Spec that asks for anything else, heal touches that guest alone, where it is.
 func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/20, func(t *rapid.T) {
-		w := drawWritten(t)
+	checkProperty(t, worldCount/20, func(t *rapid.T) {
+		w := drawEditableFleet(t)
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			w.edit()
 		}
@@ -167,7 +167,7 @@ func TestHealRepairsOnlyWhatIsUnhealthy(t *testing.T) {
 			}
 		}
 
-		w.Apply(anyOrder(t, w.World, p), well)
+		w.Apply(drawStepOrder(t, w.World, p), alwaysSucceed)
 		w.check(t, w.story)
 		if w.HostOf(w.vm(down)) != home {
 			t.Fatalf("%s\nheal moved %s:\n%s", strings.Join(w.story, "\n"), down, render(p))
@@ -189,6 +189,6 @@ func mayHaveWorked(w *plantest.World, vm *plantest.VM) bool {
 	if g := w.Spec.Guests[vm.Guest]; g.IsK3sNode() {
 		return vm.Data
 	}
-	r := w.Memory[vm.Guest]
-	return !r.Made || r.UUID != vm.UUID || !r.ReadyAt.IsZero()
+	r := w.Records[vm.Guest]
+	return !r.TrackedSinceCreation || r.UUID != vm.UUID || !r.ReadyAt.IsZero()
 }

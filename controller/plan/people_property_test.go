@@ -17,14 +17,14 @@ import (
 )
 
 // userFleet is a fleet on which users take random actions.
-type people struct {
+type userFleet struct {
 	*plantest.World
 	t *rapid.T
 }
 
 // doRandomEvent simulates one event: a user edits the Spec, deletes a guest, or stops or pauses a VM in the Proxmox UI, the
 // power fails for a while, or a newer image is rolled out.
-func (w *people) doRandomEvent() string {
+func (w *userFleet) doRandomEvent() string {
 	names := w.Spec.GuestNames()
 	pick := func(from []string) string { return rapid.SampledFrom(from).Draw(w.t, "guest") }
 	gone := slices.Sorted(maps.Keys(w.Dropped))
@@ -45,7 +45,7 @@ func (w *people) doRandomEvent() string {
 		return name + " comes back into the Spec"
 	case kind == 2 && len(gone) > 0:
 		name := pick(gone)
-		w.Ask(assess.Operation{Kind: assess.OpDelete, Guest: name})
+		w.RunOperation(assess.Operation{Kind: assess.OpDelete, Guest: name})
 		return name + " is deleted"
 	case kind <= 4:
 		if vm := w.vm(pick(names)); vm != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
@@ -62,14 +62,14 @@ func (w *people) doRandomEvent() string {
 		return "the power failed and came back"
 	case kind == 7:
 		w.Spec.Images["noble"].SHA256 = rapid.StringMatching("[0-9a-f]{64}").Draw(w.t, "image")
-		w.Ask(assess.Operation{Kind: assess.OpRecreateOutdated})
+		w.RunOperation(assess.Operation{Kind: assess.OpRecreateOutdated})
 		return "there is a newer image, and outdated guests are recreated"
 	}
 	return "nothing happens"
 }
 
 // countServers counts the servers that the Spec names and wants to run.
-func (w *people) countServers() int {
+func (w *userFleet) countServers() int {
 	n := 0
 	for _, g := range w.Spec.Guests {
 		if g.IsServer() && g.IsK3sNode() {
@@ -79,7 +79,7 @@ func (w *people) countServers() int {
 	return n
 }
 
-func (w *people) vm(guest string) *plantest.VM {
+func (w *userFleet) vm(guest string) *plantest.VM {
 	for _, h := range w.Hosts {
 		for _, vm := range h.VMs {
 			if vm.Guest == guest {
@@ -91,7 +91,7 @@ func (w *people) vm(guest string) *plantest.VM {
 }
 
 // cutPower cuts all power and boots the hosts in random order. The user sometimes runs apply while some hosts are still off.
-func (w *people) cutPower() {
+func (w *userFleet) cutPower() {
 	w.CutPower()
 	w.advanceTime()
 	hosts := rapid.Permutation(w.Spec.HostNames()).Draw(w.t, "order")
@@ -99,17 +99,17 @@ func (w *people) cutPower() {
 		w.PowerOn(name)
 		w.advanceTime()
 		if rapid.IntRange(0, 2).Draw(w.t, "apply meanwhile") == 0 {
-			w.Apply(w.Plan(), well)
+			w.Apply(w.Plan(), alwaysSucceed)
 		}
 	}
 }
 
-func (w *people) advanceTime() {
+func (w *userFleet) advanceTime() {
 	w.Now = w.Now.Add(rapid.SampledFrom([]time.Duration{30 * time.Second, 3 * time.Minute, time.Hour}).Draw(w.t, "later"))
 }
 
 // unhealthyGuests describes the guests of the Spec that are not in their desired state.
-func (w *people) unhealthyGuests() string {
+func (w *userFleet) unhealthyGuests() string {
 	var b strings.Builder
 	for _, g := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
 		if c := g.Condition; c.Health != assess.Healthy && c.Health != assess.Standby {
@@ -123,10 +123,10 @@ func (w *people) unhealthyGuests() string {
 // somebody stopped loses its disk unless the Spec says so, the product never costs
 // the cluster its quorum (both are Violations of the model), and after a power cut
 // one apply brings everything back.
-func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
+func TestApplyRecoversFleetAfterPowerCut(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/5, func(t *rapid.T) {
-		w := &people{World: drawFleet(t), t: t}
+	checkProperty(t, worldCount/5, func(t *rapid.T) {
+		w := &userFleet{World: drawFleet(t), t: t}
 		for _, name := range w.Spec.GuestNames() {
 			g := w.Spec.Guests[name]
 			if g.OnUnhealthy == spec.PolicyReport { // such a guest is not repaired automatically
@@ -136,13 +136,13 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 				w.vm(name).Claims = []string{"default/db-" + name}
 			}
 		}
-		w.Watch(time.Minute)
+		w.ObserveFor(time.Minute)
 
 		var story []string
 		for range rapid.IntRange(0, 5).Draw(t, "events") {
 			story = append(story, w.doRandomEvent())
 			if rapid.Bool().Draw(t, "apply") {
-				w.Apply(anyOrder(t, w.World, w.Plan()), well)
+				w.Apply(drawStepOrder(t, w.World, w.Plan()), alwaysSucceed)
 				w.Plan() // a run ends with a check, which counts the guests that it has repaired
 				story = append(story, "apply")
 			}
@@ -151,18 +151,18 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 		}
 
 		for range 5 { // until all guests are healthy
-			w.Apply(w.Plan(), well)
-			w.Watch(time.Hour)
+			w.Apply(w.Plan(), alwaysSucceed)
+			w.ObserveFor(time.Hour)
 		}
 		w.check(t, story)
 
 		// A server that left the Spec and that somebody stopped is started by hand.
 		for _, name := range slices.Sorted(maps.Keys(w.Dropped)) {
 			if strings.Contains(render(w.Plan()), "hlctl guests start "+name) {
-				w.Ask(assess.Operation{Kind: assess.OpStart, Guest: name})
+				w.RunOperation(assess.Operation{Kind: assess.OpStart, Guest: name})
 			}
 		}
-		w.Apply(w.Plan(), well)
+		w.Apply(w.Plan(), alwaysSucceed)
 		if why := w.unhealthyGuests(); why != "" {
 			t.Fatalf("%s\nit never gets well:\n%s\n%s", strings.Join(story, "\n"), why, render(w.Plan()))
 		}
@@ -175,7 +175,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 		w.advanceTime()
 
 		p := w.Plan()
-		w.Apply(p, well)
+		w.Apply(p, alwaysSucceed)
 		w.check(t, append(story, "the power fails"))
 		if why := w.unhealthyGuests(); why != "" {
 			t.Fatalf("%s\nafter the power cut one apply leaves:\n%s\nits plan was:\n%s\nnow it is:\n%s", strings.Join(story, "\n"), why, render(p), render(w.Plan()))
@@ -183,7 +183,7 @@ func TestOneApplyBringsEverythingBackAfterAPowerCut(t *testing.T) {
 	})
 }
 
-func (w *people) check(t *rapid.T, story []string) {
+func (w *userFleet) check(t *rapid.T, story []string) {
 	if len(w.Violations) > 0 {
 		t.Fatalf("%s\nwant no violations, got:\n%s", strings.Join(story, "\n"), strings.Join(w.Violations, "\n"))
 	}

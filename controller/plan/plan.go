@@ -42,11 +42,11 @@ func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.P
 // planWithoutDigest returns the plan without its digest.
 func planWithoutDigest(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
-	return build(state, decide.All(state))
+	return buildPlan(state, decide.All(state))
 }
 
 // buildPlan runs the last two stages of the planner, rollout and steps.
-func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
+func buildPlan(state *assess.State, decided decide.Result) *homelabv1.Plan {
 	all, ok := steps.Build(rollout.Order(state, decided.Decisions))
 	if !ok { // the steps that could run are only part of what was decided
 		bug := blocker.Refused("nothing is changed, because steps of this plan would wait for each other; that is a bug in homelab").With(
@@ -62,7 +62,7 @@ func build(state *assess.State, decided decide.Result) *homelabv1.Plan {
 		p.Title = op.Maintenance.Title
 	}
 	if e := decided.Escalation; e != nil {
-		p.Next = &homelabv1.NextPart{Repairs: e.Guests, Preview: build(state, e.Recreations)}
+		p.Next = &homelabv1.NextPart{Repairs: e.Guests, Preview: buildPlan(state, e.Recreations)}
 	}
 	return p
 }

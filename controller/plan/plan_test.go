@@ -30,26 +30,26 @@ func twoServers() *plantest.World {
 		}
 		s.Guests[name] = &spec.Guest{
 			Name: name, Host: host, VMID: 201 + i, Image: "noble", NICs: []spec.NIC{{Network: "lan"}}, CPUs: 2, Disk: 10 << 30,
-			Memory: spec.Memory{Bytes: 4 << 30}, OnBoot: true, State: spec.StateRunning, K3s: &spec.Member{Role: spec.RoleServer},
+			Memory: spec.Memory{Bytes: 4 << 30}, OnBoot: true, State: spec.StateRunning, K3s: &spec.K3sNode{Role: spec.RoleServer},
 		}
 	}
 	s.Guests["k3s-3"].K3s.Role = spec.RoleAgent
 	return plantest.New(s)
 }
 
-func well(*homelabv1.Step) plantest.Outcome { return plantest.Well }
+func alwaysSucceed(*homelabv1.Step) plantest.Outcome { return plantest.Succeeds }
 
-func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
+func TestApplyCreatesClusterAndIsIdempotent(t *testing.T) {
 	w := twoServers()
 	first := w.Plan()
-	n := summarise(first)
+	n := summarizePlan(first)
 	expect.Equal(t, "created guests", n.Create, 3)
 	expect.Equal(t, "guests with steps", n.Guests, 3)
 	expect.Equal(t, "steps", n.Steps, 15)
 	expect.Equal(t, "partial", n.isPartial(), false)
 
 	mustApply(t, w, first)
-	if c := summarise(w.Plan()); c != (count{Unchanged: 3}) {
+	if c := summarizePlan(w.Plan()); c != (planSummary{Unchanged: 3}) {
 		t.Errorf("second plan = %+v, want only 3 unchanged guests", c)
 	}
 	for _, s := range assess.Of(w.Desired(), w.Observed(), w.Now).Guests {
@@ -64,8 +64,8 @@ func TestOneApplyMakesTheClusterAndTheSecondDoesNothing(t *testing.T) {
 	expect.Equal(t, "healthy voters", c.Healthy, 2)
 	expect.Equal(t, "needed votes", c.Tally().Needed(), 2)
 	expect.Equal(t, "k3s-3 has a Node", c.Node("k3s-3") != nil, true)
-	expect.Equal(t, "k3s-2 has an etcd member", c.Member("k3s-2", nil) != nil, true)
-	expect.Equal(t, "etcd member for a mere prefix", c.Member("k3s", nil), nil)
+	expect.Equal(t, "k3s-2 has an etcd member", c.EtcdMember("k3s-2", nil) != nil, true)
+	expect.Equal(t, "etcd member for a mere prefix", c.EtcdMember("k3s", nil), nil)
 }
 
 func TestGuestHealth(t *testing.T) {
@@ -82,7 +82,7 @@ func TestGuestHealth(t *testing.T) {
 		},
 		{
 			name: "gone", happen: func(w *plantest.World) { delete(w.Hosts["pve3"].VMs, 203) },
-			health: assess.Unknown, reason: assess.Absence,
+			health: assess.Unknown, reason: assess.ReasonAbsent,
 		},
 		{
 			name:   "stopped",
@@ -95,12 +95,12 @@ func TestGuestHealth(t *testing.T) {
 			health: assess.Unhealthy, reason: "paused",
 		},
 		{
-			name: "mute", happen: func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true },
+			name: "mute", happen: func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Unreachable = true },
 			health: assess.Unhealthy, reason: "neither",
 		},
 		{
 			name:   "mute on a host just up",
-			happen: func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Mute = true; w.Hosts["pve3"].Uptime = 60e9 },
+			happen: func(w *plantest.World) { w.Hosts["pve3"].VMs[203].Unreachable = true; w.Hosts["pve3"].Uptime = 60e9 },
 			health: assess.Booting, reason: "SSH",
 		},
 		{
@@ -126,7 +126,7 @@ func TestGuestHealth(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := twoServers()
-			w.Apply(w.Plan(), well)
+			w.Apply(w.Plan(), alwaysSucceed)
 			c.happen(w)
 
 			s := assess.Of(w.Desired(), w.Observed(), w.Now).Guests[2].Condition
@@ -138,25 +138,25 @@ func TestGuestHealth(t *testing.T) {
 
 func TestInitIsRecheckedBeforeItRuns(t *testing.T) {
 	w := twoServers()
-	blocked := func() string { return plan.InitBlocked(w.Desired(), w.Observed(), nil, w.Now) }
+	blocked := func() string { return plan.WhyInitBlocked(w.Desired(), w.Observed(), nil, w.Now) }
 	if why := blocked(); why != "" {
 		t.Errorf("nothing is there, and a cluster may not be started: %s", why)
 	}
 
-	vm := w.Make("k3s-2", 202)
+	vm := w.AddGuestVM("k3s-2", 202)
 	vm.Power = homelabv1.Power_POWER_RUNNING
 	w.Hosts["pve2"].Steps = []*homelabv1.StepInFlight{{Step: "boot/pve2/k3s-2", Guest: "k3s-2"}}
 	if why := blocked(); why != "" {
 		t.Errorf("k3s-2 is at its first boot, and a cluster may not be started: %s", why)
 	}
 
-	w.Memory["k3s-2"] = records.Guest{Host: "pve2", VMID: 202, UUID: vm.UUID, Generation: 1} // recovered from its mark
+	w.Records["k3s-2"] = records.Guest{Host: "pve2", VMID: 202, UUID: vm.UUID, Generation: 1} // recovered from its mark
 	if why := blocked(); !strings.Contains(why, "k3s-2") {
 		t.Errorf("nobody knows what k3s-2 holds: %q", why)
 	}
 
 	w.Hosts["pve2"].Steps = nil
-	w.Run(vm)
+	w.StartGuest(vm)
 	if why := blocked(); why != "" {
 		t.Errorf("k3s-2 was looked into: %s", why)
 	}
@@ -181,7 +181,7 @@ func TestSharesOfMemoryAreResolvedOnce(t *testing.T) {
 	expect.Equal(t, "memory of k3s-1", sizes["k3s-1"], 30<<30)
 	expect.Equal(t, "memory of k3s-2", sizes["k3s-2"], 4<<30)
 
-	w.Memory["k3s-1"] = records.Guest{Host: "pve1", VMID: 201, MemoryBytes: 8 << 30}
+	w.Records["k3s-1"] = records.Guest{Host: "pve1", VMID: 201, MemoryBytes: 8 << 30}
 	if got := assess.Of(w.Desired(), w.Observed(), w.Now).MemorySizes()["k3s-1"]; got != 8<<30 {
 		t.Errorf("memory of k3s-1 = %d, want the recorded 8 GiB", got)
 	}
@@ -194,7 +194,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 		if s.GetAction() == homelabv1.Action_ACTION_JOIN {
 			return plantest.Killed
 		}
-		return plantest.Well
+		return plantest.Succeeds
 	})
 
 	want := w.Desired()
@@ -202,7 +202,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 	before := map[string]proto.Message{}
 	for name, h := range seen.Hosts {
 		before[name] = proto.Clone(h.Observation)
-		for guest, l := range h.Looked {
+		for guest, l := range h.Probes {
 			before[name+"/"+guest] = proto.Clone(l)
 		}
 	}
@@ -217,7 +217,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 		if !proto.Equal(before[name], h.Observation) {
 			t.Errorf("what was seen of %s has changed", name)
 		}
-		for guest, l := range h.Looked {
+		for guest, l := range h.Probes {
 			if !proto.Equal(before[name+"/"+guest], l) {
 				t.Errorf("the look into %s has changed", guest)
 			}
@@ -226,7 +226,7 @@ func TestMakeDoesNotModifyItsArguments(t *testing.T) {
 }
 
 func TestNodesAreIdentifiedByNameOrAddress(t *testing.T) {
-	look := &homelabv1.K3SLook{Etcd: &homelabv1.EtcdView{Known: plantest.Yes(), Members: []*homelabv1.EtcdMember{
+	probe := &homelabv1.K3SLook{Etcd: &homelabv1.EtcdView{Known: plantest.Yes(), Members: []*homelabv1.EtcdMember{
 		{Id: "1", Name: "k3s-1-0a1b2c3d"},
 		{Id: "2", Name: "k3s-1-gpu-0a1b2c3d"},
 		{Id: "3", PeerUrls: []string{"https://10.0.0.3:2380"}},
@@ -235,11 +235,11 @@ func TestNodesAreIdentifiedByNameOrAddress(t *testing.T) {
 		{Id: "6", PeerUrls: []string{"https://[fd00::6]:2380"}},
 	}}}
 	w := twoServers()
-	c := assess.ClusterOf(w.Desired(), assess.Observed{External: look})
+	c := assess.ClusterOf(w.Desired(), assess.Observed{External: probe})
 	for _, x := range []struct{ node, address, id string }{
 		{"k3s-1", "", "1"}, {"k3s-1-gpu", "", "2"}, {"k3s", "", ""}, {"new", "10.0.0.3", "3"}, {"new", "10.0.0.30", ""}, {"new", "fd00::6", "6"}, {"k3s-4", "", "5"},
 	} {
-		if got := c.Member(x.node, []string{x.address}); got.GetId() != x.id {
+		if got := c.EtcdMember(x.node, []string{x.address}); got.GetId() != x.id {
 			t.Errorf("member of %s at %q: %v, want %q", x.node, x.address, got, x.id)
 		}
 	}

@@ -26,7 +26,7 @@ import (
 )
 
 // worldCount is the number of random worlds in which a rule is tested.
-const worlds = 4000
+const worldCount = 4000
 
 // checkProperty tests a property in n random worlds, or in as many as -rapid.checks sets. It uses fewer under the race
 // detector, which finds nothing in code without goroutines. make test also runs all worlds without the race detector.
@@ -84,9 +84,9 @@ func drawSpec(t *rapid.T) *spec.Spec {
 		switch rapid.IntRange(0, 5).Draw(t, "role") {
 		case 0:
 		case 1, 2:
-			g.K3s = &spec.Member{Role: spec.RoleAgent}
+			g.K3s = &spec.K3sNode{Role: spec.RoleAgent}
 		default:
-			g.K3s = &spec.Member{Role: spec.RoleServer}
+			g.K3s = &spec.K3sNode{Role: spec.RoleServer}
 		}
 
 		if rapid.IntRange(0, 2).Draw(t, "vmid") == 0 {
@@ -140,11 +140,11 @@ func drawWorld(t *rapid.T, accidents bool) *plantest.World {
 
 // apply makes a plan and runs it. With luck 0, all steps succeed. Otherwise the run may be an automatic repair.
 func apply(t *rapid.T, w *plantest.World, luck int) bool {
-	w.Watch(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
+	w.ObserveFor(rapid.SampledFrom([]time.Duration{0, 0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	heal := luck > 0 && rapid.IntRange(0, 3).Draw(t, "heal") == 3
-	return w.Apply(anyOrder(t, w, w.PlanWith(func(want *assess.Desired) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
+	return w.Apply(drawStepOrder(t, w, w.PlanWith(func(want *assess.Desired) { want.HealOnly = heal })), func(*homelabv1.Step) plantest.Outcome {
 		if luck == 0 || rapid.IntRange(0, 4).Draw(t, "goes") > 0 {
-			return plantest.Well
+			return plantest.Succeeds
 		}
 		return plantest.Outcome(rapid.IntRange(0, plantest.Outcomes-1).Draw(t, "how"))
 	})
@@ -179,7 +179,7 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 	case kind == 2:
 		h.PVEGone = !h.PVEGone
 	case kind == 3:
-		h.Lost = !h.Lost
+		h.NoQuorum = !h.NoQuorum
 	case kind == 4:
 		h.RootPercent = 97
 	case kind == 5:
@@ -194,7 +194,7 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 	case kind == 9:
 		h.Leftovers = append(h.Leftovers, free)
 	case kind == 10: // the controller's store is lost
-		clear(w.Memory)
+		clear(w.Records)
 		w.Cluster = nil
 	case kind == 11:
 		h.Uptime = 2 * time.Minute
@@ -206,15 +206,15 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 		vm.Active = false
 		vm.Booted = false
 	case kind == 13:
-		vm.Mute = !vm.Mute
+		vm.Unreachable = !vm.Unreachable
 	case kind == 18:
 		vm.Power, vm.QEMU, vm.Active = homelabv1.Power_POWER_PAUSED, rapid.SampledFrom([]string{"paused", "io-error", "guest-panicked"}).Draw(t, "qemu"), false
 	case kind == 19:
 		vm.Snapshots = append(vm.Snapshots, "before")
 	case kind == 20:
 		vm.Active = false
-	case kind == 21 && !vm.Half && !vm.Ours: // also in a placeholder VM, and in a VM that retains an old system disk
-		w.Park(vm)
+	case kind == 21 && !vm.HalfBuilt && !vm.Ours: // also in a placeholder VM, and in a VM that retains an old system disk
+		w.AddDetachedDisk(vm)
 	case kind == 22:
 		vm.Plugged = []string{"scsi9"}
 	case kind == 14:
@@ -231,9 +231,9 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 // This tests rules 2, 3 and 10, and rule 4 for joins, against the model's true state. No step touches a foreign VM, duplicates
 // a guest or a VMID, creates a second cluster, joins without a quorum or beside a learner, or runs where it is forbidden. That
 // also holds with failed steps, unreachable machines and lost records.
-func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
+func TestPlansNeverViolateSafetyRules(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worldCount, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		apply(t, w, 1)
 		mustNotViolate(t, w)
@@ -242,7 +242,7 @@ func TestNoPlanEverDoesWhatMustNeverHappen(t *testing.T) {
 
 // Every plan can run as it is, and mentions every guest.
 func TestPlansAreWellFormed(t *testing.T) {
-	checkProperty(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worldCount/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		p := w.Plan()
 
@@ -268,7 +268,7 @@ func TestPlansAreWellFormed(t *testing.T) {
 			if s.GetAction() == homelabv1.Action_ACTION_INIT {
 				inits++
 			}
-			joins := s.GetAction() == homelabv1.Action_ACTION_JOIN && w.Spec.Guests[s.GetGuest()].IsServer() && !w.Memory[s.GetGuest()].Joined
+			joins := s.GetAction() == homelabv1.Action_ACTION_JOIN && w.Spec.Guests[s.GetGuest()].IsServer() && !w.Records[s.GetGuest()].Joined
 			if s.GetAction() == homelabv1.Action_ACTION_INIT || joins {
 				if server != "" && !slices.Contains(s.GetAfter(), server) {
 					t.Fatalf("server joins %s and %s are beside each other", server, s.GetId())
@@ -309,10 +309,10 @@ func TestPlansAreWellFormed(t *testing.T) {
 // Rule 1: less information never leads to more steps.
 func TestUnknownNeverAddsAStep(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worldCount, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Observed()
-		w.History = assess.Of(w.Desired(), seen, w.Now).Track()
+		w.History = assess.Of(w.Desired(), seen, w.Now).UpdatedHistories()
 		base := allowedChangingSteps(plan.Make(w.Desired(), seen, w.Now))
 		what := makeOneUnknown(t, w, seen)
 		for id := range changingSteps(plan.Make(w.Desired(), seen, w.Now)) {
@@ -377,18 +377,18 @@ func makeOneUnknown(t *rapid.T, w *plantest.World, seen assess.Observed) string 
 	var facts []*homelabv1.Fact
 	var where []string
 	collectFacts(h.Observation.ProtoReflect(), name, &facts, &where)
-	looked := map[string]*homelabv1.GuestLook{}
+	probes := map[string]*homelabv1.GuestLook{}
 	for _, g := range w.Spec.GuestNames() {
-		if l := h.Looked[g]; l != nil {
-			looked[g] = proto.Clone(l).(*homelabv1.GuestLook)
-			collectFacts(looked[g].ProtoReflect(), g, &facts, &where)
+		if l := h.Probes[g]; l != nil {
+			probes[g] = proto.Clone(l).(*homelabv1.GuestLook)
+			collectFacts(probes[g].ProtoReflect(), g, &facts, &where)
 		}
 	}
-	h.Looked = looked
+	h.Probes = probes
 	seen.Hosts[name] = h
 
 	n := len(facts)
-	i := rapid.IntRange(0, n+len(h.Observation.GetVms())+len(looked)-1).Draw(t, "fact")
+	i := rapid.IntRange(0, n+len(h.Observation.GetVms())+len(probes)-1).Draw(t, "fact")
 	switch {
 	case i < n:
 		facts[i].Truth = rapid.SampledFrom([]homelabv1.Truth{homelabv1.Truth_TRUTH_UNKNOWN, homelabv1.Truth_TRUTH_UNSPECIFIED}).Draw(t, "truth")
@@ -396,15 +396,15 @@ func makeOneUnknown(t *rapid.T, w *plantest.World, seen assess.Observed) string 
 	case i < n+len(h.Observation.GetVms()):
 		vm := h.Observation.GetVms()[i-n]
 		vm.Power = homelabv1.Power_POWER_UNSPECIFIED
-		if w.Hosts[name].VMs[vm.GetVmid()].Mute { // otherwise that would be a finding: its QEMU hangs, and cannot be reset
+		if w.Hosts[name].VMs[vm.GetVmid()].Unreachable { // otherwise that would be a finding: its QEMU hangs, and cannot be reset
 			vm.Process = nil
 		}
 		return fmt.Sprintf("power of VM %d", vm.GetVmid())
 	}
 
 	for _, g := range w.Spec.GuestNames() {
-		if looked[g] != nil {
-			delete(looked, g)
+		if probes[g] != nil {
+			delete(probes, g)
 			return "look into " + g
 		}
 	}
@@ -438,7 +438,7 @@ func collectFacts(m protoreflect.Message, path string, facts *[]*homelabv1.Fact,
 // The same input gives the same plan, in whatever order it comes.
 func TestPlanIgnoresTheOrderOfObservations(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worldCount/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		seen := w.Observed()
 		want := w.Desired()
@@ -480,12 +480,12 @@ func stepIDs(p *homelabv1.Plan) []string {
 }
 
 // In a fleet without accidents, one apply is enough. Later applies complete the steps that failed or were killed.
-func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
+func TestPlanIsEmptyAfterApply(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds, func(t *rapid.T) {
+	checkProperty(t, worldCount, func(t *rapid.T) {
 		w := drawWorld(t, false)
 		rounds := 1
-		if len(w.Memory) > 0 {
+		if len(w.Records) > 0 {
 			rounds = 3
 		}
 		for range rounds {
@@ -507,7 +507,7 @@ func TestACarriedOutPlanLeavesAnEmptyPlan(t *testing.T) {
 // The digest changes with what is done and with the Spec, and with nothing else.
 func TestDigestIgnoresTimesAndReasons(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/5, func(t *rapid.T) {
+	checkProperty(t, worldCount/5, func(t *rapid.T) {
 		w := drawWorld(t, true)
 		a := w.Plan()
 		w.Now = w.Now.Add(90 * time.Second)

@@ -33,7 +33,7 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 	return len(before.GetSteps()) == 0 && slices.ContainsFunc(refused, func(name string) bool {
 		if st.Spec.Guests[name] != nil {
 			g := st.Guest(name)
-			awaitsAdoption := g.Host != nil && g.VM == nil && !st.AwaitsRename(g) && st.Conflict(g).Blocks()
+			awaitsAdoption := g.Host != nil && g.VM == nil && !st.AwaitsRename(g) && st.CheckConflict(g).Blocks()
 			if unwell := g.Host != nil && g.Condition.Health == assess.Unhealthy; unwell || awaitsAdoption {
 				return false
 			}
@@ -42,8 +42,8 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 	})
 }
 
-// RefusedVersion returns why a node cannot go to the Spec's version of k3s.
-func RefusedVersion(st *assess.State) blocker.Reason { return decide.RefusedVersion(st) }
+// CheckK3sVersion returns why a node cannot go to the Spec's version of k3s.
+func CheckK3sVersion(st *assess.State) blocker.Reason { return decide.CheckK3sVersion(st) }
 
 // refusedGuests returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
 func refusedGuests(p *homelabv1.Plan) (guests []string) {

@@ -32,19 +32,19 @@ func RehearseRestore(st *assess.State, seen assess.Observed, snap *homelabv1.Sna
 func withKubernetesDown(seen assess.Observed) assess.Observed {
 	hosts := maps.Clone(seen.Hosts)
 	for name, host := range seen.Hosts {
-		for guest, look := range host.Looked {
-			if look.GetK3S().GetNodes() == nil {
+		for guest, probe := range host.Probes {
+			if probe.GetK3S().GetNodes() == nil {
 				continue
 			}
 
-			down := proto.CloneOf(look)
+			down := proto.CloneOf(probe)
 			down.K3S.ServerActive = fact.No("inactive")
 			down.K3S.Nodes = &homelabv1.NodesView{Known: fact.Unknown("k3s is stopped")}
-			down.K3S.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("k3s is stopped"), SelfName: cluster.SelfName(look.GetK3S())}
+			down.K3S.Etcd = &homelabv1.EtcdView{Known: fact.Unknown("k3s is stopped"), SelfName: cluster.SelfName(probe.GetK3S())}
 			down.K3S.VipAnswers = nil
 
-			host.Looked = maps.Clone(host.Looked)
-			host.Looked[guest] = down
+			host.Probes = maps.Clone(host.Probes)
+			host.Probes[guest] = down
 			hosts[name] = host
 		}
 	}

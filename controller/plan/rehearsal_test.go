@@ -51,7 +51,7 @@ func TestRehearsalOnlyRemarksOnWhatTheUserHasChosen(t *testing.T) {
 	}
 }
 
-func TestDigestTellsARemovalOfStateFromAnUninstall(t *testing.T) {
+func TestDigestDistinguishesStateRemovalFromUninstall(t *testing.T) {
 	s := readStory(t, "op-restore")
 	confirmed := s.plan().GetDigest()
 
@@ -65,7 +65,7 @@ func TestClusterIsNotLostWhileUnmanagedServersMayRun(t *testing.T) {
 	s := readStory(t, "op-restore-beside-unmanaged-servers")
 	for _, h := range s.seen.Hosts {
 		h.Observation.Vms = nil
-		clear(h.Looked)
+		clear(h.Probes)
 	}
 	expect.Equal(t, "reason for the loss", assess.Of(s.want, s.seen, s.now).Cluster.Lost, "")
 

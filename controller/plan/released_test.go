@@ -19,7 +19,7 @@ var releasedDigests = map[string]string{
 	"short.yaml":           "e92b59aea23bfa245dbfc7e6350ab8496340132b3d600a5d5b1a8b1046edae09",
 }
 
-func TestAReleasedSpecIsAcceptedAndKeepsItsDigest(t *testing.T) {
+func TestReleasedSpecIsAcceptedAndKeepsItsDigest(t *testing.T) {
 	for name, want := range releasedDigests {
 		text, err := os.ReadFile("testdata/released/" + name)
 		if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// For returns the fixes for a problem, the best first. It returns none if no command that runs a plan would help.
-func (a *Adviser) For(p problem.Problem) []remediation.Way {
+// FixesFor returns the fixes for a problem, the best first. It returns none if no command that runs a plan would help.
+func (a *Adviser) FixesFor(p problem.Problem) []remediation.Fix {
 	if p.Kind == problem.VolumeMissing {
 		return a.fixesForVolume(p)
 	}
@@ -36,13 +36,13 @@ func (a *Adviser) For(p problem.Problem) []remediation.Way {
 
 // fixesWithPrerequisites returns the fixes for a guest. If none helps now, or only a restore, it puts the repair of another node before those fixes:
 // the quorum and the safety limit depend on the others.
-func (a *Adviser) fixesWithPrerequisites(g *assess.Guest, ways []remediation.Way) []remediation.Way {
-	if len(ways) == 0 || g.Condition.Health != assess.Unhealthy {
-		return ways
+func (a *Adviser) fixesWithPrerequisites(g *assess.Guest, fixes []remediation.Fix) []remediation.Fix {
+	if len(fixes) == 0 || g.Condition.Health != assess.Unhealthy {
+		return fixes
 	}
-	own := min(rankOf(ways[0], g), onlyShows)
-	if givesUpCluster := ways[0].Command == remediation.Snapshots; own < onlyShows && !givesUpCluster {
-		return ways
+	own := min(rankOf(fixes[0], g), rankReadOnly)
+	if givesUpCluster := fixes[0].Command == remediation.Snapshots; own < rankReadOnly && !givesUpCluster {
+		return fixes
 	}
 
 	for _, other := range a.st.Guests {
@@ -50,19 +50,19 @@ func (a *Adviser) fixesWithPrerequisites(g *assess.Guest, ways []remediation.Way
 			continue
 		}
 		theirs := a.bestFixes(other, a.repairFixes(other)...)
-		helpsMore := func(w remediation.Way) bool { return slices.Contains(w.Names(), other.Name) && rankOf(w, other) < own }
+		helpsMore := func(w remediation.Fix) bool { return slices.Contains(w.Names(), other.Name) && rankOf(w, other) < own }
 		if i := slices.IndexFunc(theirs, helpsMore); i >= 0 {
 			first := theirs[i]
 			first.Because = human.Join("; ", other.Name+" must be repaired first", first.Because)
-			return []remediation.Way{first, ways[0]}
+			return []remediation.Fix{first, fixes[0]}
 		}
 	}
-	return ways
+	return fixes
 }
 
 // fixesForGuest returns the commands that may end a problem of a guest.
-func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediation.Way {
-	apply := func(purpose string) []remediation.Way { return []remediation.Way{remediation.Apply.To(purpose)} }
+func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediation.Fix {
+	apply := func(purpose string) []remediation.Fix { return []remediation.Fix{remediation.Apply.To(purpose)} }
 	switch kind {
 	case problem.GuestStopped, problem.GuestPaused, problem.GuestHangs, problem.K3sDown:
 		return a.repairFixes(g)
@@ -77,7 +77,7 @@ func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediatio
 	case problem.VerifyFailed:
 		return apply("fix the cause or the Spec; to run the verify commands again")
 	case problem.RebootNeeded:
-		return []remediation.Way{remediation.Update.To("to restart it", g.Name), remediation.Restart.To("to restart it without an update", g.Name)}
+		return []remediation.Fix{remediation.Update.To("to restart it", g.Name), remediation.Restart.To("to restart it without an update", g.Name)}
 	case problem.NodeCordoned:
 		return apply("to uncordon it")
 	case problem.OldClusterData:
@@ -86,17 +86,17 @@ func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediatio
 		return apply("to continue")
 	case problem.SSHRefused:
 		return apply("to restore access")
-	case problem.NotMember:
+	case problem.NotK3sNode:
 		return append(apply(joinPurpose(a.st, g)), remediation.K3sLogs.To("if that does not help", g.Name))
-	case problem.PartlySilent, problem.K3sAtRisk:
-		if ways := g.Condition.Warning.Ways(); len(ways) > 0 {
-			ways = slices.Clone(ways)
-			for i := range ways {
-				ways[i].Because = "" // the problem already gives the cause
+	case problem.PartlyUnreachable, problem.K3sAtRisk:
+		if fixes := g.Condition.Warning.Fixes(); len(fixes) > 0 {
+			fixes = slices.Clone(fixes)
+			for i := range fixes {
+				fixes[i].Because = "" // the problem already gives the cause
 			}
-			return ways
+			return fixes
 		}
-		return []remediation.Way{remediation.Restart.To("if a firewall is not the cause, restart the guest", g.Name)}
+		return []remediation.Fix{remediation.Restart.To("if a firewall is not the cause, restart the guest", g.Name)}
 	default:
 		return nil
 	}
@@ -106,44 +106,44 @@ func joinPurpose(st *assess.State, g *assess.Guest) string {
 	switch {
 	case !st.ClusterExists:
 		return "to create the cluster"
-	case g.Record.Lifecycle().Membership == records.RemovedMember:
+	case g.Record.Lifecycle().Membership == records.RemovedFromCluster:
 		return "to join it again"
 	}
 	return "to repair it"
 }
 
 // repairFixes returns the commands for a guest that is off or does not work, the mildest first.
-func (a *Adviser) repairFixes(g *assess.Guest) (ways []remediation.Way) {
-	wake := decide.ToWake("to restart it", g)
+func (a *Adviser) repairFixes(g *assess.Guest) (fixes []remediation.Fix) {
+	wake := decide.WakeFix("to restart it", g)
 	recreate := remediation.Recreate.To("to recreate it", g.Name)
 
 	life := g.Record.Lifecycle()
-	leftInRun := g.Want.IsK3sNode() && life.Stop == records.StoppedForRestart && life.Membership == records.NotMember
+	leftInRun := g.Want.IsK3sNode() && life.Stop == records.StoppedForRestart && life.Membership == records.NotJoined
 
 	switch {
 	case g.Off() && (g.Record.Recreating || leftInRun): // it may have left the cluster, and a start does not join it
-		ways = append(ways, remediation.Apply.To("to continue"))
+		fixes = append(fixes, remediation.Apply.To("to continue"))
 	case wake.Command == remediation.Restart:
-		ways = append(ways, remediation.Apply.To("to repair it"))
+		fixes = append(fixes, remediation.Apply.To("to repair it"))
 		if g.Policy() != spec.PolicyReport {
 			wake.Purpose = "to stop and start it"
 		}
-		ways = append(ways, wake)
+		fixes = append(fixes, wake)
 	default:
 		wake.Purpose = "to start it"
 		if g.Situation == assess.Paused {
 			wake.Purpose = "to resume it"
 		}
-		ways = append(ways, wake)
+		fixes = append(fixes, wake)
 		if a.applyRecreates(g) {
-			ways = append(ways, remediation.Apply.To("to recreate it, as set by onUnhealthy"))
+			fixes = append(fixes, remediation.Apply.To("to recreate it, as set by onUnhealthy"))
 		}
 	}
 
 	if g.Policy() == spec.PolicyReport || g.Attempts(homelabv1.Action_ACTION_START) > 0 {
-		ways = append(ways, recreate)
+		fixes = append(fixes, recreate)
 	}
-	return ways
+	return fixes
 }
 
 func (a *Adviser) applyRecreates(g *assess.Guest) bool {
@@ -153,7 +153,7 @@ func (a *Adviser) applyRecreates(g *assess.Guest) bool {
 	})
 }
 
-func (a *Adviser) fixesForHost(kind problem.Kind, host string) []remediation.Way {
+func (a *Adviser) fixesForHost(kind problem.Kind, host string) []remediation.Fix {
 	if a.st.Fleet.Hosts[host] == nil {
 		return nil
 	}
@@ -164,129 +164,129 @@ func (a *Adviser) fixesForHost(kind problem.Kind, host string) []remediation.Way
 	case problem.HostBack:
 		const purpose = "to start its guests, and uncordon their nodes"
 		if apply := remediation.Apply.To(purpose); len(a.st.Desired.Others) == 0 && a.acceptsFix(apply) { // it starts the guests of only one Spec
-			return []remediation.Way{apply}
+			return []remediation.Fix{apply}
 		}
 		return a.bestFixes(nil, remediation.Undrain.To(purpose, host))
 	case problem.RootFull, problem.StorageFull, problem.StorageFilling:
 		prune := remediation.PruneImages.To("to remove images that no guest needs")
 		if p, _ := a.planFirstStep(prune); slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetHost() == host }) {
-			return []remediation.Way{prune}
+			return []remediation.Fix{prune}
 		}
 	default:
 	}
 	return nil
 }
 
-func (a *Adviser) acceptsFix(w remediation.Way) bool {
+func (a *Adviser) acceptsFix(w remediation.Fix) bool {
 	_, accepted := a.tryFix(w, nil)
 	return accepted
 }
 
-func (a *Adviser) fixesForCluster(kind problem.Kind) []remediation.Way {
+func (a *Adviser) fixesForCluster(kind problem.Kind) []remediation.Fix {
 	st := a.st
 	c := a.st.Cluster
-	outage := slices.Contains([]problem.Kind{problem.ClusterDown, problem.ClusterSilent, problem.RestoreUnfinished}, kind)
+	outage := slices.Contains([]problem.Kind{problem.ClusterDown, problem.ClusterUnreachable, problem.RestoreUnfinished}, kind)
 	if g := st.InRecreation; outage && g != nil && st.AwaitsRestore(g) {
 		return a.fixesForRecreation(g)
 	}
-	if st.Desired.GivenUpFor != "" && (outage || kind == problem.ClusterLost) {
+	if st.Desired.DiscardedFor != "" && (outage || kind == problem.ClusterLost) {
 		kind = problem.RestoreUnfinished
 	}
 
 	switch kind {
-	case problem.ClusterDown, problem.ClusterSilent, problem.ClusterUnknown:
+	case problem.ClusterDown, problem.ClusterUnreachable, problem.ClusterUnknown:
 		return a.fixesForOutage()
 	case problem.ClusterLost:
-		return a.bestFixes(nil, remediation.RestoreSome("to restore the cluster"), remediation.NewCluster.To("to start a new, empty cluster"))
+		return a.bestFixes(nil, remediation.RestoreSnapshot("to restore the cluster"), remediation.NewCluster.To("to start a new, empty cluster"))
 	case problem.ClusterSplit:
-		return a.bestFixes(nil, c.WaysFromSplit()...)
+		return a.bestFixes(nil, c.SplitFixes()...)
 	case problem.QuorumAtRisk:
 		for _, g := range st.Quorum.Voters {
-			if g.Want.Standby() && g.Off() {
+			if g.Want.IsStandby() && g.Off() {
 				return a.bestFixes(nil, remediation.Remove.To("to remove it from the cluster", g.Name))
 			}
 		}
 	case problem.EtcdFull, problem.EtcdFilling:
-		ways := []remediation.Way{remediation.Defrag.To("to free space")}
+		fixes := []remediation.Fix{remediation.Defrag.To("to free space")}
 		// Old versions of objects count as used too, so only defrag can tell whether it helps.
 		if quota := c.Space.GetQuotaBytes(); k3s.NearQuota(c.Space.GetUsedBytes(), quota) {
-			ways = append(ways, remediation.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(remediation.Apply))
+			fixes = append(fixes, remediation.Edit("k3s.config."+k3s.EtcdArg, "", "if that frees too little, write "+k3s.DoubledQuota(quota)+" in the Spec").Then(remediation.Apply))
 		}
-		return a.bestFixes(nil, ways...)
-	case problem.VIPSilent: // a restart of the node that has the virtual IP makes kube-vip elect another node
+		return a.bestFixes(nil, fixes...)
+	case problem.VIPUnreachable: // a restart of the node that has the virtual IP makes kube-vip elect another node
 		if records.IsVIPPending(st.Spec, st.Desired.Guests) {
-			return []remediation.Way{remediation.Plan.To("to see why kube-vip is not deployed for the virtual IP yet")}
+			return []remediation.Fix{remediation.Plan.To("to see why kube-vip is not deployed for the virtual IP yet")}
 		}
 		if len(st.Quorum.Voters) > 0 {
-			return a.bestFixes(nil, remediation.Restart.To("to make kube-vip announce the virtual IP again", cmp.Or(c.VIPHolder, st.Quorum.Voters[0].Name)))
+			return a.bestFixes(nil, remediation.Restart.To("to make kube-vip announce the virtual IP again", cmp.Or(c.VIPOwner, st.Quorum.Voters[0].Name)))
 		}
 	case problem.RestoreUnfinished:
-		return []remediation.Way{remediation.Restore.To("to continue the restore", st.UnfinishedRestore())}
+		return []remediation.Fix{remediation.Restore.To("to continue the restore", st.UnfinishedRestore())}
 	case problem.SnapshotOverdue:
 		return a.bestFixes(nil, remediation.Snapshot.To("to take one now"))
 	case problem.NoCNI:
-		return []remediation.Way{assess.AddCNI}
+		return []remediation.Fix{assess.AddCNIFix}
 	case problem.ImagesOutdated:
-		return a.bestFixes(nil, remediation.Renew.To("to recreate the outdated guests"))
+		return a.bestFixes(nil, remediation.RecreateOutdated.To("to recreate the outdated guests"))
 	default:
 	}
 	return nil
 }
 
 // fixesForRecreation returns the fixes that finish or undo the recreation of the only server, while the cluster's data are only in a snapshot.
-func (a *Adviser) fixesForRecreation(g *assess.Guest) []remediation.Way {
-	ways := []remediation.Way{remediation.Apply.To("to finish the recreation of " + g.Name)}
+func (a *Adviser) fixesForRecreation(g *assess.Guest) []remediation.Fix {
+	fixes := []remediation.Fix{remediation.Apply.To("to finish the recreation of " + g.Name)}
 	if g.Condition.Signal == assess.SignalCloudInit {
-		ways[0] = remediation.Manual("correct the cloudInit of "+g.Name).Then(remediation.Apply).Then(remediation.Recreate, g.Name)
+		fixes[0] = remediation.Manual("correct the cloudInit of "+g.Name).Then(remediation.Apply).Then(remediation.Recreate, g.Name)
 	}
 	if undo := remediation.Undo.To("to roll back to the old disk", g.Name); a.acceptsFix(undo) {
-		ways = append(ways, undo)
+		fixes = append(fixes, undo)
 	}
-	return ways
+	return fixes
 }
 
 // fixesForOutage returns the fix that brings back the voters: those that are off together, and others one by one. It returns none if
 // the cause is outside the guests.
-func (a *Adviser) fixesForOutage() []remediation.Way {
-	if apart := a.st.Quorum.Apart; apart.Blocks() {
-		return apart.Ways()
+func (a *Adviser) fixesForOutage() []remediation.Fix {
+	if apart := a.st.Quorum.Partitioned; apart.Blocks() {
+		return apart.Fixes()
 	}
 
 	var off []string
-	var repairs []remediation.Way
+	var repairs []remediation.Fix
 	hopeless := false
 	for _, g := range possibleVoters(a.st) {
-		wake := decide.ToWake("k3s is not running in "+g.Name, g)
-		var ways []remediation.Way
+		wake := decide.WakeFix("k3s is not running in "+g.Name, g)
+		var fixes []remediation.Fix
 		switch {
 		case g.Condition.Health == assess.Unhealthy:
-			ways = a.bestFixes(g, a.repairFixes(g)...)
+			fixes = a.bestFixes(g, a.repairFixes(g)...)
 		case (g.Off() || g.K3sDead()) && a.acceptsFix(wake):
-			ways = []remediation.Way{wake}
+			fixes = []remediation.Fix{wake}
 		}
 
 		switch {
-		case len(ways) == 0 || rankOf(ways[0], g) >= onlyShows:
-			hopeless = hopeless || (len(ways) > 0 && repeatsFailedStart(wake, g))
-		case ways[0].Line() == wake.Line() && wake.Command == remediation.Start:
+		case len(fixes) == 0 || rankOf(fixes[0], g) >= rankReadOnly:
+			hopeless = hopeless || (len(fixes) > 0 && repeatsFailedStart(wake, g))
+		case fixes[0].Line() == wake.Line() && wake.Command == remediation.Start:
 			off = append(off, g.Name)
 		default:
-			repairs = append(repairs, ways[0])
+			repairs = append(repairs, fixes[0])
 		}
 	}
 
-	slices.SortStableFunc(repairs, func(x, y remediation.Way) int { return cmp.Compare(rankOf(x, nil), rankOf(y, nil)) })
+	slices.SortStableFunc(repairs, func(x, y remediation.Fix) int { return cmp.Compare(rankOf(x, nil), rankOf(y, nil)) })
 	logs := remediation.K3sLogs.To("to see why")
 	startAll := remediation.Start.To("to start all guests in order", "--all")
 	switch {
 	case len(off) > 0 && len(off) < len(a.st.Guests) && areAllStoppedOnPurpose(a.st) && a.acceptsFix(startAll):
-		return []remediation.Way{startAll}
+		return []remediation.Fix{startAll}
 	case len(off) > 0:
-		return []remediation.Way{remediation.Start.To("to start the servers", off...)}
+		return []remediation.Fix{remediation.Start.To("to start the servers", off...)}
 	case len(repairs) > 0:
-		return []remediation.Way{repairs[0], logs}
+		return []remediation.Fix{repairs[0], logs}
 	case hopeless && len(a.st.UnseenHosts()) == 0:
-		return []remediation.Way{logs, remediation.RestoreSome("if too many servers are beyond repair")}
+		return []remediation.Fix{logs, remediation.RestoreSnapshot("if too many servers are beyond repair")}
 	}
 	return nil
 }
@@ -295,7 +295,7 @@ func (a *Adviser) fixesForOutage() []remediation.Way {
 func areAllStoppedOnPurpose(st *assess.State) bool {
 	return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
 		rests := g.Situation == assess.Stopped && g.Record.Lifecycle().Stop.IsRecorded()
-		return !rests && !g.Want.Standby() && g.HostInService()
+		return !rests && !g.Want.IsStandby() && g.HostInService()
 	})
 }
 
@@ -303,7 +303,7 @@ func areAllStoppedOnPurpose(st *assess.State) bool {
 func possibleVoters(st *assess.State) []*assess.Guest {
 	all := slices.Clone(st.Quorum.Voters)
 	for _, g := range st.Guests {
-		if g.Want.IsAgent() && g.VM != nil && !g.Record.Made && mayBeServer(g) {
+		if g.Want.IsWorker() && g.VM != nil && !g.Record.TrackedSinceCreation && mayBeServer(g) {
 			all = append(all, g)
 		}
 	}
@@ -311,5 +311,5 @@ func possibleVoters(st *assess.State) []*assess.Guest {
 }
 
 func mayBeServer(g *assess.Guest) bool {
-	return (!g.Responds() && !g.Record.Lifecycle().InCluster()) || fact.IsYes(g.Look.GetK3S().GetServerData())
+	return (!g.Responds() && !g.Record.Lifecycle().InCluster()) || fact.IsYes(g.Probe.GetK3S().GetServerData())
 }

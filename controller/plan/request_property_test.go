@@ -31,7 +31,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 		injectFault(t, w)
 		apply(t, w, 1)
 	case 2:
-		written := drawWritten(t)
+		written := drawEditableFleet(t)
 		for range rapid.IntRange(1, 4).Draw(t, "changes") {
 			written.edit()
 		}
@@ -40,7 +40,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 			apply(t, w, 1)
 		}
 	default:
-		p := &people{World: drawFleet(t), t: t}
+		p := &userFleet{World: drawFleet(t), t: t}
 		for range rapid.IntRange(0, 3).Draw(t, "events") {
 			p.doRandomEvent()
 		}
@@ -54,7 +54,7 @@ func drawAnyWorld(t *rapid.T) *plantest.World {
 	for range rapid.IntRange(0, 2).Draw(t, "faults") {
 		injectFault(t, w)
 	}
-	w.Watch(rapid.SampledFrom([]time.Duration{0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
+	w.ObserveFor(rapid.SampledFrom([]time.Duration{0, 2 * time.Minute, 11 * time.Minute}).Draw(t, "watched"))
 	return w
 }
 
@@ -74,7 +74,7 @@ func drawEdits(t *rapid.T, want *assess.Desired, now time.Time) {
 			cluster := *sp.K3s
 			cluster.Version, sp.K3s = "v1.35.9+k3s1", &cluster
 		case kind == 1 && g.K3s != nil:
-			g.K3s = &spec.Member{Role: g.K3s.Role, Name: g.K3s.Name, NodeSettings: spec.NodeSettings{Labels: map[string]string{"node-role.kubernetes.io/storage": "true"}}}
+			g.K3s = &spec.K3sNode{Role: g.K3s.Role, Name: g.K3s.Name, NodeSettings: spec.NodeSettings{Labels: map[string]string{"node-role.kubernetes.io/storage": "true"}}}
 		case kind == 2:
 			want.Drained = map[string]records.Drain{g.Host: {At: now.Add(-time.Hour), Guests: sp.GuestNames(), Ended: rapid.Bool().Draw(t, "ended")}}
 		case kind == 3:
@@ -113,7 +113,7 @@ var operationKinds = []assess.OperationKind{
 	assess.OpRecreate, assess.OpDelete, assess.OpAdopt, assess.OpStart, assess.OpStop, assess.OpRestart, assess.OpJoin, assess.OpRemove, assess.OpRejoin,
 	assess.OpUndo, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages, assess.OpRestore, assess.OpRecreateOutdated,
 	assess.OpUpgrade, assess.OpDrain, assess.OpUndrain, assess.OpDestroy, assess.OpForgetCluster, assess.OpDefrag, assess.OpFree, assess.OpSnippets,
-	assess.OpUpdate, assess.OpDownload, assess.OpHostTurn, assess.OpGate,
+	assess.OpUpdate, assess.OpDownload, assess.OpHostUpdate, assess.OpHealthCheck,
 }
 
 // drawRequest draws an apply, a run of heal or an operation, with any flags.
@@ -147,8 +147,8 @@ func drawRequest(t *rapid.T, want *assess.Desired, now time.Time) {
 		if !op.Everyone {
 			op.Guests = rapid.SliceOfNDistinct(guest, 1, len(want.Spec.Guests), rapid.ID).Draw(t, "guests")
 		}
-	case assess.OpUpdate, assess.OpDownload, assess.OpHostTurn, assess.OpGate:
-		drawPart(t, want, op, now)
+	case assess.OpUpdate, assess.OpDownload, assess.OpHostUpdate, assess.OpHealthCheck:
+		drawStage(t, want, op, now)
 	case assess.OpRestore:
 		op.Snapshot = &homelabv1.Snapshot{Name: "daily", At: timestamppb.New(now.Add(-time.Hour))}
 	case assess.OpFree:
@@ -163,8 +163,8 @@ func drawRequest(t *rapid.T, want *assess.Desired, now time.Time) {
 	want.Operation = op
 }
 
-// drawPart completes a stage of an update or a reboot.
-func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.Time) {
+// drawStage completes a stage of an update or a reboot.
+func drawStage(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.Time) {
 	host := rapid.SampledFrom(want.Spec.HostNames()).Draw(t, "host")
 	op.Guests = want.Spec.GuestNames()
 	op.Everyone = true
@@ -175,10 +175,10 @@ func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.T
 		if !want.NoRestart && rapid.Bool().Draw(t, "window") {
 			op.Maintenance.WindowCloses = now.Add(time.Hour)
 		}
-	case assess.OpHostTurn, assess.OpGate:
+	case assess.OpHostUpdate, assess.OpHealthCheck:
 		op.Host = host
 		op.Guests = slices.DeleteFunc(slices.Clone(op.Guests), func(name string) bool { return want.Guests[name].Host != host })
-		if op.Kind == assess.OpHostTurn {
+		if op.Kind == assess.OpHostUpdate {
 			op.Maintenance.Downloaded = true
 			op.Maintenance.Reboot = &assess.Reboot{BootID: "boot-0", Begins: true}
 		}
@@ -188,9 +188,9 @@ func drawPart(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.T
 
 // Every request gets a plan in which each guest's steps form one chain, and no two voters are away at once unless a
 // person stops them. Nothing runs on a drained host, heal changes no setting, and --no-restart interrupts no healthy guest.
-func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
+func TestPlansAreOrderedAndFollowRequestPolicy(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/2, func(t *rapid.T) {
+	checkProperty(t, worldCount/2, func(t *rapid.T) {
 		w := drawAnyWorld(t)
 		want := w.Desired()
 		seen := w.Observed()
@@ -201,7 +201,7 @@ func TestEveryRequestGetsAnOrderedPlanWithinItsPolicy(t *testing.T) {
 		p := plan.Make(want, seen, w.Now)
 		state := assess.Of(want, seen, w.Now)
 		checkNoCycle(t, p)
-		if want.Operation == nil || want.Operation.Is(assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpUndrain, assess.OpUpdate, assess.OpHostTurn) {
+		if want.Operation == nil || want.Operation.Is(assess.OpRecreateOutdated, assess.OpUpgrade, assess.OpUndrain, assess.OpUpdate, assess.OpHostUpdate) {
 			checkOrder(t, w, p)
 		}
 

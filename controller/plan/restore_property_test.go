@@ -18,8 +18,8 @@ import (
 )
 
 // drawRecoverable draws a healthy cluster with pending edits. Another tool may have built some of its nodes.
-func drawRecoverable(t *rapid.T) *written {
-	w := drawWritten(t)
+func drawRecoverable(t *rapid.T) *editableFleet {
+	w := drawEditableFleet(t)
 	for _, name := range w.Spec.GuestNames() {
 		if rapid.Bool().Draw(t, "adopted") {
 			w.makeAdopted(name)
@@ -37,7 +37,7 @@ func drawRecoverable(t *rapid.T) *written {
 }
 
 // makeAdopted gives a guest a k3s with settings that no Spec can describe.
-func (w *written) makeAdopted(name string) {
+func (w *editableFleet) makeAdopted(name string) {
 	vm := w.vm(name)
 	vm.Generation = 0
 	vm.Mark = w.Mark(name, vm.VMID, vm.UUID, 0)
@@ -49,24 +49,24 @@ func (w *written) makeAdopted(name string) {
 		vm.Installation.Role = homelabv1.Role_ROLE_AGENT
 	}
 
-	rec := w.Memory[name]
+	rec := w.Records[name]
 	rec.Generation = 0
-	w.Memory[name] = rec
+	w.Records[name] = rec
 	w.story = append(w.story, name+" is adopted")
 }
 
 func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 	t.Parallel()
 	restores := 0
-	checkProperty(t, worlds/15, func(t *rapid.T) {
+	checkProperty(t, worldCount/15, func(t *rapid.T) {
 		w := drawRecoverable(t)
 		snap := &homelabv1.Snapshot{Name: "newest", At: timestamppb.New(w.Now), K3SVersion: w.Spec.K3s.Version}
 		obstacles := plan.RehearseRestore(assess.Of(w.Desired(), w.Observed(), w.Now), w.Observed(), snap)
 
-		for _, m := range w.Members {
+		for _, m := range w.Nodes {
 			m.VM.Active = !m.Server
 		}
-		w.Watch(rapid.SampledFrom([]time.Duration{0, time.Hour}).Draw(t, "outage"))
+		w.ObserveFor(rapid.SampledFrom([]time.Duration{0, time.Hour}).Draw(t, "outage"))
 		first := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap} })
 		if planned := first.GetForgetsCluster() && !plantest.IsBlocked(first); planned != (len(obstacles) == 0) {
 			t.Fatalf("%s\nthe rehearsal found %v, but the plan is:\n%s", strings.Join(w.story, "\n"), obstacles, render(first))
@@ -75,7 +75,7 @@ func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 			return
 		}
 
-		w.GiveUpCluster(first, snap)
+		w.DiscardCluster(first, snap)
 		second := w.PlanWith(func(want *assess.Desired) { want.NoRestart = true })
 		for _, s := range first.GetSteps() {
 			if s.GetAction() == homelabv1.Action_ACTION_CLEAN && w.Spec.Guests[s.GetGuest()].IsK3sNode() {
@@ -92,10 +92,10 @@ func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 
 func TestRepairAndRejoinWaitForNothingElse(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/40, func(t *rapid.T) {
+	checkProperty(t, worldCount/40, func(t *rapid.T) {
 		w := drawRecoverable(t)
 		w.vm("db").Active = false
-		w.Watch(time.Hour)
+		w.ObserveFor(time.Hour)
 
 		rejoins := rapid.Bool().Draw(t, "rejoin")
 		p := w.PlanWith(func(want *assess.Desired) {
@@ -104,7 +104,7 @@ func TestRepairAndRejoinWaitForNothingElse(t *testing.T) {
 				want.Operation = &assess.Operation{Kind: assess.OpRejoin, Guest: "db"}
 			}
 		})
-		if joinOf(p, "db") != nil && w.Spec.Guests["db"].IsAgent() {
+		if joinOf(p, "db") != nil && w.Spec.Guests["db"].IsWorker() {
 			w.checkRecovery(p, "db")
 		}
 	})
@@ -120,7 +120,7 @@ func joinOf(p *homelabv1.Plan, guest string) *homelabv1.Step {
 }
 
 // checkRecovery checks that a plan brings a node back, and that only steps which the node needs come before that.
-func (w *written) checkRecovery(p *homelabv1.Plan, guest string) {
+func (w *editableFleet) checkRecovery(p *homelabv1.Plan, guest string) {
 	join := joinOf(p, guest)
 	if join == nil {
 		w.t.Fatalf("%s\n%s does not come back:\n%s", strings.Join(w.story, "\n"), guest, render(p))

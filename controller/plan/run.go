@@ -11,7 +11,7 @@ func RunOf(want assess.Desired, seen assess.Observed, p *homelabv1.Plan) *record
 	op := want.Operation
 	purpose := records.Purpose{Operation: op != nil, Destroys: op.Is(assess.OpDestroy), Removes: op.Is(assess.OpRemove), Reboots: op.Reboot() != nil}
 	if op.Is(assess.OpDelete) {
-		purpose.Deleted = op.On()
+		purpose.Deleted = op.NamedGuests()
 	}
 	hosts := make(map[string]*homelabv1.Observation, len(seen.Hosts))
 	for name, h := range seen.Hosts {

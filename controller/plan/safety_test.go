@@ -30,11 +30,11 @@ type safetyCases struct {
 func readSafetyCases(t *testing.T) *safetyCases {
 	t.Helper()
 	c := &safetyCases{base: map[string]any{}}
-	read(t, contentOf(t, "testdata/safety/cases.yaml"), c)
+	unmarshalYAML(t, contentOf(t, "testdata/safety/cases.yaml"), c)
 	for _, f := range txtar.Parse(contentOf(t, "testdata/upkeep-fleet.txtar")).Files {
 		if name, isInput := strings.CutSuffix(f.Name, ".yaml"); isInput && name != "asked" {
 			var section any
-			read(t, f.Data, &section)
+			unmarshalYAML(t, f.Data, &section)
 			c.base[name] = section
 		}
 	}
@@ -106,12 +106,12 @@ func (c *safetyCases) story(t *testing.T, command, scene string) *story {
 	s := parseStory(t, archive)
 
 	files := sections(t, archive)
-	read(t, files["maintenance.yaml"], &s.want.Maintenance)
+	unmarshalYAML(t, files["maintenance.yaml"], &s.want.Maintenance)
 	if text := files["other.yaml"]; text != nil {
 		other := &spec.Spec{}
-		read(t, text, other)
+		unmarshalYAML(t, text, other)
 		s.want.Others = []assess.OtherSpec{{Spec: other}}
-		s.want.OfOthers = map[string]bool{"trial": true}
+		s.want.GuestsOfOtherSpecs = map[string]bool{"trial": true}
 	}
 	return s
 }
@@ -159,7 +159,7 @@ func recheckFacts(p *homelabv1.Plan, now *story) (facts []string) {
 		if !action.Interrupts(s) && s.GetAction() != homelabv1.Action_ACTION_INSTALL {
 			continue
 		}
-		if allowed := plan.Allowed(now.want, now.seen, s, now.now); !fact.IsYes(allowed) {
+		if allowed := plan.RecheckStep(now.want, now.seen, s, now.now); !fact.IsYes(allowed) {
 			headline, _, _ := strings.Cut(allowed.GetReason(), "\n")
 			why := strings.ToLower(strings.TrimPrefix(allowed.GetTruth().String(), "TRUTH_")) + ": " + headline
 			stopped[why] = append(stopped[why], stepName(s))
@@ -191,7 +191,7 @@ func safetyChanges(before, after []string) (changes []string) {
 
 // For each scene, results.txtar shows how the plans differ from those in the scene before it, and where the second check stops
 // those earlier plans. Each line is followed by the commands for which it holds.
-func TestEveryCommandAgainstEveryHazard(t *testing.T) {
+func TestSafetyOfEachCommandAndHazard(t *testing.T) {
 	const file = "testdata/safety/results.txtar"
 	c := readSafetyCases(t)
 	scenes := slices.DeleteFunc(slices.Sorted(maps.Keys(c.Scenes)), func(name string) bool { return name == "calm" })
@@ -264,7 +264,7 @@ func TestSafetyCasesHaveEveryOperationAndHazard(t *testing.T) {
 	c := readSafetyCases(t)
 	covered := []assess.OperationKind{ // these take nothing down that works
 		assess.OpAdopt, assess.OpStart, assess.OpJoin, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages,
-		assess.OpSnippets, assess.OpDefrag, assess.OpUndrain, assess.OpFree, assess.OpDownload, assess.OpGate, assess.OpRemoveKernels, assess.OpReturn,
+		assess.OpSnippets, assess.OpDefrag, assess.OpUndrain, assess.OpFree, assess.OpDownload, assess.OpHealthCheck, assess.OpRemoveKernels, assess.OpReturn,
 	}
 	for command := range c.Commands {
 		if op := c.story(t, command, "calm").want.Operation; op != nil {

@@ -25,7 +25,7 @@ func shrinkSpec(t *rapid.T, w *plantest.World) {
 	for i := range rapid.IntRange(0, 2).Draw(t, "new") {
 		g := *w.Spec.Guests["k3s-1"]
 		g.Name, g.VMID, g.Host = fmt.Sprint("new-", i+1), 0, rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "host")
-		g.K3s = &spec.Member{Role: rapid.SampledFrom([]spec.Role{spec.RoleServer, spec.RoleAgent}).Draw(t, "role")}
+		g.K3s = &spec.K3sNode{Role: rapid.SampledFrom([]spec.Role{spec.RoleServer, spec.RoleAgent}).Draw(t, "role")}
 		w.Spec.Guests[g.Name] = &g
 	}
 }
@@ -33,19 +33,19 @@ func shrinkSpec(t *rapid.T, w *plantest.World) {
 // leftovers returns the dropped guests that still have a VM, or a place in the cluster.
 func leftovers(w *plantest.World) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.Dropped)), func(name string) bool {
-		return (&people{World: w}).vm(name) == nil && w.Members[name] == nil
+		return (&userFleet{World: w}).vm(name) == nil && w.Nodes[name] == nil
 	})
 }
 
 // One apply deletes any set of guests from a healthy fleet, and a second one does nothing.
 func TestOneApplyDeletesAllDroppedGuests(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/25, func(t *rapid.T) {
+	checkProperty(t, worldCount/25, func(t *rapid.T) {
 		w := drawFleet(t)
 		shrinkSpec(t, w)
-		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return anyOrder(t, w, p) }
+		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return drawStepOrder(t, w, p) }
 
-		p, ok := w.Prune(mixed, well)
+		p, ok := w.Prune(mixed, alwaysSucceed)
 		if len(w.Violations) > 0 {
 			t.Fatalf("violations = %q, want none:\n%s", w.Violations, render(p))
 		}
@@ -56,7 +56,7 @@ func TestOneApplyDeletesAllDroppedGuests(t *testing.T) {
 			t.Fatalf("leftovers = %v, want none:\n%s", left, render(p))
 		}
 
-		if again, _ := w.Prune(mixed, well); len(again.GetSteps()) > 0 {
+		if again, _ := w.Prune(mixed, alwaysSucceed); len(again.GetSteps()) > 0 {
 			t.Fatalf("the second apply:\n%s", render(again))
 		}
 	})
@@ -66,7 +66,7 @@ func TestOneApplyDeletesAllDroppedGuests(t *testing.T) {
 // the model. If nothing was broken, later applies finish the deletions.
 func TestDeletionsNeverLoseTheQuorumOrADataDisk(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/25, func(t *rapid.T) {
+	checkProperty(t, worldCount/25, func(t *rapid.T) {
 		w := drawFleet(t)
 		faults := rapid.IntRange(0, 2).Draw(t, "faults")
 		for range faults {
@@ -74,22 +74,22 @@ func TestDeletionsNeverLoseTheQuorumOrADataDisk(t *testing.T) {
 		}
 		shrinkSpec(t, w)
 
-		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return anyOrder(t, w, p) }
+		mixed := func(p *homelabv1.Plan) *homelabv1.Plan { return drawStepOrder(t, w, p) }
 		unlucky := func(s *homelabv1.Step) plantest.Outcome {
 			if w.Dropped[s.GetGuest()] == nil || rapid.IntRange(0, 7).Draw(t, "luck") > 0 {
-				return plantest.Well
+				return plantest.Succeeds
 			}
 			return plantest.Outcome(rapid.IntRange(0, plantest.Outcomes-1).Draw(t, "outcome"))
 		}
 
 		var story string
-		for _, how := range []func(*homelabv1.Step) plantest.Outcome{unlucky, unlucky, well} {
+		for _, how := range []func(*homelabv1.Step) plantest.Outcome{unlucky, unlucky, alwaysSucceed} {
 			p, _ := w.Prune(mixed, how)
 			story += render(p) + "\n----\n"
 			if len(w.Violations) > 0 {
 				t.Fatalf("violations = %q, want none:\n%s", w.Violations, story)
 			}
-			w.Pass(time.Hour)
+			w.PassTime(time.Hour)
 		}
 
 		if left := leftovers(w); faults == 0 && len(left) > 0 {

@@ -16,7 +16,7 @@ import (
 func seenWith(w *plantest.World, change func(*homelabv1.K3SLook)) assess.Observed {
 	seen := w.Observed()
 	for _, h := range seen.Hosts {
-		for _, l := range h.Looked {
+		for _, l := range h.Probes {
 			if l.GetK3S().GetNodes() != nil {
 				change(l.GetK3S())
 			}
@@ -45,7 +45,7 @@ func TestServerIsNotDrainedOrStoppedWithoutAnAnswer(t *testing.T) {
 			}
 			checked++
 			for what, seen := range map[string]assess.Observed{"the API": seenWith(w, makeAPIUnreachable), "etcd": seenWith(w, makeEtcdUnreachable)} {
-				if got := plan.Allowed(want, seen, s, w.Now); !fact.IsUnknown(got) {
+				if got := plan.RecheckStep(want, seen, s, w.Now); !fact.IsUnknown(got) {
 					t.Errorf("%s, %s without %s: %v", op.Kind, s.GetId(), what, got)
 				}
 			}
@@ -65,7 +65,7 @@ func TestMissingVoteRefusesOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 		t.Errorf("all are silent: %v", got)
 	}
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Etcd.Members[2].Healthy = fact.No("timeout") })
-	makeEtcdUnreachable(seen.Hosts["pve3"].Looked["k3s-3"].GetK3S())
+	makeEtcdUnreachable(seen.Hosts["pve3"].Probes["k3s-3"].GetK3S())
 	if got := keeps(seen); !fact.IsUnknown(got) {
 		t.Errorf("one is silent: %v", got)
 	}
@@ -77,7 +77,7 @@ func TestMissingVoteRefusesOnlyIfItsServerIsKnownToBeDown(t *testing.T) {
 
 func TestWorkerSkipsDrainOnlyIfClusterIsKnownToBeDown(t *testing.T) {
 	w := twoServers()
-	w.Apply(w.Plan(), well)
+	w.Apply(w.Plan(), alwaysSucceed)
 	stops := func(seen assess.Observed, withoutQuorum bool) bool {
 		want := w.Desired()
 		want.Operation = &assess.Operation{Kind: assess.OpDrain, Host: "pve3", WithoutQuorum: withoutQuorum}
@@ -100,8 +100,8 @@ func TestWorkerSkipsDrainOnlyIfClusterIsKnownToBeDown(t *testing.T) {
 
 func TestWindowStartsNoUpdateWhileCordonsAreUnknown(t *testing.T) {
 	w := threeServers(t)
-	if got := plan.AllowedInWindow(w.Desired(), seenWith(w, makeAPIUnreachable), "k3s-1", w.Now); !fact.IsUnknown(got) {
-		t.Errorf("AllowedInWindow = %v, want unknown", got)
+	if got := plan.RecheckWindowUpdate(w.Desired(), seenWith(w, makeAPIUnreachable), "k3s-1", w.Now); !fact.IsUnknown(got) {
+		t.Errorf("RecheckWindowUpdate = %v, want unknown", got)
 	}
 }
 
@@ -109,8 +109,8 @@ func TestDiskIsNotDestroyedWhileVolumesAreUnknown(t *testing.T) {
 	w := threeServers(t)
 	w.History = nil
 	seen := seenWith(w, func(k *homelabv1.K3SLook) { k.Nodes.VolumesKnown = fact.Unknown("timeout") })
-	if got := plan.LosesAsPlanned(w.Desired(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
-		t.Errorf("LosesAsPlanned = %v, want unknown", got)
+	if got := plan.RecheckLoss(w.Desired(), seen, &homelabv1.Step{Guest: "k3s-1"}, nil, w.Now); !fact.IsUnknown(got) {
+		t.Errorf("RecheckLoss = %v, want unknown", got)
 	}
 }
 
@@ -121,10 +121,10 @@ func TestUnreachableKubeletIsAwaitedOnlyBriefly(t *testing.T) {
 			k.Nodes.Nodes[1].Ready = &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Cause: homelabv1.Cause_CAUSE_KUBELET_SILENT}
 		})
 		st := assess.Of(w.Desired(), seen, w.Now)
-		if why := st.AnySilence(); (why != "") != awaited {
+		if why := st.WhyAnyUnreachable(); (why != "") != awaited {
 			t.Errorf("at %s: %q", w.Now, why)
 		}
-		w.History = st.Track()
+		w.History = st.UpdatedHistories()
 		w.Now = w.Now.Add(30 * time.Second)
 	}
 }

@@ -50,32 +50,32 @@ func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	var hosts []Stage
 	var idle []string
 	for _, host := range ask.Hosts {
-		parts := a.hostStages(host)
-		hosts = append(hosts, parts...)
-		if len(parts) == 0 {
+		stages := a.hostStages(host)
+		hosts = append(hosts, stages...)
+		if len(stages) == 0 {
 			idle = append(idle, host)
 		}
 	}
 
-	parts := a.guestStages(len(hosts) > 0)
-	if len(parts) == 0 && (len(hosts) == 0 || slices.ContainsFunc(idle, a.hasRemark)) {
-		parts = []Stage{a.newStage(specs[0], assess.OpUpdate, "", nil, assess.MaintenanceStage{Title: "Hosts without updates"})}
+	stages := a.guestStages(len(hosts) > 0)
+	if len(stages) == 0 && (len(hosts) == 0 || slices.ContainsFunc(idle, a.hasRemark)) {
+		stages = []Stage{a.newStage(specs[0], assess.OpUpdate, "", nil, assess.MaintenanceStage{Title: "Hosts without updates"})}
 	}
-	if len(parts) > 0 {
-		parts[0].Op.Maintenance.Hosts = idle
+	if len(stages) > 0 {
+		stages[0].Op.Maintenance.Hosts = idle
 	}
-	parts = append(parts, hosts...)
+	stages = append(stages, hosts...)
 
 	removals := a.kernelRemovalStages()
-	if len(parts) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single stage for guests removes their kernels itself
-		parts[0].Op.Maintenance.Title = ""
-		return parts
+	if len(stages) == 1 && (len(hosts) == 0 || len(removals) == 0) { // a single stage for guests removes their kernels itself
+		stages[0].Op.Maintenance.Title = ""
+		return stages
 	}
 
-	for _, part := range parts {
-		part.Op.Maintenance.Downloaded = true
+	for _, stage := range stages {
+		stage.Op.Maintenance.Downloaded = true
 	}
-	return slices.Concat(a.downloadStages(), parts, removals)
+	return slices.Concat(a.downloadStages(), stages, removals)
 }
 
 type stageBuilder struct {
@@ -111,10 +111,10 @@ func (b *stageBuilder) guestStages(hostsHaveWork bool) []Stage {
 		if len(guests) == 0 {
 			continue
 		}
-		part := b.newStage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
-		all = append(all, part)
+		stage := b.newStage(st, assess.OpUpdate, "", guests, assess.MaintenanceStage{Title: "Update the guests"})
+		all = append(all, stage)
 		if slices.ContainsFunc(guests, func(name string) bool { return !b.isDone(st.Guest(name)) }) {
-			working = append(working, part)
+			working = append(working, stage)
 		}
 	}
 
@@ -127,7 +127,7 @@ func (b *stageBuilder) guestStages(hostsHaveWork bool) []Stage {
 // isDone reports whether a guest is known to need nothing.
 func (b *stageBuilder) isDone(g *assess.Guest) bool {
 	pk := b.inspected.Guests[g.Name]
-	return g.Want.Standby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
+	return g.Want.IsStandby() || (fact.IsYes(pk.GetKnown()) && !assess.HasUpdates(pk) && pk.GetRebootNeeded() == "")
 }
 
 // hostStages returns the stages for a host, or none if it is known to need nothing.
@@ -146,7 +146,7 @@ func (b *stageBuilder) hostStages(host string) []Stage {
 	case (why == "" || b.NoRestart) && installs == nil:
 		return nil
 	case why == "" || b.NoRestart:
-		return []Stage{b.newStage(users[0], assess.OpHostTurn, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
+		return []Stage{b.newStage(users[0], assess.OpHostUpdate, host, nil, assess.MaintenanceStage{Title: "Update " + host, Hosts: installs})}
 	}
 
 	b.rebooting[host] = true
@@ -168,7 +168,7 @@ func (b *stageBuilder) rebootStages(host, why string, installs []string) []Stage
 		if laterSpecInstalls && len(guests)+len(installs) > 0 {
 			u := assess.MaintenanceStage{Title: "Install the updates on " + host, Hosts: installs, Reboot: new(reboot)}
 			u.Reboot.InstallsOnly = true
-			updates = append(updates, b.newStage(st, assess.OpHostTurn, host, guests, u))
+			updates = append(updates, b.newStage(st, assess.OpHostUpdate, host, guests, u))
 			guests = nil
 			installs = nil
 		}
@@ -178,10 +178,10 @@ func (b *stageBuilder) rebootStages(host, why string, installs []string) []Stage
 			_, reboot.StayOff = decide.UnmanagedGuests(st, h)
 		}
 		title := downTitle(host, installs != nil, last)
-		down = append(down, b.newStage(st, assess.OpHostTurn, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
+		down = append(down, b.newStage(st, assess.OpHostUpdate, host, guests, assess.MaintenanceStage{Title: title, Hosts: installs, Reboot: new(reboot)}))
 		up = append(up, b.newStage(st, assess.OpUndrain, host, nil, assess.MaintenanceStage{Title: "Wait for " + host + " and its guests", Reboot: new(reboot)}))
 		if running := runningOn(st, host); len(running) > 0 || last {
-			checks = append(checks, b.newStage(st, assess.OpGate, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
+			checks = append(checks, b.newStage(st, assess.OpHealthCheck, host, running, assess.MaintenanceStage{Title: "Check the guests of " + host}))
 		}
 		installs = nil
 	}
@@ -218,7 +218,7 @@ func (b *stageBuilder) specsOn(host string) []*assess.State {
 func runningOn(st *assess.State, host string) (names []string) {
 	for _, g := range st.Guests {
 		runs := g.NotStopped() || slices.Contains(st.Desired.Drained[host].Guests, g.Name)
-		if runs && g.VM != nil && g.Want.Host == host && !g.Want.Standby() {
+		if runs && g.VM != nil && g.Want.Host == host && !g.Want.IsStandby() {
 			names = append(names, g.Name)
 		}
 	}
@@ -226,17 +226,17 @@ func runningOn(st *assess.State, host string) (names []string) {
 }
 
 // downloadStages returns a stage for each Spec whose machines have something to download.
-func (b *stageBuilder) downloadStages() (parts []Stage) {
+func (b *stageBuilder) downloadStages() (stages []Stage) {
 	for _, st := range b.specs {
 		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
 		hosts := slices.DeleteFunc(slices.Clone(b.Hosts), func(host string) bool {
 			return !assess.HasUpdates(b.inspected.Hosts[host].GetPackages()) || b.specsOn(host)[0] != st
 		})
 		if len(guests)+len(hosts) > 0 {
-			parts = append(parts, b.newStage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
+			stages = append(stages, b.newStage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))
 		}
 	}
-	return parts
+	return stages
 }
 
 // hasRemark reports whether a host without updates is not up to date either.
@@ -247,7 +247,7 @@ func (b *stageBuilder) hasRemark(host string) bool {
 
 // kernelRemovalStages returns a stage for each Spec whose updated machines have kernels to spare. Other machines keep theirs, so that a
 // second update does nothing.
-func (b *stageBuilder) kernelRemovalStages() (parts []Stage) {
+func (b *stageBuilder) kernelRemovalStages() (stages []Stage) {
 	if b.NoRestart {
 		return nil
 	}
@@ -271,8 +271,8 @@ func (b *stageBuilder) kernelRemovalStages() (parts []Stage) {
 		}
 
 		if len(kernels) > 0 {
-			parts = append(parts, b.newStage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
+			stages = append(stages, b.newStage(st, assess.OpRemoveKernels, "", nil, assess.MaintenanceStage{Title: "Remove old kernels", Kernels: kernels}))
 		}
 	}
-	return parts
+	return stages
 }

@@ -22,10 +22,10 @@ func twoSpecs(t *testing.T, guests, hosts map[string]*homelabv1.Packages) (state
 	}{{"lab", []string{"cp-3", "nas"}}, {"trial", []string{"cp-1", "cp-2", "w-1"}}} {
 		s := loadGoldenStory(t, "upkeep-fleet")
 		s.want.Spec.Name = one.name
-		s.want.OfOthers = map[string]bool{}
+		s.want.GuestsOfOtherSpecs = map[string]bool{}
 		for _, name := range one.others {
 			delete(s.want.Spec.Guests, name)
-			s.want.OfOthers[name] = true
+			s.want.GuestsOfOtherSpecs[name] = true
 		}
 		maps.Copy(s.want.Inspection.Guests, guests)
 		for name, pk := range hosts {
@@ -36,17 +36,17 @@ func twoSpecs(t *testing.T, guests, hosts map[string]*homelabv1.Packages) (state
 	return states
 }
 
-// partText returns a stage's title, its guests, the hosts whose packages it is about, and whether it sends the reboot.
-func partText(part plan.Stage) string {
-	u := part.Op.Maintenance
-	text := fmt.Sprintf("%s %s: %s", part.Spec.Name, part.Op.Kind, u.Title)
-	if len(part.Op.Guests) > 0 {
-		text += "; guests " + strings.Join(part.Op.Guests, " ")
+// stageText returns a stage's title, its guests, the hosts whose packages it is about, and whether it sends the reboot.
+func stageText(stage plan.Stage) string {
+	u := stage.Op.Maintenance
+	text := fmt.Sprintf("%s %s: %s", stage.Spec.Name, stage.Op.Kind, u.Title)
+	if len(stage.Op.Guests) > 0 {
+		text += "; guests " + strings.Join(stage.Op.Guests, " ")
 	}
 	if len(u.Hosts) > 0 {
 		text += "; hosts " + strings.Join(u.Hosts, " ")
 	}
-	if part.Op.Is(assess.OpHostTurn) && u.Reboot != nil && u.Reboot.Begins {
+	if stage.Op.Is(assess.OpHostUpdate) && u.Reboot != nil && u.Reboot.Begins {
 		text += "; reboots"
 	}
 	return text
@@ -147,8 +147,8 @@ func TestStagesOfTwoSpecs(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, part := range plan.Stages(c.ask, twoSpecs(t, c.guests, c.hosts)) {
-				got = append(got, partText(part))
+			for _, stage := range plan.Stages(c.ask, twoSpecs(t, c.guests, c.hosts)) {
+				got = append(got, stageText(stage))
 			}
 			if diff := cmp.Diff(c.want, got); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)

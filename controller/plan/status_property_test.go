@@ -18,14 +18,14 @@ import (
 
 // A person reads only status, and always takes its first fix. The planner refuses none of its commands, and they end in
 // a healthy fleet, or at something that homelab cannot do for them.
-func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
+func TestFirstFixOfStatusIsNeverRefused(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worldCount/10, func(t *rapid.T) {
 		u := drawTroubledUser(t)
 		mended := false
 		last := problem.ID("")
 		for round := range 60 {
-			u.Pass(6 * time.Minute)
+			u.PassTime(6 * time.Minute)
 			want := u.Desired()
 			seen := u.Observed()
 			problems := problemsOf(want, seen, u.Now)
@@ -50,14 +50,14 @@ func TestTheFirstWayOutOfStatusIsNeverRefused(t *testing.T) {
 			switch {
 			case round == 10 && !mended: // such as a host that never ends its boot
 				mended = true
-				u.mendOutside()
-			case first.Kind == problem.NotMember && u.failsInRuinedGuest(u.Plan()):
+				u.clearExternalFaults()
+			case first.Kind == problem.NotK3sNode && u.failsInRuinedGuest(u.Plan()):
 				return
 			case u.applyFix(first.Fix), first.Fix.Command == remediation.Plan && u.followPlan():
 			case !mended:
 				mended = true
-				u.mendOutside()
-			case u.beyondRepair(first.Ways()...), first.Fix.Command == remediation.Plan && u.beyondRepair(slices.Concat(fixesOf(u.Plan()), fixesOf(u.refusal))...):
+				u.clearExternalFaults()
+			case u.isBeyondRepair(first.Fixes()...), first.Fix.Command == remediation.Plan && u.isBeyondRepair(slices.Concat(fixesOf(u.Plan()), fixesOf(u.refusal))...):
 				return
 			default:
 				u.fail("nothing outside is broken, and the way out changes nothing", u.Plan())
@@ -119,9 +119,9 @@ func refusedAdvice(of problem.Problem, want assess.Desired, seen assess.Observed
 // followPlan does what a person does who has read the plan: apply it, or else take a fix from its notes.
 func (u *user) followPlan() bool {
 	p := u.Plan()
-	if len(p.GetSteps()) > 0 && u.typed[p.GetDigest()] < often {
+	if len(p.GetSteps()) > 0 && u.typed[p.GetDigest()] < maxFixAttempts {
 		u.typed[p.GetDigest()]++
-		u.Apply(p, well)
+		u.Apply(p, alwaysSucceed)
 		return true
 	}
 	return u.followNotes(p)

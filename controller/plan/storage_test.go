@@ -12,7 +12,7 @@ import (
 
 func TestCloudInitDriveOfHomelabBlocksNoMove(t *testing.T) {
 	for _, c := range [][2]string{{"lvmthin", "zfspool"}, {"zfspool", "local"}, {"local", "lvmthin"}} {
-		m := newMover(t)
+		m := newMoveStory(t)
 		m.setStorages(c[0], c[1])
 		m.from.ReplacesCloudInit = true
 		if got := m.outcome(); !strings.Contains(got, "cannot send the cloud-init drive") {
@@ -25,14 +25,14 @@ func TestCloudInitDriveOfHomelabBlocksNoMove(t *testing.T) {
 }
 
 func TestGuestDoesNotMoveToPoolWithoutMetadata(t *testing.T) {
-	m := newMover(t)
+	m := newMoveStory(t)
 	m.setStorages("lvmthin", "lvmthin")
 	m.storage(m.to, "lvmthin").ThinPool = &homelabv1.ThinPool{Name: "pve/data", MetadataPercent: 76, MetadataBytes: 4 << 20, ThresholdPercent: 100}
 	expect.Contains(t, m.outcome(), "to extend it, on pve2: lvextend --poolmetadatasize +4M pve/data")
 }
 
 func TestGuestPausedByFullPoolWaitsForSpace(t *testing.T) {
-	m := newMover(t)
+	m := newMoveStory(t)
 	db := m.want.Spec.Guests["db"]
 	db.Host = "pve1"
 	db.OnUnhealthy = spec.PolicyRecreate

@@ -32,9 +32,9 @@ func TestTeardownKeepsOldImagesOfAnotherSpec(t *testing.T) {
 }
 
 func TestDestroySparesAnAdoptedDiskAfterAnUndo(t *testing.T) {
-	s := tellBackup(t)
+	s := newBackupStory(t)
 	rec := s.want.Guests["worker"]
-	rec.Disk = records.DiskOf{UUID: rec.UUID}
+	rec.Disk = records.DiskOrigin{UUID: rec.UUID}
 	s.want.Guests["worker"] = rec
 	s.want.Operation = &assess.Operation{Kind: assess.OpDestroy}
 	expect.Contains(t, renderProse(s.plan()), "worker was adopted")

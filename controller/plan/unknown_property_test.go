@@ -16,9 +16,9 @@ import (
 // seldom draws both.
 func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worldCount/10, func(t *rapid.T) {
 		w := drawFailedFleet(t)
-		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
+		w.History = assess.Of(w.Desired(), w.Observed(), w.Now).UpdatedHistories()
 		known := plan.Make(w.Desired(), w.Observed(), w.Now)
 		base := allowedChangingSteps(known)
 		mustAddNothing := func(what string, seen assess.Observed) {
@@ -32,8 +32,8 @@ func TestUnknownNeverAddsAStepToARepair(t *testing.T) {
 
 		for _, name := range w.Spec.GuestNames() {
 			seen := w.Observed()
-			if looked := seen.Hosts[w.Spec.Guests[name].Host].Looked; looked[name] != nil {
-				delete(looked, name)
+			if probes := seen.Hosts[w.Spec.Guests[name].Host].Probes; probes[name] != nil {
+				delete(probes, name)
 				mustAddNothing("look into "+name, seen)
 			}
 		}
@@ -57,7 +57,7 @@ func drawFailedFleet(t *rapid.T) *plantest.World {
 	w := plantest.New(s)
 	apply(t, w, rapid.SampledFrom([]int{0, 0, 1}).Draw(t, "luck"))
 	if rapid.IntRange(0, 5).Draw(t, "store lost") > 0 {
-		clear(w.Memory)
+		clear(w.Records)
 		w.Cluster = nil
 	}
 	if rapid.Bool().Draw(t, "applied before") {
@@ -71,7 +71,7 @@ func drawFailedFleet(t *rapid.T) *plantest.World {
 			switch {
 			case vm.Name != name:
 			case how == "hung":
-				vm.Mute = true
+				vm.Unreachable = true
 			case how == "stopped":
 				vm.Power = homelabv1.Power_POWER_STOPPED
 				vm.Active = false

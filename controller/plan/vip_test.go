@@ -59,12 +59,12 @@ func TestVIPBesideTheUsersKubeVIP(t *testing.T) {
 			k.VIP = netip.MustParseAddr(vip)
 			k.Interface = "eth1"
 
-			look := assess.Of(s.want, s.seen, s.now).Guest("k3s-1").Look.GetK3S()
-			look.Manifests = &homelabv1.ManifestsView{Known: fact.Yes("")}
-			look.Nodes.KubeVips = map[string]string{"kube-system/kube-vip-ds": tc.inCluster}
-			look.HoldsVip = tc.announced
+			probe := assess.Of(s.want, s.seen, s.now).Guest("k3s-1").Probe.GetK3S()
+			probe.Manifests = &homelabv1.ManifestsView{Known: fact.Yes("")}
+			probe.Nodes.KubeVips = map[string]string{"kube-system/kube-vip-ds": tc.inCluster}
+			probe.HoldsVip = tc.announced
 			if !tc.announced {
-				look.VipAnswers = fact.No("no answer")
+				probe.VipAnswers = fact.No("no answer")
 			}
 
 			got := render(plan.Make(s.want, s.seen, s.now))
@@ -72,12 +72,12 @@ func TestVIPBesideTheUsersKubeVIP(t *testing.T) {
 			expect.Absent(t, got, tc.not)
 
 			st := assess.Of(s.want, s.seen, s.now)
-			if got := st.CheckVIP(); got != tc.kubeconfig {
-				t.Errorf("CheckVIP = %q, want %q", got, tc.kubeconfig)
+			if got := st.WhyVIPUnusable(); got != tc.kubeconfig {
+				t.Errorf("WhyVIPUnusable = %q, want %q", got, tc.kubeconfig)
 			}
-			ways := plan.NewAdviser(st, s.seen).For(problem.Problem{Kind: problem.VIPSilent})
-			if want := tc.recorded != released; strings.Contains(fmt.Sprint(ways), "why kube-vip is not deployed") != want {
-				t.Errorf("got the advice %v, want hlctl plan: %t", ways, want)
+			fixes := plan.NewAdviser(st, s.seen).FixesFor(problem.Problem{Kind: problem.VIPUnreachable})
+			if want := tc.recorded != released; strings.Contains(fmt.Sprint(fixes), "why kube-vip is not deployed") != want {
+				t.Errorf("got the advice %v, want hlctl plan: %t", fixes, want)
 			}
 		})
 	}

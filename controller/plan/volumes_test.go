@@ -29,8 +29,8 @@ type volumeScene struct {
 	apiDown bool
 }
 
-// tellVolumes returns the last scene, with the history of those before it as the store returns it.
-func tellVolumes(t *testing.T, scenes ...volumeScene) (s *story) {
+// newVolumeStory returns the last scene, with the history of those before it as the store returns it.
+func newVolumeStory(t *testing.T, scenes ...volumeScene) (s *story) {
 	t.Helper()
 	var stored []byte
 	for _, scene := range scenes {
@@ -41,7 +41,7 @@ func tellVolumes(t *testing.T, scenes ...volumeScene) (s *story) {
 				t.Fatal(err)
 			}
 		}
-		stored, _ = json.Marshal(assess.Of(s.want, s.seen, s.now).Track())
+		stored, _ = json.Marshal(assess.Of(s.want, s.seen, s.now).UpdatedHistories())
 	}
 	return s
 }
@@ -97,7 +97,7 @@ func TestFilesWithoutAClaimProtectTheirDisk(t *testing.T) {
 		"the folder is removed":     {append(restored(photosFolder), volumeScene{folders: "{}"}), false},
 		"on the disk that is moved": {restored("/data/a"), false},
 	} {
-		s := tellVolumes(t, append(c.before, volumeScene{}, volumeScene{})...)
+		s := newVolumeStory(t, append(c.before, volumeScene{}, volumeScene{})...)
 		for _, heal := range []bool{false, true} {
 			s.want.HealOnly = heal
 			if text := render(plan.Make(s.want, s.seen, s.now)); strings.Contains(text, "destroy/pve1/worker") == c.protects {
@@ -108,9 +108,9 @@ func TestFilesWithoutAClaimProtectTheirDisk(t *testing.T) {
 }
 
 func TestDroppedGuestKeepsItsFolders(t *testing.T) {
-	s := tellVolumes(t, volumeScene{folders: withFiles(photosFolder)}, volumeScene{})
+	s := newVolumeStory(t, volumeScene{folders: withFiles(photosFolder)}, volumeScene{})
 	delete(s.want.Spec.Guests, "worker")
-	s.want.History = assess.Of(s.want, s.seen, s.now).Track()
+	s.want.History = assess.Of(s.want, s.seen, s.now).UpdatedHistories()
 	st := assess.Of(s.want, s.seen, s.now)
 	if claims, _ := st.ClaimsOn(st.Guest("worker"), "scsi0"); fmt.Sprint(claims) != "[apps/photos left in "+photosFolder+"]" {
 		t.Errorf("ClaimsOn = %v, want apps/photos, left in %s", claims, photosFolder)
@@ -131,7 +131,7 @@ func TestProblemsOfVolumes(t *testing.T) {
 		{volume: photosFolder, node: "old", folders: withFiles(photosFolder)}: missing,
 		{volume: "/data/a", folders: "{missing: [/data/a]}", noMount: true}:   "disk-not-mounted:worker",
 	} {
-		s := tellVolumes(t, scene)
+		s := newVolumeStory(t, scene)
 		got := ""
 		for _, p := range problemsOf(s.want, s.seen, s.now) {
 			if id := string(p.ID()); strings.HasPrefix(id, "volume-") || strings.HasPrefix(id, "disk-") {
@@ -157,7 +157,7 @@ func TestRestoreNamesClaimsMissingFromSnapshot(t *testing.T) {
 		{&homelabv1.Snapshot{ListsVolumes: true, Volumes: []string{"pvc-1"}}, true, ""},
 		{&homelabv1.Snapshot{}, false, ", unless they are in the snapshot" + line},
 	} {
-		s := tellVolumes(t, volumeScene{volume: "/srv/a", folders: "{}"}, volumeScene{volume: "/srv/a", folders: "{}", apiDown: c.apiDown})
+		s := newVolumeStory(t, volumeScene{volume: "/srv/a", folders: "{}"}, volumeScene{volume: "/srv/a", folders: "{}", apiDown: c.apiDown})
 		c.snap.Name = "monday"
 		s.want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: c.snap}
 

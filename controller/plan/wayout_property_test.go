@@ -20,17 +20,17 @@ import (
 
 // Once no new faults occur, a user who repeats apply and runs the fixes in its notes gets a healthy fleet. Only a cluster with
 // too many ruined servers, or with only two servers, needs more. No note asks the user to wait when waiting does not help.
-func TestEveryNoteLeadsToAHealthyFleet(t *testing.T) {
+func TestFixesInNotesLeadToHealthyFleet(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worlds/10, func(t *rapid.T) {
+	checkProperty(t, worldCount/10, func(t *rapid.T) {
 		u := drawTroubledUser(t)
-		u.mendOutside()
+		u.clearExternalFaults()
 
 		for range 30 {
 			p := u.applyUntilStuck()
 			left := openNotes(p)
-			ways := fixesOf(p)
-			if len(left)+len(p.GetSteps()) == 0 || (u.QuorumIsRuined() && u.beyondRepair(ways...)) {
+			fixes := fixesOf(p)
+			if len(left)+len(p.GetSteps()) == 0 || (u.QuorumIsRuined() && u.isBeyondRepair(fixes...)) {
 				return
 			}
 			if i := slices.IndexFunc(left, asksToWait); i >= 0 {
@@ -40,7 +40,7 @@ func TestEveryNoteLeadsToAHealthyFleet(t *testing.T) {
 			if u.followNotes(p) {
 				continue
 			}
-			if !u.beyondRepair(ways...) && !u.failsInRuinedGuest(p) {
+			if !u.isBeyondRepair(fixes...) && !u.failsInRuinedGuest(p) {
 				u.fail("no command is left to type", p)
 			}
 			return
@@ -64,31 +64,31 @@ func drawTroubledUser(t *rapid.T) *user {
 }
 
 // clearExternalFaults clears the faults that only a user can repair.
-func (u *user) mendOutside() {
+func (u *user) clearExternalFaults() {
 	clearFaults(u.World)
-	repairMaintenance(u.World)
+	clearMaintenanceFaults(u.World)
 	clear(u.typed)              // what was refused may work now
 	for _, h := range u.Hosts { // somebody else's VM may have taken a guest's VMID
 		maps.DeleteFunc(h.VMs, func(_ int32, vm *plantest.VM) bool { return vm.Name == "web" })
 	}
 }
 
-// beyondRepair reports whether one of the fixes rightly asks for what the model lacks: a snapshot for a cluster with too many
+// isBeyondRepair reports whether one of the fixes rightly asks for what the model lacks: a snapshot for a cluster with too many
 // ruined servers, or a third server.
-func (u *user) beyondRepair(ways ...remediation.Way) bool {
+func (u *user) isBeyondRepair(fixes ...remediation.Fix) bool {
 	voters, _, _ := u.Quorum()
-	return slices.ContainsFunc(ways, func(w remediation.Way) bool {
+	return slices.ContainsFunc(fixes, func(w remediation.Fix) bool {
 		restores := w.Command == remediation.Snapshots
 		addsServer := w.Kind == remediation.KindEdit && w.Key == "guests"
 		return (restores && u.QuorumIsRuined()) || (addsServer && voters == 2)
 	})
 }
 
-func fixesOf(p *homelabv1.Plan) (ways []remediation.Way) {
+func fixesOf(p *homelabv1.Plan) (fixes []remediation.Fix) {
 	for _, n := range p.GetNotes() {
-		ways = append(ways, remediation.Of(n.GetWaysOut())...)
+		fixes = append(fixes, remediation.FromProtos(n.GetWaysOut())...)
 	}
-	return ways
+	return fixes
 }
 
 func asksToWait(n *homelabv1.Note) bool {
@@ -122,7 +122,7 @@ func (u *user) fail(why string, p *homelabv1.Plan) {
 func (u *user) failsInRuinedGuest(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
 		vm := u.Hosts[s.GetHost()].VMs[s.GetVmid()]
-		return vm != nil && vm.K3sRuined && s.GetAction() == homelabv1.Action_ACTION_JOIN && !u.Memory[s.GetGuest()].Joined
+		return vm != nil && vm.K3sRuined && s.GetAction() == homelabv1.Action_ACTION_JOIN && !u.Records[s.GetGuest()].Joined
 	})
 }
 
@@ -147,26 +147,26 @@ func (u *user) injectFault() {
 	case kind == "cpus":
 		g.CPUs++
 	case kind == "new server" && g.K3s == nil:
-		g.K3s = &spec.Member{Role: spec.RoleServer}
+		g.K3s = &spec.K3sNode{Role: spec.RoleServer}
 	case kind == "role" && g.IsServer() && g.Name != "k3s-1":
-		g.K3s = &spec.Member{Role: spec.RoleAgent}
+		g.K3s = &spec.K3sNode{Role: spec.RoleAgent}
 	case vm == nil || vm.Guest != g.Name || vm.Power != homelabv1.Power_POWER_RUNNING:
 	case kind == "fails verify":
 		g.Verify = commands
 		vm.FailsVerify = true
-		u.Ask(assess.Operation{Kind: assess.OpRestart, Guest: g.Name})
+		u.RunOperation(assess.Operation{Kind: assess.OpRestart, Guest: g.Name})
 	case kind == "needs a reboot":
 		vm.NeedsReboot = true
 	case kind == "hangs":
-		vm.Mute = true
+		vm.Unreachable = true
 	case kind == "ruined":
-		vm.Mute = true
+		vm.Unreachable = true
 		vm.Ruined = true
 	case kind == "k3s ruined" && vm.Data:
 		vm.Active = false
 		vm.K3sRuined = true
 	case kind == "stopped on purpose":
-		u.Ask(assess.Operation{Kind: assess.OpStop, Guest: g.Name})
+		u.RunOperation(assess.Operation{Kind: assess.OpStop, Guest: g.Name})
 	case kind == "claims" && vm.Data:
 		vm.Claims = []string{"home/photos"}
 	}
@@ -176,7 +176,7 @@ func (u *user) injectFault() {
 func (u *user) applyUntilStuck() *homelabv1.Plan {
 	var last string
 	for same, applies := 0, 0; ; applies++ {
-		u.Pass(20 * time.Minute)
+		u.PassTime(20 * time.Minute)
 		p := u.Plan()
 		same++
 		if p.GetDigest() != last {
@@ -189,24 +189,24 @@ func (u *user) applyUntilStuck() *homelabv1.Plan {
 		case applies > 60:
 			u.fail("apply never comes to rest", p)
 		}
-		u.Apply(p, well)
+		u.Apply(p, alwaysSucceed)
 	}
 }
 
 // maxFixAttempts is how often the user tries the same fix.
-const often = 3
+const maxFixAttempts = 3
 
 // followNotes applies the least used fix in a plan's notes. It reports whether there was a fix.
 func (u *user) followNotes(p *homelabv1.Plan) bool {
-	var best remediation.Way
+	var best remediation.Fix
 	for _, w := range fixesOf(p) {
 		plainApply := w.Command == remediation.Apply && len(w.Args) == 0
-		if u.canTake(w) && !plainApply && (!best.Exists() || u.typed[w.String()] < u.typed[best.String()]) {
+		if u.canApplyFix(w) && !plainApply && (!best.Exists() || u.typed[w.String()] < u.typed[best.String()]) {
 			best = w
 		}
 	}
 	u.typed[best.String()]++
-	if !best.Exists() || u.typed[best.String()] > often {
+	if !best.Exists() || u.typed[best.String()] > maxFixAttempts {
 		return false
 	}
 	for w := &best; w != nil; w = w.Next {
@@ -220,20 +220,20 @@ func (u *user) followNotes(p *homelabv1.Plan) bool {
 }
 
 // canApplyFix reports whether the model can simulate the first step of a fix.
-func (u *user) canTake(w remediation.Way) bool {
+func (u *user) canApplyFix(w remediation.Fix) bool {
 	_, planned := plan.DesiredFor(u.Desired(), w)
 	known := w.Command == remediation.Resume || slices.Contains(w.Args, "uncordon") || (w.Key == "k3s.version" && w.Value != "")
 	return (planned && w.Command != remediation.NewCluster) || known
 }
 
 // applyFix runs all steps of a fix, and reports whether the model can simulate them. A wait counts while time may still solve a problem.
-func (u *user) applyFix(w remediation.Way) bool {
+func (u *user) applyFix(w remediation.Fix) bool {
 	if w.Kind == remediation.KindWait {
-		u.Pass(max(w.Until.Sub(u.Now), 0))
+		u.PassTime(max(w.Until.Sub(u.Now), 0))
 		u.typed[w.Because]++
-		return !w.Until.IsZero() || u.typed[w.Because] <= often
+		return !w.Until.IsZero() || u.typed[w.Because] <= maxFixAttempts
 	}
-	if !u.canTake(w) {
+	if !u.canApplyFix(w) {
 		return false
 	}
 	for next := &w; next != nil; next = next.Next {
@@ -243,31 +243,31 @@ func (u *user) applyFix(w remediation.Way) bool {
 }
 
 // applyFirstStep runs the first step of a fix, and returns the plan of that step, if any.
-func (u *user) applyFirstStep(w remediation.Way) *homelabv1.Plan {
+func (u *user) applyFirstStep(w remediation.Fix) *homelabv1.Plan {
 	want, planned := plan.DesiredFor(u.Desired(), w)
 	switch destroyed := w.Flag("--destroy"); {
 	case w.Command == remediation.Resume:
-		r := u.Memory[w.Args[0]]
+		r := u.Records[w.Args[0]]
 		r.Failures = 0
 		r.Attempts = nil
-		u.Memory[w.Args[0]] = r
+		u.Records[w.Args[0]] = r
 	case slices.Contains(w.Args, "uncordon"):
-		u.Members[w.Args[len(w.Args)-1]].Cordoned = false
+		u.Nodes[w.Args[len(w.Args)-1]].Cordoned = false
 	case w.Key == "k3s.version":
 		u.Spec.K3s.Version = w.Value
 	case !planned:
 	case want.Operation != nil:
-		p, _ := u.Ask(*want.Operation)
+		p, _ := u.RunOperation(*want.Operation)
 		return p
 	case len(destroyed) > 0:
-		return u.ApplyNaming(destroyed[0])
+		return u.ApplyWithDestroy(destroyed[0])
 	default:
 		p := u.Plan()
 		if i := slices.IndexFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return n.GetUntil() != nil }); i >= 0 { // the run waits for that
-			u.Watch(p.GetNotes()[i].GetUntil().AsTime().Sub(u.Now))
+			u.ObserveFor(p.GetNotes()[i].GetUntil().AsTime().Sub(u.Now))
 			p = u.Plan()
 		}
-		u.Apply(p, well)
+		u.Apply(p, alwaysSucceed)
 		return p
 	}
 	return nil

@@ -56,12 +56,12 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 		return true, nil
 	}
 	set, err := r.fleet.Specs(ctx)
-	if err != nil || !r.lockIsFree(ctx) { // only the controller that runs a goal can stop it
+	if err != nil || !r.isLockFree(ctx) { // only the controller that runs a goal can stop it
 		return false, err
 	}
 	for _, one := range set.All {
 		if one.Goal != nil && one.Goal.ID == id {
-			_, stopped, err := r.fleet.Store.Goals.Apply(ctx, one.ID, id, goal.Event{Kind: goal.Stop}, r.fleet.Now())
+			_, stopped, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, id, goal.Event{Kind: goal.Stop}, r.fleet.Now())
 			return stopped, err
 		}
 	}

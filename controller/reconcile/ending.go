@@ -26,7 +26,7 @@ func (t *goalTracker) recordOutcome(ctx context.Context, first request.Stage, ru
 
 	err := t.storeEnd(event)
 	if err == nil && event.Kind == goal.Succeed && !first.Unattended {
-		err = t.dismissSettled(first.AsGoal())
+		err = t.dismissSupersededGoals(first.AsGoal())
 	}
 	if err != nil {
 		t.fleet.Log.Warn("end of the goal not stored", "error", err)
@@ -39,13 +39,13 @@ func (t *goalTracker) lastEvent(ctx context.Context, runErr error) goal.Event {
 	case res != nil && res.Stopped != "" && t.isPaused():
 		return goal.Event{Kind: goal.Stop}
 	case res != nil:
-		return res.Stage.AsGoal().Judge(res.Outcome)
+		return res.Stage.AsGoal().JudgeOutcome(res.Outcome)
 	case ctx.Err() != nil, runErr == nil, !t.IsStored():
 		return goal.Event{Kind: goal.Stop}
 	case t.stored.Operation.InWindow(): // no step has failed, so the next window may try
 		return goal.Event{Kind: goal.Stop}
 	}
-	return goal.Event{Kind: goal.Fail, Cause: remediation.TextOf(runErr).Fact()}
+	return goal.Event{Kind: goal.Fail, Cause: remediation.TextOf(runErr).WithoutFixes()}
 }
 
 // isPaused is false if the pause cannot be read. That stops a run too, but nobody has asked for it.
@@ -65,9 +65,9 @@ func (t *goalTracker) storeEnd(event goal.Event) error {
 		g = *t.last.Stage.AsGoal()
 		g.Since = t.stored.Since
 		g.SpecDigest = t.stored.SpecDigest
-		g.Confirmed = goal.Remaining(g.Confirmed, t.last.Succeeded)
+		g.Confirmed = goal.RemainingApproval(g.Confirmed, t.last.Succeeded)
 	case goal.Fail:
-		if err := t.keepFailure(event); err != nil {
+		if err := t.storeFailedGoal(event); err != nil {
 			return err
 		}
 	default:

@@ -11,11 +11,11 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// mostFailedGoals is how many failed goals a Spec keeps.
-const mostFailedGoals = 4
+// maxFailedGoals is how many failed goals a Spec keeps.
+const maxFailedGoals = 4
 
 // storeFailedGoal adds the goal to the failed goals of its Spec, and replaces those whose work it includes.
-func (t *goalTracker) keepFailure(event goal.Event) error {
+func (t *goalTracker) storeFailedGoal(event goal.Event) error {
 	if cancelled, err := t.IsCancelled(); cancelled || err != nil {
 		return err
 	}
@@ -25,25 +25,25 @@ func (t *goalTracker) keepFailure(event goal.Event) error {
 	}
 	failed := goal.Next(*t.stored, event, t.fleet.Now())
 	return t.fleet.Store.Goals.ChangeFailed(t.life, t.at, func(all []goal.Goal) []goal.Goal {
-		all = dismissMatching(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSettledBy(&failed, true) })
+		all = dismissMatching(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSupersededBy(&failed, true) })
 		all = append(all, failed)
-		return all[max(0, len(all)-mostFailedGoals):]
+		return all[max(0, len(all)-maxFailedGoals):]
 	})
 }
 
-// dismissSettled removes the failed goals whose work a person's request has done.
-func (t *goalTracker) dismissSettled(done *goal.Goal) error {
+// dismissSupersededGoals removes the failed goals whose work a person's request has done.
+func (t *goalTracker) dismissSupersededGoals(done *goal.Goal) error {
 	for _, one := range t.last.State.Specs.All {
-		settled := func(g goal.Goal) bool { return g.IsSettledBy(done, slices.Contains(t.visited, one.ID)) }
-		if err := dismissOf(t.life, t.fleet, one, settled); err != nil {
+		settled := func(g goal.Goal) bool { return g.IsSupersededBy(done, slices.Contains(t.visited, one.ID)) }
+		if err := dismissGoalsOfSpec(t.life, t.fleet, one, settled); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// DismissFailed forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
-func (r *Reconciler) DismissFailed(ctx context.Context) (dismissed []string, err error) {
+// DismissFailedGoals forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
+func (r *Reconciler) DismissFailedGoals(ctx context.Context) (dismissed []string, err error) {
 	set, err := r.fleet.Specs(ctx)
 	if err != nil {
 		return nil, err
@@ -55,15 +55,15 @@ func (r *Reconciler) DismissFailed(ctx context.Context) (dismissed []string, err
 			ids[g.ID] = true
 			dismissed = append(dismissed, g.What)
 		}
-		if err := dismissOf(ctx, r.fleet, one, func(g goal.Goal) bool { return ids[g.ID] }); err != nil {
+		if err := dismissGoalsOfSpec(ctx, r.fleet, one, func(g goal.Goal) bool { return ids[g.ID] }); err != nil {
 			return nil, err
 		}
 	}
 	return dismissed, nil
 }
 
-// dismissOf dismisses the failed goals of a Spec that match.
-func dismissOf(ctx context.Context, f *fleet.Fleet, one *specs.Spec, match func(goal.Goal) bool) error {
+// dismissGoalsOfSpec dismisses the failed goals of a Spec that match.
+func dismissGoalsOfSpec(ctx context.Context, f *fleet.Fleet, one *specs.Spec, match func(goal.Goal) bool) error {
 	if !slices.ContainsFunc(one.FailedGoals, match) {
 		return nil
 	}

@@ -18,7 +18,7 @@ const (
 // Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps, or a drain has left
 // something to finish.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	if w.Specs.Own.Heals() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
+	if w.Specs.Own.MayHeal() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
 		w.Request = fleet.PlanOptions{Heal: true}
 		r.runRepair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
 	}
@@ -40,7 +40,7 @@ func (r *Reconciler) runRepair(ctx context.Context, u *backoff, by string, retry
 
 	p := r.planner.Make(sp, w)
 	settles := w.Request.Heal && w.Pods.GetCanSettle()
-	if (len(p.GetSteps()) == 0 && !settles) || len(p.GetByName()) > 0 || !r.lockIsFree(ctx) {
+	if (len(p.GetSteps()) == 0 && !settles) || len(p.GetByName()) > 0 || !r.isLockFree(ctx) {
 		return
 	}
 

@@ -32,13 +32,13 @@ func (r *Reconciler) acquireLock(ctx context.Context, by string) (lock *store.Lo
 	return lock, err
 }
 
-func (r *Reconciler) lockIsFree(ctx context.Context) bool {
+func (r *Reconciler) isLockFree(ctx context.Context) bool {
 	_, held, err := r.fleet.Store.RunLock.Holder(ctx)
 	return err == nil && !held
 }
 
-// WithoutRuns calls do with the run lock held, so that no restore or snapshot is in progress.
-func (r *Reconciler) WithoutRuns(ctx context.Context, by string, do func() error) error {
+// WithRunLock calls do with the run lock held, so that no restore or snapshot is in progress.
+func (r *Reconciler) WithRunLock(ctx context.Context, by string, do func() error) error {
 	lock, err := r.acquireLock(ctx, by)
 	if err != nil {
 		return err

@@ -25,9 +25,9 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 		return nil
 	}
 
-	next := &request.Stage{Request: req, Number: res.Stage.Number + 1, Approval: goal.Remaining(res.Stage.Approval, res.Succeeded)}
+	next := &request.Stage{Request: req, Number: res.Stage.Number + 1, Approval: goal.RemainingApproval(res.Stage.Approval, res.Succeeded)}
 	if len(res.Stage.Stages) > 0 {
-		next.Approval = goal.Remaining(res.Stage.Approved(p), res.Succeeded)
+		next.Approval = goal.RemainingApproval(res.Stage.Approved(p), res.Succeeded)
 		next.AwaitUntil(r.fleet.Now().Add(r.engine.Timing.HostReboot))
 	} else if !res.Stage.IsLater() {
 		next.Approval = p.GetNext()
@@ -46,9 +46,9 @@ func addsAnything(next, first *homelabv1.Plan) bool {
 	return len(next.GetSteps()) > 0 || !maps.Equal(goal.BlockedGuests(next), goal.BlockedGuests(first))
 }
 
-// maxRepairParts ends an escalation whose guest keeps changing its symptom. The longest regular one has these stages:
+// maxRepairStages ends an escalation whose guest keeps changing its symptom. The longest regular one has these stages:
 // start, restart of k3s, reset, recreation, and a wait for an earlier run's repair before them.
-const maxRepairParts = 5
+const maxRepairStages = 5
 
 // nextRepairStage returns the stage that tries the next repair, or nil. Some steps of the run have not succeeded.
 //
@@ -66,7 +66,7 @@ func (r *Reconciler) nextRepairStage(res engine.Result) *request.Stage {
 			return nil
 		}
 	}
-	if len(unrepaired) == 0 || res.Stage.Number >= maxRepairParts {
+	if len(unrepaired) == 0 || res.Stage.Number >= maxRepairStages {
 		return nil
 	}
 
@@ -78,7 +78,7 @@ func (r *Reconciler) nextRepairStage(res engine.Result) *request.Stage {
 	req := res.Stage.Request
 	req.Digest = ""
 	req.Yes = false
-	return &request.Stage{Request: req, Number: res.Stage.Number + 1, Approval: goal.Remaining(confirmed, res.Succeeded)}
+	return &request.Stage{Request: req, Number: res.Stage.Number + 1, Approval: goal.RemainingApproval(confirmed, res.Succeeded)}
 }
 
 // beginsWith reports whether the first step of p for the guest of s is s again.

@@ -26,10 +26,10 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 		}
 
 		event := goal.Event{Kind: goal.Stop}
-		if g.State != goal.Waiting && !g.IsMaintenance() && r.lockIsFree(ctx) {
+		if g.State != goal.Waiting && !g.IsMaintenance() && r.isLockFree(ctx) {
 			event.Kind = goal.Hold
 		}
-		after, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, g.ID, event, r.fleet.Now())
+		after, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, g.ID, event, r.fleet.Now())
 		if err != nil {
 			return nil, err
 		}
@@ -37,11 +37,11 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 			continue
 		}
 
-		way := after.WayOut(drained)
-		if set.Several() {
-			way = way.ForSpec(one.Name)
+		fix := after.Fix(drained)
+		if set.HasSeveral() {
+			fix = fix.ForSpec(one.Name)
 		}
-		ended = append(ended, statusOf(&after, way))
+		ended = append(ended, statusOf(&after, fix))
 	}
 	return ended, nil
 }

@@ -37,14 +37,14 @@ type Reconciler struct {
 	shutdown context.CancelCauseFunc
 	runs     sync.WaitGroup
 
-	born    time.Time
-	cancels cancelRegistry
-	tasks   sync.Map // the *specTasks of each store.SpecID
+	startedAt time.Time
+	cancels   cancelRegistry
+	tasks     sync.Map // the *specTasks of each store.SpecID
 }
 
 // New returns the Reconciler of a fleet.
 func New(f *fleet.Fleet, planner *request.Planner, runner *engine.Engine, hooks Hooks) *Reconciler {
-	r := &Reconciler{fleet: f, planner: planner, engine: runner, hooks: hooks, born: f.Now()}
+	r := &Reconciler{fleet: f, planner: planner, engine: runner, hooks: hooks, startedAt: f.Now()}
 	r.life, r.shutdown = context.WithCancelCause(context.Background())
 	return r
 }
@@ -55,7 +55,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State
 	r.Heal(ctx, sp, w)
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)
-	if w.Specs.Own.GivenUpFor == "" {
+	if w.Specs.Own.DiscardedFor == "" {
 		r.SnapshotIfDue(ctx, sp, w)
 	}
 }

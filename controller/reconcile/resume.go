@@ -23,7 +23,7 @@ const ByGoal = "goal"
 func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	g := w.Specs.Own.Goal
 	u := r.tasksOf(w.SpecID())
-	if g == nil || u.resuming.running.Load() || !r.lockIsFree(ctx) {
+	if g == nil || u.resuming.running.Load() || !r.isLockFree(ctx) {
 		return
 	}
 	if w.Paused != "" {
@@ -32,7 +32,7 @@ func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.Stat
 	}
 
 	next := request.StageOf(g, sp, w.Specs.Set)
-	next.Options = onceOnly(next.Options, g, w)
+	next.Options = resumeOptions(next.Options, g, w)
 	if g.IsMaintenance() && !r.readyToResume(ctx, &next.Request, w) {
 		return
 	}
@@ -51,12 +51,12 @@ func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.Stat
 	}
 
 	untouched := false
-	if p.GetForgetsCluster() && w.Specs.Own.GivenUpFor == "" {
+	if p.GetForgetsCluster() && w.Specs.Own.DiscardedFor == "" {
 		cluster := assess.ClusterOf(r.fleet.Desired(sp, w), fleet.Observed(sp, w))
 		untouched = fact.IsYes(cluster.API)
 	}
 	if why := g.WhyExpired(plan.SpecDigest(sp), untouched, r.fleet.Now()); why != "" {
-		r.giveUpGoal(ctx, next, why)
+		r.abandonGoal(ctx, next, why)
 		return
 	}
 	if why := goal.Obstacle(p); why != "" && len(p.GetSteps()) == 0 && !p.GetForgetsCluster() {
@@ -81,7 +81,7 @@ func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.Stat
 // postponeGoal records why a Spec's interrupted goal cannot resume yet.
 func (r *Reconciler) postponeGoal(ctx context.Context, one *specs.Spec, kind goal.EventKind, why string) {
 	r.tasksOf(one.ID).goalWaits.Store(&goalWait{one.Goal.ID, why})
-	if _, _, err := r.fleet.Store.Goals.Apply(ctx, one.ID, one.Goal.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
+	if _, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, one.Goal.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
 		r.fleet.Log.Warn("state of the goal not stored", "error", err)
 	}
 }
@@ -94,22 +94,22 @@ func (r *Reconciler) readyToResume(ctx context.Context, req *request.Request, w 
 	if len(fleet.StepsInFlight(w.Hosts)) > 0 || began.UnixNano() < u.after.Load() {
 		return false
 	}
-	req.AwaitUntil(r.born.Add(r.engine.Timing.HostReboot)) // the controller may have booted with that host
+	req.AwaitUntil(r.startedAt.Add(r.engine.Timing.HostReboot)) // the controller may have booted with that host
 	err := r.planner.Inspect(ctx, req)
 	const restsPerWork = 10
 	u.after.Store(began.Add(restsPerWork * r.fleet.Now().Sub(began)).UnixNano())
 	return err == nil
 }
 
-// giveUpGoal ends a goal with a run that says why.
-func (r *Reconciler) giveUpGoal(ctx context.Context, p request.Stage, why string) {
+// abandonGoal ends a goal with a run that says why.
+func (r *Reconciler) abandonGoal(ctx context.Context, p request.Stage, why string) {
 	p.Expired = why
 	_ = r.runAudited(context.WithoutCancel(ctx), ByGoal, nil, p)
 }
 
 // resumeOptions returns the options with which an interrupted goal resumes. The recreation of the only server is a goal, and
 // must not replace the VM that it has created.
-func onceOnly(o fleet.PlanOptions, g *goal.Goal, w fleet.State) fleet.PlanOptions {
+func resumeOptions(o fleet.PlanOptions, g *goal.Goal, w fleet.State) fleet.PlanOptions {
 	stillThere := func(s *homelabv1.Step) bool {
 		return s.GetAction() == homelabv1.Action_ACTION_DESTROY && s.GetGeneration() == w.Guests[s.GetGuest()].Generation
 	}

@@ -14,7 +14,7 @@ import (
 // Ctrl-C, a reboot that was sent is awaited first. Otherwise it returns nil. The stage is stored, so that it survives a restart of the controller.
 func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.Stage {
 	op := ended.Options.Op
-	failed := event.Kind == goal.Fail && op.Is(assess.OpHostTurn)
+	failed := event.Kind == goal.Fail && op.Is(assess.OpHostUpdate)
 	if op.Reboot() == nil || t.rollsBack || (!failed && event.Kind != goal.Stop) {
 		return nil
 	}
@@ -24,7 +24,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 		t.fleet.Log.Warn("failure of the reboot not stored", "host", op.Host, "error", err)
 	}
 	mayReboot = mayReboot || op.Is(assess.OpUndrain)
-	parts := plan.Rollback(op.Host, append([]plan.Stage{{Spec: ended.Spec, Op: op}}, ended.Stages...), mayReboot)
+	parts := plan.RollbackStages(op.Host, append([]plan.Stage{{Spec: ended.Spec, Op: op}}, ended.Stages...), mayReboot)
 	if !isOurs || (failed && mayReboot) || len(parts) == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	}
 
 	if failed {
-		err = t.keepFailure(event)
+		err = t.storeFailedGoal(event)
 	}
 	if err := errors.Join(err, t.storeStage(t.life, *next)); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)

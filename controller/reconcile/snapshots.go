@@ -23,7 +23,7 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 		return
 	}
 	last, err := r.fleet.Store.Snapshots.Get(ctx, w.SpecID())
-	if err != nil || !r.snapshotDue(sp, w, last.Of(w.Cluster)) || !r.lockIsFree(ctx) {
+	if err != nil || !r.isSnapshotDue(sp, w, last.Of(w.Cluster)) || !r.isLockFree(ctx) {
 		return
 	}
 
@@ -36,10 +36,10 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 		failure := ""
 		if len(p.GetSteps()) > 0 {
 			if err := r.runUnattended(ctx, BySnapshots, "snapshot", sp, p, w.Request); err != nil {
-				failure = remediation.TextOf(err).Fact()
+				failure = remediation.TextOf(err).WithoutFixes()
 			}
 		} else if notes := p.GetNotes(); len(notes) > 0 {
-			failure = remediation.TextIn(notes[0]).Fact()
+			failure = remediation.TextIn(notes[0]).WithoutFixes()
 		}
 		if failure != "" { // otherwise the run has recorded the snapshot
 			engine.RecordSnapshotFailure(context.WithoutCancel(ctx), r.fleet, w.SpecID(), last, failure)
@@ -47,8 +47,8 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 	})
 }
 
-// snapshotDue reports whether the cluster has no snapshot or only an old one, and the pause after a failed attempt is over.
-func (r *Reconciler) snapshotDue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
+// isSnapshotDue reports whether the cluster has no snapshot or only an old one, and the pause after a failed attempt is over.
+func (r *Reconciler) isSnapshotDue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
 	since := engine.SnapshotsSince(sp, w, last)
 	if since.IsZero() || r.fleet.Now().Sub(last.Tried) < r.engine.Timing.SnapshotRetry {
 		return false
@@ -63,15 +63,15 @@ func (r *Reconciler) snapshotDue(sp *spec.Spec, w fleet.State, last store.Snapsh
 // countReachableHosts counts the enabled hosts that answer.
 func countReachableHosts(sp *spec.Spec, w fleet.State) (n int) {
 	for name, h := range sp.Hosts {
-		if h.Enabled && fleet.Answers(w.Hosts[name]) {
+		if h.Enabled && fleet.IsReachable(w.Hosts[name]) {
 			n++
 		}
 	}
 	return n
 }
 
-// SnapshotOverdue reports whether a periodic snapshot should have been taken by now, including one retry.
-func (r *Reconciler) SnapshotOverdue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
+// IsSnapshotOverdue reports whether a periodic snapshot should have been taken by now, including one retry.
+func (r *Reconciler) IsSnapshotOverdue(sp *spec.Spec, w fleet.State, last store.SnapshotStatus) bool {
 	since := engine.SnapshotsSince(sp, w, last)
 	return !since.IsZero() && r.fleet.Now().Sub(since) > sp.K3s.Snapshots.Every+r.engine.Timing.SnapshotRetry
 }

@@ -33,13 +33,13 @@ func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *contro
 		return nil
 	}
 	g := &one.FailedGoals[len(one.FailedGoals)-1]
-	s := statusOf(g, g.WayOut(drained))
+	s := statusOf(g, g.Fix(drained))
 	s.Since = timestamppb.New(g.Failure.At)
-	s.Cause = verifytext.Line(g.Failure.Cause)
+	s.Cause = verifytext.RedactLine(g.Failure.Cause)
 	s.Run = g.Failure.Run
 	return s
 }
 
-func statusOf(g *goal.Goal, ways ...remediation.Way) *controllerv1.GoalStatus {
-	return &controllerv1.GoalStatus{What: g.What, By: g.By, Since: timestamppb.New(g.Since), WaysOut: remediation.Messages(ways)}
+func statusOf(g *goal.Goal, fixes ...remediation.Fix) *controllerv1.GoalStatus {
+	return &controllerv1.GoalStatus{What: g.What, By: g.By, Since: timestamppb.New(g.Since), WaysOut: remediation.ToProtos(fixes)}
 }

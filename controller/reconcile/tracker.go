@@ -73,7 +73,7 @@ func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 		if res.Stopped != "" {
 			return nil
 		}
-		return t.rollBack(res.Stage, res.Stage.AsGoal().Judge(res.Outcome))
+		return t.rollBack(res.Stage, res.Stage.AsGoal().JudgeOutcome(res.Outcome))
 	}
 
 	if !t.IsStored() {
@@ -96,7 +96,7 @@ func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage) error
 	g := goal.Next(*stage.AsGoal(), goal.Event{Kind: goal.Start}, t.fleet.Now())
 	g.Since = t.fleet.Now().UTC()
 	g.SpecDigest = plan.SpecDigest(stage.Spec)
-	one := set.Named(stage.Spec.Name)
+	one := set.ByName(stage.Spec.Name)
 	if one == nil || one.Complete == nil || plan.SpecDigest(one.Complete) != g.SpecDigest {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (t *goalTracker) claimInterruptedGoal(ctx context.Context, req request.Requ
 	if err != nil {
 		return err
 	}
-	one := set.Named(req.Spec.Name)
+	one := set.ByName(req.Spec.Name)
 	if one == nil || one.Goal == nil || !reflect.DeepEqual(one.Goal, req.Stored) {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another run has cancelled this command")
 	}

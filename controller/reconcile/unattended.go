@@ -35,7 +35,7 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 	failure := ""
 	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
 		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
-			failure = remediation.TextIn(event).Fact()
+			failure = remediation.TextIn(event).WithoutFixes()
 		}
 		if sum := resp.GetSummary(); sum != nil {
 			state = engine.FinalState(sum)

@@ -21,7 +21,7 @@ func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.
 	own := w.Specs.Own
 	_, closes, open := sp.Window.At(r.fleet.Now())
 	needsPerson := len(own.FailedGoals) > 0 || own.Recovered || own.Destroyed
-	settled := w.Paused == "" && !own.Unsettled() && !needsPerson
+	settled := w.Paused == "" && !own.HasUnfinishedWork() && !needsPerson
 	if !open || !settled || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {
 		return
 	}
@@ -33,7 +33,7 @@ func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.
 	if w.FailedWindow(sp, last) != 0 || last.Closed.Equal(closes) {
 		return
 	}
-	if fact.IsNo(r.planner.MayUseWindow(sp, w, "")) || !r.lockIsFree(ctx) {
+	if fact.IsNo(r.planner.MayUseWindow(sp, w, "")) || !r.isLockFree(ctx) {
 		return
 	}
 

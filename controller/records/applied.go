@@ -30,10 +30,10 @@ func (r Guest) LastApplied() *homelabv1.Hardware {
 	return all
 }
 
-// Changed records a step that made the changes in done. want is the Spec's hardware, and had is the VM's
+// RecordHardwareChanges records a step that made the changes in done. want is the Spec's hardware, and had is the VM's
 // hardware before the step. While a change is postponed, the record keeps the Spec's earlier settings.
 // Otherwise they would count as manual settings and never be removed.
-func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change) {
+func (r *Guest) RecordHardwareChanges(want, had *homelabv1.Hardware, done []*homelabv1.Change) {
 	made := func(name string) bool {
 		return slices.ContainsFunc(done, func(c *homelabv1.Change) bool { return c.GetSetting() == name })
 	}
@@ -50,8 +50,8 @@ func (r *Guest) Changed(want, had *homelabv1.Hardware, done []*homelabv1.Change)
 	}
 }
 
-// Attach records that the disks at the slots have come from the placeholder VM. wanted are the Spec's data disks.
-func (r *Guest) Attach(slots []string, wanted []Disk) {
+// AttachDisks records that the disks at the slots have come from the placeholder VM. wanted are the Spec's data disks.
+func (r *Guest) AttachDisks(slots []string, wanted []Disk) {
 	r.DataDisks = slices.Clone(r.DataDisks)
 	for _, d := range wanted {
 		if slices.Contains(slots, d.Slot) {
@@ -68,8 +68,8 @@ func (r *Guest) setDataDisk(d Disk) {
 	r.DataDisks = append(r.DataDisks, d)
 }
 
-// Release records that the data disks at the slots were removed from the Spec and moved to the placeholder VM.
-func (r *Guest) Release(slots []string) {
+// ReleaseDisks records that the data disks at the slots were removed from the Spec and moved to the placeholder VM.
+func (r *Guest) ReleaseDisks(slots []string) {
 	r.DataDisks = slices.DeleteFunc(slices.Clone(r.DataDisks), func(d Disk) bool { return slices.Contains(slots, d.Slot) })
 	if r.Applied != nil {
 		r.Applied = proto.CloneOf(r.Applied)
@@ -92,7 +92,7 @@ func (r *Run) recordAppliedSettings(rec *Guest, s *homelabv1.Step) {
 	switch {
 	case err != nil, adopts && !hasOwnSettings(have, want, g):
 	case len(s.GetChanges()) > 0:
-		rec.Changed(want, have, s.GetChanges())
+		rec.RecordHardwareChanges(want, have, s.GetChanges())
 	default:
 		rec.Applied = want
 		rec.DataDisks = DataDisks(r.sp, &here)
@@ -102,14 +102,14 @@ func (r *Run) recordAppliedSettings(rec *Guest, s *homelabv1.Step) {
 	for _, c := range s.GetChanges() {
 		name := c.GetSetting()
 		switch parsed := setting.Parse(c); {
-		case rec.Inside == nil:
+		case rec.GuestSettings == nil:
 		case parsed.Is(setting.Packages) && rec.Packages != nil:
 			rec.Packages = new(*rec.Packages)
 			rec.Packages.Names = slices.Concat(rec.Packages.Names, strings.Fields(c.GetTo()))
 		case parsed.IsAddress():
-			rec.Inside[name] = change.Arrived(rec.Inside[name])
+			rec.GuestSettings[name] = change.MarkPending(rec.GuestSettings[name])
 		case parsed.IsInGuest():
-			rec.Inside[name] = inside[name]
+			rec.GuestSettings[name] = inside[name]
 		}
 	}
 }
@@ -118,6 +118,6 @@ func (r *Run) recordAppliedSettings(rec *Guest, s *homelabv1.Step) {
 // setting that later leaves the entry is removed from the VM, as from a VM that we created.
 func hasOwnSettings(have, want *homelabv1.Hardware, g *spec.Guest) bool {
 	return have != nil && !slices.ContainsFunc(change.Diff(change.Target(want, have, nil), have), func(c *homelabv1.Change) bool {
-		return g.States(setting.Parse(c).Key.TopLevel())
+		return g.SetsKey(setting.Parse(c).Key.TopLevel())
 	})
 }

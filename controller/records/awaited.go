@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Awaited is a VM or a container that ran when its host was drained, and that only Proxmox starts again.
-type Awaited struct {
+// AwaitedVM is a VM or a container that ran when its host was drained, and that only Proxmox starts again.
+type AwaitedVM struct {
 	VMID      int32  `json:"vmid"`
 	Name      string `json:"name,omitempty"`
 	Container bool   `json:"container,omitempty"`
@@ -21,20 +21,20 @@ type Awaited struct {
 }
 
 // IsAmong reports whether names has its VMID. Its name does not count, because a storage often has the name of its server.
-func (a Awaited) IsAmong(names []string) bool {
+func (a AwaitedVM) IsAmong(names []string) bool {
 	return slices.Contains(names, fmt.Sprint(a.VMID))
 }
 
 // AwaitVMs records what runs on a host that is about to go down. VMs that are still missing from an earlier boot stay in the list.
-func (m *Maintenance) Await(running []Awaited) {
-	m.StopAwaiting(func(old Awaited) bool {
-		return slices.ContainsFunc(running, func(a Awaited) bool { return a.VMID == old.VMID })
+func (m *Maintenance) AwaitVMs(running []AwaitedVM) {
+	m.StopAwaiting(func(old AwaitedVM) bool {
+		return slices.ContainsFunc(running, func(a AwaitedVM) bool { return a.VMID == old.VMID })
 	})
 	m.Awaited = append(m.Awaited, running...)
 }
 
 // StopAwaiting forgets the awaited VMs and containers that match.
-func (m *Maintenance) StopAwaiting(match func(Awaited) bool) {
+func (m *Maintenance) StopAwaiting(match func(AwaitedVM) bool) {
 	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), match)
 	if len(m.Awaited) == 0 {
 		m.Awaited = nil

@@ -26,15 +26,15 @@ type StepInput struct {
 	VM NewVM
 }
 
-// Begin returns what must be stored before a step is sent. Every further attempt then makes the same VM, placeholder VM or
+// RecordStepStart returns what must be stored before a step is sent. Every further attempt then makes the same VM, placeholder VM or
 // interface, and the next run finishes what was interrupted.
-func (r *Run) Begin(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
-	writes, err := r.prepare(s, known, b)
+func (r *Run) RecordStepStart(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
+	writes, err := r.prepareStep(s, known, b)
 	return append(writes, r.recordPendingCommands(s, known)...), err
 }
 
-func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
-	if subject := action.Of(s.GetAction()).Subject; (subject != action.VM && subject != action.Cluster) || RenamesHolder(s) {
+func (r *Run) prepareStep(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
+	if subject := action.Of(s.GetAction()).Subject; (subject != action.VM && subject != action.Cluster) || RenamesPlaceholder(s) {
 		return nil, nil
 	}
 
@@ -45,8 +45,8 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 		writes = r.recordIntent(s, rec)
 	}
 
-	stated := r.sp.Guests[guest]
-	joinsAsNew := recorded && !rec.Lifecycle().InCluster() && stated != nil && stated.IsK3sNode()
+	inSpec := r.sp.Guests[guest]
+	joinsAsNew := recorded && !rec.Lifecycle().InCluster() && inSpec != nil && inSpec.IsK3sNode()
 	switch a := s.GetAction(); {
 	case a == homelabv1.Action_ACTION_CREATE:
 		return append(writes, Write{Guest: guest, Change: r.recordCreation(s, b)}), nil
@@ -59,7 +59,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 		// The next run finishes an interrupted update, even if the files no longer differ.
 		return append(writes, Update(guest, func(rec *Guest) { rec.Updating = true })), nil
 	case action.Of(a).Joins && joinsAsNew:
-		return append(writes, Update(guest, func(rec *Guest) { rec.addAppliedK3sKeys(r.sp, stated) })), nil
+		return append(writes, Update(guest, func(rec *Guest) { rec.addAppliedK3sKeys(r.sp, inSpec) })), nil
 	case action.VariantOf(s) == action.RestoreSystemDisk:
 		undo, err := r.recordUndoStart(s)
 		return append(writes, undo), err
@@ -67,7 +67,7 @@ func (r *Run) prepare(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, er
 		return append(writes, newRollbackDiskVM(s, b)), nil
 	case a == homelabv1.Action_ACTION_DETACH && !action.VariantOf(s).OnRetainedDisk() && needsPlaceholder(s, rec):
 		return append(writes, Update(guest, func(rec *Guest) {
-			rec.Holder = Holder{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: rec.Generation}
+			rec.Placeholder = PlaceholderVM{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: rec.Generation}
 		})), nil
 	}
 	return writes, nil
@@ -81,9 +81,9 @@ func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 	switch recreated := r.Recreates(guest); {
 	case !recreated && info.StopsVM && !r.Purges(guest):
 		return []Write{Update(guest, func(rec *Guest) {
-			rec.Resting = true
+			rec.StoppedByHomelab = true
 			rec.Restarting = r.StepOf(guest, homelabv1.Action_ACTION_START) != nil
-			rec.Interim = r.purpose.Reboots || r.StepOf(guest, homelabv1.Action_ACTION_DESTROY) != nil
+			rec.InterimStop = r.purpose.Reboots || r.StepOf(guest, homelabv1.Action_ACTION_DESTROY) != nil
 			rec.StartFailure = ""
 		})}
 	case recreated && !rec.Recreating && info.Disruptive:
@@ -99,16 +99,16 @@ func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 // either, and either must be removed when it leaves the Spec.
 func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 	return func(rec *Guest) error {
-		stated := r.sp.Guests[s.GetGuest()]
+		inSpec := r.sp.Guests[s.GetGuest()]
 		have := r.VM(s).GetHardware()
-		if stated == nil || (have == nil && slices.ContainsFunc(s.GetChanges(), needsHardware)) {
+		if inSpec == nil || (have == nil && slices.ContainsFunc(s.GetChanges(), needsHardware)) {
 			return errdefs.Errorf(errdefs.ErrRefused, "the settings of guest %s are unknown", s.GetGuest())
 		}
 
 		if have != nil {
-			rec.Inside = change.Unplugged(rec.Inside, len(have.GetNics()))
+			rec.GuestSettings = change.WithoutRemovedNICs(rec.GuestSettings, len(have.GetNics()))
 		}
-		g := rec.AsCreated(stated)
+		g := rec.AsCreated(inSpec)
 		rec.MACs = assignMACs(g, rec.MACs, b.NewMAC)
 		want, err := change.Hardware(r.sp, r.sp.Hosts[s.GetHost()], g, rec.MACs, rec.MemoryBytes)
 		if err != nil {
@@ -116,11 +116,11 @@ func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 		}
 		rec.Applied = change.Union(want, rec.LastApplied())
 
-		inside := change.GuestSettings(r.sp, stated)
+		inside := change.GuestSettings(r.sp, inSpec)
 		for _, c := range s.GetChanges() {
-			if parsed := setting.Parse(c); parsed.IsInGuest() && !parsed.Is(setting.Packages) && rec.Inside != nil {
+			if parsed := setting.Parse(c); parsed.IsInGuest() && !parsed.Is(setting.Packages) && rec.GuestSettings != nil {
 				name := c.GetSetting()
-				rec.Inside[name] = change.Sent(name, rec.Inside[name], inside[name])
+				rec.GuestSettings[name] = change.MarkSent(name, rec.GuestSettings[name], inside[name])
 			}
 		}
 		return nil
@@ -130,7 +130,7 @@ func (r *Run) recordPendingSettings(s *homelabv1.Step, b StepInput) Change {
 // addAppliedK3sKeys records the settings that a join is about to write. If one of them fails the join and leaves the Spec, the
 // next join must not take it for the node's own.
 func (r *Guest) addAppliedK3sKeys(sp *spec.Spec, g *spec.Guest) {
-	applied := k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
+	applied := k3s.Comparable(k3s.SettingsForRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	maps.Copy(applied, r.K3s)
 	r.K3s = applied
 }
@@ -166,12 +166,12 @@ func renamedRecord(s *homelabv1.Step, known Lookup) (Guest, error) {
 	if !ok || old.UUID != s.GetUuid() || old.VMID != s.GetVmid() {
 		return old, errdefs.Errorf(errdefs.ErrRefused, "guest %s is not recorded as VM %d (%s)", s.GetWas(), s.GetVmid(), s.GetUuid())
 	}
-	return old.Renamed(s.GetGuest()), nil
+	return old.WithName(s.GetGuest()), nil
 }
 
 // needsPlaceholder reports whether a detach creates a placeholder VM that the record does not name yet.
 func needsPlaceholder(s *homelabv1.Step, rec Guest) bool {
-	recorded := rec.Holder.UUID != "" && rec.Holder.VMID == s.GetHolderVmid()
+	recorded := rec.Placeholder.UUID != "" && rec.Placeholder.VMID == s.GetHolderVmid()
 	return s.GetHolderVmid() != 0 && s.GetHolderUuid() == "" && !recorded
 }
 
@@ -179,24 +179,24 @@ func needsPlaceholder(s *homelabv1.Step, rec Guest) bool {
 func newRollbackDiskVM(s *homelabv1.Step, b StepInput) Write {
 	return Update(s.GetGuest(), func(rec *Guest) {
 		of := rec.SystemDiskOf(s.GetUuid(), s.GetGeneration())
-		old, ok := mark.KeptOf(rec.RollbackDiskVM.Name)
+		old, ok := mark.ParseRetainedDisk(rec.RollbackDiskVM.Name)
 		sameDisk := ok && rec.RollbackDiskVM.Generation == of.Generation && old.UUID == of.UUID
 		if sameDisk && rec.RollbackDiskVM.VMID == s.GetHolderVmid() && old.Until.After(b.Now) {
-			rec.keepSystem(of.Generation, s.GetKept(), b.Now) // the guest may have run since
+			rec.retainSystem(of.Generation, s.GetKept(), b.Now) // the guest may have run since
 			return
 		}
-		name := mark.Kept{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, Member: rec.Role != ""}.Name()
+		name := mark.RetainedDisk{Guest: s.GetGuest(), Until: s.GetKept().GetUntil().AsTime(), UUID: of.UUID, WasK3sNode: rec.Role != ""}.Name()
 		rec.RollbackDiskVM = RollbackDiskVM{VMID: s.GetHolderVmid(), UUID: b.UUID, Generation: of.Generation, Name: name, ByUndo: s.GetAction() == homelabv1.Action_ACTION_DETACH}
-		rec.keepSystem(of.Generation, s.GetKept(), b.Now)
+		rec.retainSystem(of.Generation, s.GetKept(), b.Now)
 	})
 }
 
 // ObservedRollbackDiskVM returns the rollback-disk VM that a step names. It refuses a VM that retains no disk of the step's guest.
 func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) {
-	vm := r.HolderVM(s)
+	vm := r.PlaceholderVM(s)
 	m, err := mark.Parse(vm.GetMark())
-	kept, ok := mark.KeptOf(m.Guest)
-	if err != nil || !ok || kept.Guest != s.GetGuest() {
+	retained, ok := mark.ParseRetainedDisk(m.Guest)
+	if err != nil || !ok || retained.Guest != s.GetGuest() {
 		return RollbackDiskVM{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d on %s has no retained disk of %s", s.GetHolderVmid(), s.GetHost(), s.GetGuest())
 	}
 	return RollbackDiskVM{VMID: vm.GetVmid(), UUID: vm.GetUuid(), Name: m.Guest, Generation: m.Generation}, nil
@@ -204,13 +204,13 @@ func (r *Run) ObservedRollbackDiskVM(s *homelabv1.Step) (RollbackDiskVM, error) 
 
 // recordUndoStart records the origin of the system disk that the guest gets back, and clears what the record says about the present one.
 func (r *Run) recordUndoStart(s *homelabv1.Step) (Write, error) {
-	keeper, err := r.ObservedRollbackDiskVM(s)
-	kept, _ := mark.KeptOf(keeper.Name)
+	rollbackVM, err := r.ObservedRollbackDiskVM(s)
+	retained, _ := mark.ParseRetainedDisk(rollbackVM.Name)
 	return Update(s.GetGuest(), func(rec *Guest) {
-		rec.Disk = DiskOf{UUID: kept.UUID, Generation: keeper.Generation}
-		rec.restoreSystem(keeper)
+		rec.Disk = DiskOrigin{UUID: retained.UUID, Generation: rollbackVM.Generation}
+		rec.restoreSystem(rollbackVM)
 		rec.MachineID = ""
-		rec.Made = false
+		rec.TrackedSinceCreation = false
 		rec.Joined = s.GetRestores()
 		rec.ReadyAt = time.Time{}
 		// The disk may come from an older image.

@@ -28,14 +28,14 @@ func (r *Run) recordCreation(s *homelabv1.Step, b StepInput) Change {
 
 		if b.VM.Replaces != "" && rec.UUID == b.VM.Replaces {
 			// They were on the same host.
-			rec.Holder = Holder{}
+			rec.Placeholder = PlaceholderVM{}
 			rec.RollbackDiskVM = RollbackDiskVM{}
-			rec.KeptHostKeys = nil
-			rec.KeptSystems = nil
+			rec.RetainedHostKeys = nil
+			rec.RetainedSystems = nil
 		}
 		rec.OwnNetworkData = b.VM.OwnNetworkData
 		// A record that was recovered from a mark proves nothing about the VM's contents, and must not start to.
-		if s.GetUuid() != "" && rec.UUID == s.GetUuid() && rec.Generation == s.GetGeneration() && !rec.Made {
+		if s.GetUuid() != "" && rec.UUID == s.GetUuid() && rec.Generation == s.GetGeneration() && !rec.TrackedSinceCreation {
 			return nil
 		}
 
@@ -49,7 +49,7 @@ func (r *Run) recordCreation(s *homelabv1.Step, b StepInput) Change {
 		rec.Role = RoleOf(g)
 		rec.User = g.User
 		rec.OwnNetworkData = b.VM.OwnNetworkData
-		rec.Inside = change.GuestSettings(r.sp, g)
+		rec.GuestSettings = change.GuestSettings(r.sp, g)
 		rec.Packages = new(g.Packages)
 		rec.DataDisks = DataDisks(r.sp, g)
 		rec.MACs = assignMACs(g, rec.MACs, b.NewMAC)
@@ -64,7 +64,7 @@ func (r *Run) recordCreation(s *homelabv1.Step, b StepInput) Change {
 		rec.CDROM = g.CDROM
 		rec.CDROMSHA256 = b.VM.CDROMSHA256
 
-		rec.Made = true
+		rec.TrackedSinceCreation = true
 		rec.Unverified = len(g.Verify) > 0
 		rec.Deleted = false
 		return nil
@@ -94,7 +94,7 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 	// The MACs stay, because DHCP leases and reservations depend on them.
 	return Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: newUUID, Generation: generation,
-		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Holder: rec.Holder, RollbackDiskVM: rec.RollbackDiskVM, KeptHostKeys: rec.KeptHostKeys, KeptSystems: rec.KeptSystems,
+		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Placeholder: rec.Placeholder, RollbackDiskVM: rec.RollbackDiskVM, RetainedHostKeys: rec.RetainedHostKeys, RetainedSystems: rec.RetainedSystems,
 		EtcdMembers: rec.EtcdMembers, OldNode: rec.OldNode, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
@@ -104,14 +104,14 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 func nextGeneration(old Guest, now time.Time) Guest {
 	next := Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
-		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Holder: old.Holder, RollbackDiskVM: old.RollbackDiskVM, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems,
+		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems,
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
 		EarlierDisks: old.EarlierDisks,
 	}
 	if old.Disk.UUID != "" {
-		next.EarlierDisks = map[int32]DiskOf{old.Generation: old.Disk}
+		next.EarlierDisks = map[int32]DiskOrigin{old.Generation: old.Disk}
 		maps.Copy(next.EarlierDisks, old.EarlierDisks)
 	}
 	if old.ReadyAt.IsZero() && old.Generation > 1 {

@@ -15,7 +15,7 @@ import (
 const keepAttempts = 20
 
 // RecordRepairAttempt records a repair that reached the VM, whether or not it succeeded. It returns nil for any other step.
-func Attempted(s *homelabv1.Step, now time.Time) []Write {
+func RecordRepairAttempt(s *homelabv1.Step, now time.Time) []Write {
 	if action.Of(s.GetAction()).Repair == "" {
 		return nil
 	}
@@ -26,7 +26,7 @@ func Attempted(s *homelabv1.Step, now time.Time) []Write {
 }
 
 // MarkCordoned records that a drain has cordoned the guest's Node. For managed, see Guest.CordonManaged.
-func Drained(guest string, managed bool) Write {
+func MarkCordoned(guest string, managed bool) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Cordoned = true
 		rec.CordonManaged = managed
@@ -34,7 +34,7 @@ func Drained(guest string, managed bool) Write {
 }
 
 // MarkUncordoned records that our cordon of the guest's Node has ended.
-func Uncordoned(guest string) Write {
+func MarkUncordoned(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Cordoned = false
 		rec.CordonManaged = false
@@ -42,7 +42,7 @@ func Uncordoned(guest string) Write {
 }
 
 // ClearFailures records that earlier failures of a guest no longer count.
-func Resumed(guest string) Write {
+func ClearFailures(guest string) Write {
 	return Write{Guest: guest, Change: func(rec *Guest) error {
 		if rec.UUID == "" {
 			return errdefs.Errorf(errdefs.ErrNotFound, "guest %s was never created, so there is nothing to retry; %v", guest, remediation.Guests.See())
@@ -54,28 +54,28 @@ func Resumed(guest string) Write {
 }
 
 // MarkRestored marks a record as restored from a backup. Its VM may have booted since.
-func Restored(guest string) Write {
+func MarkRestored(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Stale = true
-		rec.Made = rec.Made && !rec.Fresh()
+		rec.TrackedSinceCreation = rec.TrackedSinceCreation && !rec.IsBeforeFirstBoot()
 	})
 }
 
 // MarkClusterDiscarded records that a node's cluster was discarded, and that the node may still have that cluster's k3s.
-func MarkClusterAbandoned(rec *Guest) error {
+func MarkClusterDiscarded(rec *Guest) error {
 	rec.Joined = false
-	rec.GivenUp = true
+	rec.ClusterDiscarded = true
 	return nil
 }
 
 // MarkHealthy records that the guest was seen healthy, which ends its repairs and pending operations. It reports whether
 // the record has changed.
-func (r *Guest) Healthy(now time.Time) bool {
+func (r *Guest) MarkHealthy(now time.Time) bool {
 	if !r.ReadyAt.IsZero() && len(r.Attempts) == 0 && !r.Lifecycle().Stop.IsRecorded() && !r.Recreating && r.StartFailure == "" {
 		return false
 	}
 	r.Attempts = nil
-	r.Resting = false
+	r.StoppedByHomelab = false
 	r.StartFailure = ""
 	r.Recreating = false
 	if r.ReadyAt.IsZero() {

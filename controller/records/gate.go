@@ -55,7 +55,7 @@ func (r *Run) hasLaterStep(s *homelabv1.Step, a homelabv1.Action) bool {
 
 // RecordStepFailure records why a start or verify commands have failed. It keeps the first line, which has no command and no
 // output of the guest. It returns nil for any other step.
-func Failed(s *homelabv1.Step, why string) []Write {
+func RecordStepFailure(s *homelabv1.Step, why string) []Write {
 	why = human.FirstLine(why)
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_VERIFY:
@@ -74,11 +74,11 @@ func Failed(s *homelabv1.Step, why string) []Write {
 
 // AwaitsVerify reports whether the guest's own verify commands are pending. Those of a standby never are.
 func (r Guest) AwaitsVerify(g *spec.Guest) bool {
-	return r.Unverified && len(g.Verify) > 0 && !g.Standby()
+	return r.Unverified && len(g.Verify) > 0 && !g.IsStandby()
 }
 
 // HasFailedVerify reports whether the guest's verify commands are pending because they have failed.
-func (r Guest) FailedVerify(g *spec.Guest) bool { return r.VerifyFailure != "" && r.AwaitsVerify(g) }
+func (r Guest) HasFailedVerify(g *spec.Guest) bool { return r.VerifyFailure != "" && r.AwaitsVerify(g) }
 
 // AwaitsClusterVerify reports whether the commands of k3s.verify are due for the guest.
 func (r Guest) AwaitsClusterVerify(sp *spec.Spec, g *spec.Guest) bool {
@@ -86,13 +86,13 @@ func (r Guest) AwaitsClusterVerify(sp *spec.Spec, g *spec.Guest) bool {
 	return due && g.IsK3sNode() && sp.K3s != nil && len(sp.K3s.Verify) > 0
 }
 
-// GateFailure says why commands that the Spec still has for the guest have failed, or returns "".
-func (r Guest) GateFailure(sp *spec.Spec, g *spec.Guest) string {
+// HealthCheckFailure says why commands that the Spec still has for the guest have failed, or returns "".
+func (r Guest) HealthCheckFailure(sp *spec.Spec, g *spec.Guest) string {
 	switch {
-	case r.FailedVerify(g):
-		return verifytext.Reason(r.VerifyFailure)
+	case r.HasFailedVerify(g):
+		return verifytext.RedactReason(r.VerifyFailure)
 	case r.ClusterVerifyFailure != "" && r.AwaitsClusterVerify(sp, g):
-		return verifytext.Reason(r.ClusterVerifyFailure)
+		return verifytext.RedactReason(r.ClusterVerifyFailure)
 	}
 	return ""
 }

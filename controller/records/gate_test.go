@@ -7,9 +7,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-func TestInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
+func TestInterruptionRecordsPendingHealthChecks(t *testing.T) {
 	const stop, verify, verifyCluster = homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_VERIFY_CLUSTER
-	sp := &spec.Spec{Guests: map[string]*spec.Guest{"w-1": {Name: "w-1", Verify: []string{"true"}, K3s: &spec.Member{Role: spec.RoleAgent}}}}
+	sp := &spec.Spec{Guests: map[string]*spec.Guest{"w-1": {Name: "w-1", Verify: []string{"true"}, K3s: &spec.K3sNode{Role: spec.RoleAgent}}}}
 	for _, c := range []struct {
 		name            string
 		actions         []homelabv1.Action
@@ -28,7 +28,7 @@ func TestInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 		rec := Guest{Name: "w-1", ReadyAt: noon, Joined: c.joined}
 		run := NewRun("lab", sp, Purpose{Reboots: c.reboots}, steps, nil)
 
-		writes, err := run.Begin(run.StepOf("w-1", stop), func(string) (Guest, bool) { return rec, true }, StepInput{})
+		writes, err := run.RecordStepStart(run.StepOf("w-1", stop), func(string) (Guest, bool) { return rec, true }, StepInput{})
 		for _, w := range writes {
 			if err == nil {
 				err = w.Change(&rec)
@@ -49,7 +49,7 @@ func TestInterruptionNotesTheChecksThatFollowIt(t *testing.T) {
 
 func TestFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
 	commands := []string{"true"}
-	member := &spec.Member{Role: spec.RoleAgent}
+	node := &spec.K3sNode{Role: spec.RoleAgent}
 	sp := &spec.Spec{K3s: &spec.K3s{Verify: commands}}
 	rec := Guest{Unverified: true, VerifyFailure: "guests.a.verify[0]: exit 1", ClusterVerifyFailure: "k3s.verify[0]: exit 1"}
 
@@ -58,13 +58,13 @@ func TestFailureCountsOnlyWhileItsCommandsCanRun(t *testing.T) {
 		guest spec.Guest
 		want  string
 	}{
-		{"with its own commands", spec.Guest{Verify: commands, K3s: member}, "guests.a.verify[0]: exit 1"},
-		{"without them", spec.Guest{K3s: member}, "k3s.verify[0]: exit 1"},
+		{"with its own commands", spec.Guest{Verify: commands, K3s: node}, "guests.a.verify[0]: exit 1"},
+		{"without them", spec.Guest{K3s: node}, "k3s.verify[0]: exit 1"},
 		{"outside the cluster", spec.Guest{}, ""},
-		{"a standby", spec.Guest{Verify: commands, K3s: member, State: spec.StateStopped}, ""},
+		{"a standby", spec.Guest{Verify: commands, K3s: node, State: spec.StateStopped}, ""},
 	} {
-		if got := rec.GateFailure(sp, &c.guest); got != c.want {
-			t.Errorf("%s: GateFailure = %q, want %q", c.name, got, c.want)
+		if got := rec.HealthCheckFailure(sp, &c.guest); got != c.want {
+			t.Errorf("%s: HealthCheckFailure = %q, want %q", c.name, got, c.want)
 		}
 	}
 }

@@ -60,13 +60,13 @@ type Guest struct {
 	// SQLite is true if the server kept the cluster's data in SQLite when it was last seen.
 	SQLite bool `json:"sqlite,omitempty"`
 	// ClusterDiscarded is true if the guest was a node when its cluster was discarded, and may still have that cluster's k3s.
-	GivenUp bool `json:"givenUp,omitempty"`
+	ClusterDiscarded bool `json:"givenUp,omitempty"`
 	// OlderCopy is true from the adoption of a node's older copy until that is in the cluster, or its k3s is removed.
 	OlderCopy bool `json:"olderCopy,omitempty"`
-	// Made is true if the record was written before the VM was created and kept current since. Only then does an
+	// TrackedSinceCreation is true if the record was written before the VM was created and kept current since. Only then does an
 	// empty MachineID prove that the guest never booted, and a false Joined that no join finished. A record that
 	// was recovered from the VM's mark proves neither.
-	Made bool `json:"made,omitempty"`
+	TrackedSinceCreation bool `json:"made,omitempty"`
 	// Stale is true if the record, and the stored Spec, may be older than the VM: it comes from a backup or from the VM's
 	// mark. It ends when the VM is seen to be as the stored Spec says.
 	Stale bool `json:"stale,omitempty"`
@@ -89,8 +89,8 @@ type Guest struct {
 	// was recreated, so that manual settings from Proxmox survive. Both are nil if unknown.
 	Applied *homelabv1.Hardware `json:"applied,omitempty"`
 	Found   *homelabv1.Hardware `json:"found,omitempty"`
-	// Inside holds the in-guest settings (change.GuestSettings) applied at creation or later; nil if unknown.
-	Inside map[string]string `json:"inside,omitempty"`
+	// GuestSettings holds the in-guest settings (change.GuestSettings) applied at creation or later; nil if unknown.
+	GuestSettings map[string]string `json:"inside,omitempty"`
 	// Packages is the cloudInit of its creation, with the packages that apply has installed since; nil if unknown.
 	Packages *cloudinit.Packages `json:"packages,omitempty"`
 	// AtAdoption holds the digests of the Spec's settings (change.Digests) when the VM was adopted; nil if unknown.
@@ -100,19 +100,19 @@ type Guest struct {
 	// Mounts are the folders at which its system disk was set up to mount data disks, by slot. They count only while the
 	// guest cannot be asked.
 	Mounts map[string]string `json:"mounts,omitempty"`
-	// Holder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
+	// Placeholder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
 	// are seen back on the guest's VM.
-	Holder Holder `json:"holder,omitzero"`
+	Placeholder PlaceholderVM `json:"holder,omitzero"`
 	// RollbackDiskVM is the VM that was last assigned to retain the system disk. It is recorded before the move.
 	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
-	// KeptHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
-	KeptHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
-	// KeptSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
-	KeptSystems map[int32]System `json:"keptSystems,omitempty"`
+	// RetainedHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
+	RetainedHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
+	// RetainedSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
+	RetainedSystems map[int32]System `json:"keptSystems,omitempty"`
 	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.
-	Disk DiskOf `json:"disk,omitzero"`
+	Disk DiskOrigin `json:"disk,omitzero"`
 	// EarlierDisks has the last Disk of each earlier generation that had one. A backup of that generation contains this disk.
-	EarlierDisks map[int32]DiskOf `json:"earlierDisks,omitempty"`
+	EarlierDisks map[int32]DiskOrigin `json:"earlierDisks,omitempty"`
 	// Began is when the creation of this generation started, and ReadyAt is when it was first healthy. Each is
 	// zero if it is unknown or has not happened yet.
 	Began   time.Time `json:"began,omitzero"`
@@ -121,12 +121,12 @@ type Guest struct {
 	Failures int `json:"failures,omitempty"`
 	// Attempts are the repairs tried since the guest was last seen healthy, oldest first.
 	Attempts []Attempt `json:"attempts,omitempty"`
-	// Resting is true if the guest was stopped by homelab or as a standby, and was not seen running since.
-	Resting bool `json:"resting,omitempty"`
+	// StoppedByHomelab is true if the guest was stopped by homelab or as a standby, and was not seen running since.
+	StoppedByHomelab bool `json:"resting,omitempty"`
 	// Restarting is true if the stop was part of a restart. It is valid only with StoppedByHomelab.
 	Restarting bool `json:"restarting,omitempty"`
 	// InterimStop is true if the stop only prepared a host's reboot or a deletion. It is valid only with StoppedByHomelab.
-	Interim bool `json:"interim,omitempty"`
+	InterimStop bool `json:"interim,omitempty"`
 	// StartFailure is why the last start has failed, in one line.
 	StartFailure string `json:"startFailure,omitempty"`
 	// Recreating is true from the start of a recreation until the guest is healthy.
@@ -181,12 +181,12 @@ func (r Guest) AsCreated(g *spec.Guest) *spec.Guest {
 		if i < len(r.MACs) && r.MACs[i] != "" {
 			c.NICs[i].MAC = r.MACs[i]
 		}
-		c.NICs[i].Address = change.AddressBefore(r.Inside, r.Addresses, i, g.NICs[i].Address)
+		c.NICs[i].Address = change.AddressBefore(r.GuestSettings, r.Addresses, i, g.NICs[i].Address)
 	}
 
-	stillMember := r.Lifecycle().InCluster() && r.Role != "" // removing the key k3s does not remove the node from the cluster
-	if r.Generation > 0 && (g.K3s != nil || stillMember) {
-		m := spec.Member{}
+	stillNode := r.Lifecycle().InCluster() && r.Role != "" // removing the key k3s does not remove the node from the cluster
+	if r.Generation > 0 && (g.K3s != nil || stillNode) {
+		m := spec.K3sNode{}
 		if g.K3s != nil {
 			m = *g.K3s
 		}
@@ -211,8 +211,8 @@ func (r *Guest) setNodeName(name string, before Guest) {
 	}
 }
 
-// maxRememberedMembers is how many names EtcdMembers keeps.
-const maxRememberedMembers = 16
+// maxEtcdMemberNames is how many names EtcdMembers keeps.
+const maxEtcdMemberNames = 16
 
 // SetEtcdMember records the present name of the server's etcd member, and reports whether it is a new one.
 func (r *Guest) SetEtcdMember(name string) bool {
@@ -221,12 +221,12 @@ func (r *Guest) SetEtcdMember(name string) bool {
 		return false
 	}
 	earlier := slices.DeleteFunc(slices.Clone(r.EtcdMembers), func(old string) bool { return old == name })
-	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-maxRememberedMembers):], name)
+	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-maxEtcdMemberNames):], name)
 	return true
 }
 
-// Mounted records the changes of a mount step.
-func (r *Guest) Mounted(changes []*homelabv1.Change) {
+// RecordMounts records the changes of a mount step.
+func (r *Guest) RecordMounts(changes []*homelabv1.Change) {
 	all := map[string]string{} // other steps read the cached record
 	maps.Copy(all, r.Mounts)
 	for _, c := range changes {
@@ -239,22 +239,24 @@ func (r *Guest) Mounted(changes []*homelabv1.Change) {
 	r.Mounts = all
 }
 
-// Fresh reports whether the record proves that the system disk has not finished its first boot.
-func (r Guest) Fresh() bool { return r.Made && r.MachineID == "" && !r.Lifecycle().InCluster() }
+// IsBeforeFirstBoot reports whether the record proves that the system disk has not finished its first boot.
+func (r Guest) IsBeforeFirstBoot() bool {
+	return r.TrackedSinceCreation && r.MachineID == "" && !r.Lifecycle().InCluster()
+}
 
-// Renamed returns the record under another name.
-func (r Guest) Renamed(name string) Guest {
+// WithName returns the record under another name.
+func (r Guest) WithName(name string) Guest {
 	r.Name = name
-	if k, ok := mark.KeptOf(r.RollbackDiskVM.Name); ok {
+	if k, ok := mark.ParseRetainedDisk(r.RollbackDiskVM.Name); ok {
 		k.Guest = name
 		r.RollbackDiskVM.Name = k.Name()
 	}
 	return r
 }
 
-// Unused reports whether an interface was added after the guest's creation, and has not come up yet.
-func (r Guest) Unused(nic int) bool {
-	return r.Inside[change.AddressOf(0)] != "" && !change.HasAddress(r.Inside, nic)
+// IsNICUnused reports whether an interface was added after the guest's creation, and has not come up yet.
+func (r Guest) IsNICUnused(nic int) bool {
+	return r.GuestSettings[change.AddressSetting(0)] != "" && !change.HasAddress(r.GuestSettings, nic)
 }
 
 // Disk is a disk that outlives its guest.
@@ -280,19 +282,19 @@ type System struct {
 }
 
 // retainSystem records what is needed to reach the present system disk again, which has the given generation.
-func (r *Guest) keepSystem(generation int32, disk *homelabv1.KeptDisk, now time.Time) {
+func (r *Guest) retainSystem(generation int32, disk *homelabv1.KeptDisk, now time.Time) {
 	// Other steps read the cached record.
 	keys := map[int32][]string{}
 	systems := map[int32]System{}
-	maps.Copy(keys, r.KeptHostKeys)
-	maps.Copy(systems, r.KeptSystems)
+	maps.Copy(keys, r.RetainedHostKeys)
+	maps.Copy(systems, r.RetainedSystems)
 	keys[generation] = r.HostKeys
 	systems[generation] = System{
-		NodeName: r.NodeName, User: r.User, Image: r.Inside["image"], Mounts: r.knownMounts(), RollbackDiskVM: r.RollbackDiskVM.UUID,
+		NodeName: r.NodeName, User: r.User, Image: r.GuestSettings["image"], Mounts: r.knownMounts(), RollbackDiskVM: r.RollbackDiskVM.UUID,
 		Claims: disk.GetClaims(), Listed: disk.GetListed().AsTime(), Retained: now,
 	}
-	r.KeptHostKeys = keys
-	r.KeptSystems = systems
+	r.RetainedHostKeys = keys
+	r.RetainedSystems = systems
 }
 
 // knownMounts returns the mounts of the present system disk, or nil if the record does not prove them.
@@ -302,7 +304,7 @@ func (r *Guest) knownMounts() map[string]string {
 		return nil
 	case len(r.Mounts) > 0:
 		return r.Mounts
-	case r.Made:
+	case r.TrackedSinceCreation:
 		return map[string]string{}
 	}
 	return nil
@@ -310,34 +312,34 @@ func (r *Guest) knownMounts() map[string]string {
 
 // forgetSystem undoes retainSystem, for a disk that is gone.
 func (r *Guest) forgetSystem(generation int32) {
-	r.KeptHostKeys = maps.Clone(r.KeptHostKeys)
-	r.KeptSystems = maps.Clone(r.KeptSystems)
-	delete(r.KeptHostKeys, generation)
-	delete(r.KeptSystems, generation)
+	r.RetainedHostKeys = maps.Clone(r.RetainedHostKeys)
+	r.RetainedSystems = maps.Clone(r.RetainedSystems)
+	delete(r.RetainedHostKeys, generation)
+	delete(r.RetainedSystems, generation)
 }
 
 // restoreSystem gives the guest the keys, names and mounts of the retained system disk that it gets back.
 func (r *Guest) restoreSystem(from RollbackDiskVM) {
-	r.HostKeys = r.KeptHostKeys[from.Generation]
-	kept := r.KeptSystems[from.Generation]
+	r.HostKeys = r.RetainedHostKeys[from.Generation]
+	retained := r.RetainedSystems[from.Generation]
 	r.Mounts = nil
-	if kept.RollbackDiskVM == from.UUID {
-		r.Mounts = kept.Mounts
+	if retained.RollbackDiskVM == from.UUID {
+		r.Mounts = retained.Mounts
 	}
 
-	if kept.NodeName == "" || kept.User == "" {
+	if retained.NodeName == "" || retained.User == "" {
 		return
 	}
-	if r.NodeName != kept.NodeName {
-		r.setNodeName(kept.NodeName, *r)
+	if r.NodeName != retained.NodeName {
+		r.setNodeName(retained.NodeName, *r)
 	}
-	r.User = kept.User
+	r.User = retained.User
 
-	r.Inside = maps.Clone(r.Inside)
-	if r.Inside != nil {
-		r.Inside["k3s.name"] = kept.NodeName
-		r.Inside["user"] = kept.User
-		r.Inside["image"] = cmp.Or(kept.Image, r.Inside["image"])
+	r.GuestSettings = maps.Clone(r.GuestSettings)
+	if r.GuestSettings != nil {
+		r.GuestSettings["k3s.name"] = retained.NodeName
+		r.GuestSettings["user"] = retained.User
+		r.GuestSettings["image"] = cmp.Or(retained.Image, r.GuestSettings["image"])
 	}
 }
 
@@ -347,9 +349,9 @@ type LastSettings struct {
 	Drain time.Duration `json:"drain"`
 }
 
-// Holder is a placeholder VM that temporarily owns a guest's data disks. Its mark carries the name from
-// assess.HolderName.
-type Holder struct {
+// PlaceholderVM is a placeholder VM that temporarily owns a guest's data disks. Its mark carries the name from
+// assess.PlaceholderName.
+type PlaceholderVM struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
@@ -369,19 +371,19 @@ type RollbackDiskVM struct {
 	ByUndo bool `json:"byUndo,omitempty"`
 }
 
-// DiskOf is the VM that a system disk was made for.
-type DiskOf struct {
+// DiskOrigin is the VM that a system disk was made for.
+type DiskOrigin struct {
 	UUID       string `json:"uuid"`
 	Generation int32  `json:"generation"`
 }
 
 // SystemDiskOf returns the VM that the guest's system disk was created for: the VM with the given uuid and
 // generation or, after an undo, an earlier VM.
-func (r Guest) SystemDiskOf(uuid string, generation int32) DiskOf {
+func (r Guest) SystemDiskOf(uuid string, generation int32) DiskOrigin {
 	if r.Disk.UUID != "" && r.UUID == uuid && r.Generation == generation {
 		return r.Disk
 	}
-	return DiskOf{UUID: uuid, Generation: generation}
+	return DiskOrigin{UUID: uuid, Generation: generation}
 }
 
 // HasAdoptedDisk reports whether an undo or a restore has brought back the system disk with which the guest was adopted.

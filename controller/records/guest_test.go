@@ -21,13 +21,13 @@ func TestRetainedDiskRestoresOnlyProvenMounts(t *testing.T) {
 		want   map[string]string
 	}{
 		"some":             {Guest{Mounts: mounts}, "k", mounts},
-		"none":             {Guest{Made: true}, "k", map[string]string{}},
+		"none":             {Guest{TrackedSinceCreation: true}, "k", map[string]string{}},
 		"never seen":       {Guest{}, "k", nil},
 		"from a backup":    {Guest{Mounts: mounts, Stale: true}, "k", nil},
 		"kept again since": {Guest{Mounts: mounts}, "other", nil},
 	} {
 		c.rec.RollbackDiskVM.UUID = "k"
-		c.rec.keepSystem(1, nil, time.Time{})
+		c.rec.retainSystem(1, nil, time.Time{})
 
 		text, err := json.Marshal(c.rec)
 		if err != nil {
@@ -46,10 +46,10 @@ func TestRetainedDiskRestoresOnlyProvenMounts(t *testing.T) {
 }
 
 func TestOlderCopyHasTheDiskThatItsGenerationEndedWith(t *testing.T) {
-	undone := Guest{Name: "web", UUID: "u", Generation: 2, Disk: DiskOf{UUID: "u", Generation: 1}}
+	undone := Guest{Name: "web", UUID: "u", Generation: 2, Disk: DiskOrigin{UUID: "u", Generation: 1}}
 	vm := &homelabv1.VirtualMachine{Vmid: 201, Uuid: "u", Mark: "hl1:lab:web:2:" + strings.Repeat("0", 32)}
 	run := NewRun("lab", &spec.Spec{}, Purpose{}, nil, map[string]*homelabv1.Observation{"pve1": {Vms: []*homelabv1.VirtualMachine{vm}}})
 
 	step := &homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, TakesBack: true, Guest: "web", Host: "pve1", Vmid: 201, Uuid: "u", Generation: 3}
-	expect.Equal(t, "disk", run.Adopted(step, nextGeneration(undone, time.Time{})).Disk, undone.Disk)
+	expect.Equal(t, "disk", run.AdoptionRecord(step, nextGeneration(undone, time.Time{})).Disk, undone.Disk)
 }

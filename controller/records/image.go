@@ -55,9 +55,9 @@ func BuildIn(i *spec.Image, url string) string {
 	return ""
 }
 
-// Address returns an image's URL for records and messages. It omits user, password, fragment and the query,
+// RedactURL returns an image's URL for records and messages. It omits user, password, fragment and the query,
 // which may hold a signature.
-func Address(url string) string {
+func RedactURL(url string) string {
 	url, _, _ = strings.Cut(url, "#")
 	url, _, _ = strings.Cut(url, "?")
 	return withoutUser(url)

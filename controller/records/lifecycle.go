@@ -11,7 +11,7 @@ type Lifecycle struct {
 }
 
 // InCluster reports whether the guest has joined the cluster, and has not left it since.
-func (l Lifecycle) InCluster() bool { return l.Membership == Member }
+func (l Lifecycle) InCluster() bool { return l.Membership == Joined }
 
 // VMState says whether a guest has a VM, as far as its record knows.
 type VMState int
@@ -41,9 +41,9 @@ type Membership int
 
 // The memberships.
 const (
-	NotMember Membership = iota
-	Member
-	RemovedMember // by a person
+	NotJoined Membership = iota
+	Joined
+	RemovedFromCluster // by a person
 )
 
 // Lifecycle returns the guest's state. It ignores the flags that outlast their meaning: Restarting after a start, and Removed once
@@ -57,22 +57,22 @@ func (r Guest) Lifecycle() (l Lifecycle) {
 	}
 
 	switch {
-	case r.Resting && r.Restarting:
+	case r.StoppedByHomelab && r.Restarting:
 		l.Stop = StoppedForRestart
-	case r.Resting:
+	case r.StoppedByHomelab:
 		l.Stop = KeptOff
 	}
 
 	switch {
 	case r.Joined:
-		l.Membership = Member
+		l.Membership = Joined
 	case r.Removed:
-		l.Membership = RemovedMember
+		l.Membership = RemovedFromCluster
 	}
 	return l
 }
 
-// RestsOnPurpose reports whether a person has asked through homelab that the guest stays off, and not asked for a start since.
-func (r Guest) RestsOnPurpose() bool {
-	return r.Lifecycle().Stop == KeptOff && !r.Interim && r.StartFailure == ""
+// IsStoppedOnRequest reports whether a person has asked through homelab that the guest stays off, and not asked for a start since.
+func (r Guest) IsStoppedOnRequest() bool {
+	return r.Lifecycle().Stop == KeptOff && !r.InterimStop && r.StartFailure == ""
 }

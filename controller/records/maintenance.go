@@ -72,13 +72,13 @@ type Maintenance struct {
 	// DueBy is when the machine must be back. BootID is the boot of a host that must have ended by then.
 	DueBy  time.Time `json:"dueBy,omitzero"`
 	BootID string    `json:"bootId,omitempty"`
-	// Turn names the last update of a host that got as far as its reboot, by the boot in which it was planned.
-	Turn string `json:"turn,omitempty"`
+	// HostUpdateID names the last update of a host that got as far as its reboot, by the boot in which it was planned.
+	HostUpdateID string `json:"turn,omitempty"`
 	// Awaited must run again before another host reboots.
-	Awaited []Awaited `json:"awaited,omitempty"`
+	Awaited []AwaitedVM `json:"awaited,omitempty"`
 
-	// LeftOut says why the last update skipped the guest. MissedWindows counts the windows that skipped it since it was up to date.
-	LeftOut       string `json:"leftOut,omitempty"`
+	// SkipReason says why the last update skipped the guest. MissedWindows counts the windows that skipped it since it was up to date.
+	SkipReason    string `json:"leftOut,omitempty"`
 	MissedWindows int32  `json:"missedWindows,omitempty"`
 	// Deferrals counts the windows in a row that have deferred the guest's restart for the sake of a workload.
 	Deferrals int32 `json:"deferrals,omitempty"`
@@ -90,18 +90,18 @@ type Maintenance struct {
 func (r Guest) SystemGeneration() int32 { return cmp.Or(r.Disk.Generation, r.Generation) }
 
 // BlockedVersions returns the package versions that no other machine may install now.
-func (m Maintenance) Held() PackageSet {
+func (m Maintenance) BlockedVersions() PackageSet {
 	if m.Down || m.State == Rebooting {
-		return m.Suspect.And(m.Trial)
+		return m.Suspect.Merge(m.Trial)
 	}
 	return m.Suspect
 }
 
 // IsUnfinished reports whether an update or a reboot has begun, and was not seen to succeed.
-func (m Maintenance) Open() bool { return m.State != "" && m.State != UpdateDone }
+func (m Maintenance) IsUnfinished() bool { return m.State != "" && m.State != UpdateDone }
 
-// Overdue reports whether the machine should be back by now.
-func (m Maintenance) Overdue(now time.Time) bool { return !m.DueBy.IsZero() && now.After(m.DueBy) }
+// IsOverdue reports whether the machine should be back by now.
+func (m Maintenance) IsOverdue(now time.Time) bool { return !m.DueBy.IsZero() && now.After(m.DueBy) }
 
 func (m *Maintenance) enterState(state MaintenanceState) {
 	m.State = state
@@ -112,14 +112,14 @@ func (m *Maintenance) enterState(state MaintenanceState) {
 
 // BeginInstall records that an installation is about to be sent.
 func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packages) {
-	m.Suspect = m.Held()
+	m.Suspect = m.BlockedVersions()
 	if system != m.System {
 		m.Trial = PackageSet{}
 	}
 	m.enterState(Installing)
 	m.Run = run
 	m.System = system
-	m.Trial = m.Trial.And(AtNextBoot(pk)).And(Pending(pk))
+	m.Trial = m.Trial.Merge(KernelAtNextBoot(pk)).Merge(PendingPackages(pk))
 	m.Complete = false
 	m.Booted = false
 }
@@ -128,7 +128,7 @@ func (m *Maintenance) BeginInstall(run int64, system int32, pk *homelabv1.Packag
 func (m *Maintenance) EndInstall() {
 	m.enterState(Installed)
 	m.Complete = true
-	m.CatchUp(m.System)
+	m.MarkUpToDate(m.System)
 }
 
 // BeginStart records that a guest is about to start. That matters only if an update waits for this boot.
@@ -147,12 +147,12 @@ func (m *Maintenance) ExpectBack(bootID string, dueBy time.Time) {
 }
 
 // BeginReboot records that a host's reboot is about to be sent.
-func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
+func (m *Maintenance) BeginReboot(run int64, hostUpdateID string, boots PackageSet) {
 	m.enterState(Rebooting)
 	m.Booted = true
 	m.Run = run
-	m.Turn = turn
-	m.Trial = boots.And(m.Trial)
+	m.HostUpdateID = hostUpdateID
+	m.Trial = boots.Merge(m.Trial)
 	m.Complete = true
 }
 
@@ -160,37 +160,37 @@ func (m *Maintenance) BeginReboot(run int64, turn string, boots PackageSet) {
 func (m *Maintenance) CancelReboot() {
 	if m.State == Rebooting {
 		m.enterState(Installed)
-		m.Turn = ""
+		m.HostUpdateID = ""
 		m.Booted = false
 	}
 }
 
-// Fail records a failure that says nothing against the packages, such as a full disk.
-func (m *Maintenance) Fail(why string) {
+// MarkFailed records a failure that says nothing against the packages, such as a full disk.
+func (m *Maintenance) MarkFailed(why string) {
 	m.State = UpdateFailed
 	m.Failure = human.FirstLine(why)
 }
 
 // MarkMissed records that a run could not begin an installation that a person had confirmed.
 func (m *Maintenance) MarkMissed(run int64, system int32, why string) {
-	if m.Open() {
+	if m.IsUnfinished() {
 		return // an interrupted attempt has begun it
 	}
 	m.BeginInstall(run, system, nil)
-	m.Fail(why)
+	m.MarkFailed(why)
 }
 
 // MarkDown records that a system does not work after its update. The first reason stays.
 func (m *Maintenance) MarkDown(system int32, why string) {
-	if m.Open() && !m.Down && system == m.System {
-		m.Fail(why)
+	if m.IsUnfinished() && !m.Down && system == m.System {
+		m.MarkFailed(why)
 		m.Down = true
 	}
 }
 
 // UnblockVersions lets other machines install the blocked package versions, at a user's request.
-func (m *Maintenance) Release() {
-	if m.Held().IsZero() {
+func (m *Maintenance) UnblockVersions() {
+	if m.BlockedVersions().IsZero() {
 		return
 	}
 	m.Trial = PackageSet{}
@@ -198,20 +198,20 @@ func (m *Maintenance) Release() {
 }
 
 // SetSkipReason records why an update skips the guest. An empty reason means that the guest is not skipped.
-func (m *Maintenance) LeaveOut(why string) { m.LeftOut = human.FirstLine(why) }
+func (m *Maintenance) SetSkipReason(why string) { m.SkipReason = human.FirstLine(why) }
 
-// MissWindow records that a window has passed without the guest's update.
-func (m *Maintenance) MissWindow(why string) {
-	m.LeaveOut(why)
+// RecordMissedWindow records that a window has passed without the guest's update.
+func (m *Maintenance) RecordMissedWindow(why string) {
+	m.SetSkipReason(why)
 	m.MissedWindows++
 }
 
 // maxDeferrals keeps a replica that stays down, or a Job that always runs, from preventing a restart forever.
-const mostDeferrals = 2
+const maxDeferrals = 2
 
 // DeferRestart reports whether a restart is deferred, and counts that. wanted is whether there is a reason to defer it.
 func (m *Maintenance) DeferRestart(wanted bool) bool {
-	if !wanted || m.Deferrals >= mostDeferrals {
+	if !wanted || m.Deferrals >= maxDeferrals {
 		m.Deferrals = 0
 		return false
 	}
@@ -220,11 +220,11 @@ func (m *Maintenance) DeferRestart(wanted bool) bool {
 }
 
 // MarkUpToDate records that a system has all updates. A new system then shows whether those updates work.
-func (m *Maintenance) CatchUp(system int32) {
-	if m.Watched() {
+func (m *Maintenance) MarkUpToDate(system int32) {
+	if m.IsWatched() {
 		m.System = system
 	}
-	m.LeftOut = ""
+	m.SkipReason = ""
 	m.MissedWindows = 0
 }
 

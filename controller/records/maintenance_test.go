@@ -21,7 +21,7 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 
 	var (
 		installed event = (*Maintenance).EndInstall
-		released  event = (*Maintenance).Release
+		released  event = (*Maintenance).UnblockVersions
 		starts    event = func(m *Maintenance) { m.BeginStart(0, now) }
 
 		hangs     = sees(MachineObservation{Fault: "it hangs"})
@@ -71,15 +71,15 @@ func TestOnlyTheWantedStateEndsAnUpdate(t *testing.T) {
 		if m.State != c.state {
 			t.Errorf("%s: State = %q, want %q", name, m.State, c.state)
 		}
-		if m.Held().IsZero() == c.blocks {
-			t.Errorf("%s: Held() = %v, want blocked versions: %t", name, m.Held(), c.blocks)
+		if m.BlockedVersions().IsZero() == c.blocks {
+			t.Errorf("%s: Held() = %v, want blocked versions: %t", name, m.BlockedVersions(), c.blocks)
 		}
 	}
 }
 
 func TestUnknownVersionCountsAsTheSame(t *testing.T) {
 	blocked := PackageSet{Versions: []string{"a=1", "b=1", "c=1", "d"}}
-	got := PackageSet{Versions: []string{"a=1", "b=2", "c", "d=2", "e"}}.Shared(blocked)
+	got := PackageSet{Versions: []string{"a=1", "b=2", "c", "d=2", "e"}}.Intersect(blocked)
 	if want := []string{"a=1", "c", "d=2"}; !slices.Equal(got.Versions, want) {
 		t.Errorf("Shared = %v, want %v", got.Versions, want)
 	}

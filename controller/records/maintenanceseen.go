@@ -24,26 +24,28 @@ type MachineObservation struct {
 	Drained bool
 }
 
-// Watched reports whether an observation can change the record.
-func (m Maintenance) Watched() bool { return m.Open() || !m.Suspect.IsZero() || !m.DueBy.IsZero() }
+// IsWatched reports whether an observation can change the record.
+func (m Maintenance) IsWatched() bool {
+	return m.IsUnfinished() || !m.Suspect.IsZero() || !m.DueBy.IsZero()
+}
 
 // Observe returns the record after an observation.
 func (m Maintenance) Observe(s MachineObservation, now time.Time) Maintenance {
 	sameBoot := m.BootID != "" && s.BootID == m.BootID
 	switch {
-	case !m.Watched():
+	case !m.IsWatched():
 	case s.System != m.System:
-		m.seeOtherSystem()
+		m.observeRecreatedGuest()
 	case sameBoot && s.Drained && m.State == Rebooting:
 		// The host answers until it goes down.
 	case s.Works:
 		if !sameBoot || !s.Drained {
 			m.ExpectBack("", time.Time{})
 		}
-		m.seeWorking(s.Packages)
+		m.observeWorkingMachine(s.Packages)
 	case s.Fault != "" && m.mayHaveCaused(s):
 		m.MarkDown(s.System, s.Fault)
-	case m.BootID != "" && m.Overdue(now):
+	case m.BootID != "" && m.IsOverdue(now):
 		m.MarkDown(s.System, "the machine did not come back before the timeout")
 	}
 	return m
@@ -61,20 +63,20 @@ func (m Maintenance) mayHaveCaused(s MachineObservation) bool {
 	return true
 }
 
-// seeOtherSystem handles a guest that was recreated. Its new system proves nothing about the update.
-func (m *Maintenance) seeOtherSystem() {
-	m.Suspect = m.Held()
+// observeRecreatedGuest handles a guest that was recreated. Its new system proves nothing about the update.
+func (m *Maintenance) observeRecreatedGuest() {
+	m.Suspect = m.BlockedVersions()
 	m.Trial = PackageSet{}
 	m.DueBy = time.Time{}
 	if m.Suspect.IsZero() {
 		m.enterState("")
 		return
 	}
-	m.Fail(cmp.Or(m.Failure, "the guest was recreated before the update was verified"))
+	m.MarkFailed(cmp.Or(m.Failure, "the guest was recreated before the update was verified"))
 }
 
-// seeWorking compares the packages of a machine that works with what was wanted.
-func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
+// observeWorkingMachine compares the packages of a machine that works with what was wanted.
+func (m *Maintenance) observeWorkingMachine(pk *homelabv1.Packages) {
 	hasPending := pk.GetUpdates() > 0 || len(pk.GetRemovals()) > 0
 	// A person may pin another kernel before the reboot. After a failure, that is how a machine gets back.
 	wasTried := m.Down || m.Booted || pk.GetOldKernel() != ""
@@ -88,7 +90,7 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 	case pk.GetLockedBy() != "" && !m.Complete: // that program may be finishing the installation
 	case !m.Complete && (pk.GetUnfinished() || hasPending || !fact.IsYes(pk.GetKnown())):
 		if m.State != UpdateFailed || m.Down {
-			m.Fail("the package installation was interrupted")
+			m.MarkFailed("the package installation was interrupted")
 		}
 		m.Down = false
 	case pk.GetRebootNeeded() != "":
@@ -96,10 +98,10 @@ func (m *Maintenance) seeWorking(pk *homelabv1.Packages) {
 		m.Complete = true
 		m.Booted = false
 		m.Worked = true
-		m.Trial = m.Trial.And(AtNextBoot(pk))
+		m.Trial = m.Trial.Merge(KernelAtNextBoot(pk))
 	case wasTried && !m.Trial.kernelRuns(pk):
-		m.Suspect = m.Suspect.And(m.Trial)
-		m.Fail("the machine has booted, but is not running kernel " + m.Trial.Kernel)
+		m.Suspect = m.Suspect.Merge(m.Trial)
+		m.MarkFailed("the machine has booted, but is not running kernel " + m.Trial.Kernel)
 	default:
 		m.enterState(UpdateDone)
 		m.Complete = true

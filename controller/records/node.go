@@ -21,12 +21,12 @@ type NodeSettings struct {
 
 // OwnLabels returns the labels that the Spec has given the guest's Node so far.
 func (r Guest) OwnLabels() []string {
-	return append(strings.Fields(r.Inside["k3s.labels"]), r.NodeLabels...)
+	return append(strings.Fields(r.GuestSettings["k3s.labels"]), r.NodeLabels...)
 }
 
 // NextNodeSettings returns the settings for the Node that replaces node, or nil. node is nil if it is gone already. k3sNode is
 // nil for a guest that the Spec has in no cluster.
-func (r Guest) NextNode(node *homelabv1.Node, member *spec.Member) *NodeSettings {
+func (r Guest) NextNodeSettings(node *homelabv1.Node, k3sNode *spec.K3sNode) *NodeSettings {
 	var next NodeSettings
 	switch unfinished := node == nil || r.NodeLacksSettings(node); {
 	case !unfinished:
@@ -35,9 +35,9 @@ func (r Guest) NextNode(node *homelabv1.Node, member *spec.Member) *NodeSettings
 		next = *r.OldNode
 	}
 
-	if member != nil {
-		next.Labels = k3s.Except(next.Labels, member.LabelsOn(r.Host))
-		next.Taints = k3s.Except(next.Taints, member.Taints)
+	if k3sNode != nil {
+		next.Labels = k3s.Except(next.Labels, k3sNode.LabelsOn(r.Host))
+		next.Taints = k3s.Except(next.Taints, k3sNode.Taints)
 	}
 	if len(next.Labels)+len(next.Taints)+len(next.Annotations) == 0 && !next.Cordoned {
 		return nil
@@ -63,11 +63,11 @@ func (r Guest) settingsOf(node *homelabv1.Node) NodeSettings {
 
 // NodeLacksSettings reports whether the guest's Node has registered, and still waits for the settings of the one before it.
 func (r Guest) NodeLacksSettings(node *homelabv1.Node) bool {
-	isSuccessor := node != nil && r.OldNode != nil && r.OldNode.UID != node.GetUid()
-	return isSuccessor || slices.ContainsFunc(node.GetTaints(), k3s.IsReturningTaint)
+	isReplacement := node != nil && r.OldNode != nil && r.OldNode.UID != node.GetUid()
+	return isReplacement || slices.ContainsFunc(node.GetTaints(), k3s.IsReturningTaint)
 }
 
 // SaveNodeSettings returns the write that stores the settings for a guest's next Node. nil clears them.
-func NodeRemembered(guest string, s *NodeSettings) Write {
+func SaveNodeSettings(guest string, s *NodeSettings) Write {
 	return Update(guest, func(rec *Guest) { rec.OldNode = s })
 }

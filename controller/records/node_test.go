@@ -24,25 +24,25 @@ func TestNewNodeGetsOnlyWhatOthersHadSet(t *testing.T) {
 
 	rec := Guest{NodeLabels: []string{"from=spec"}, NodeTaints: []string{"from=spec:NoSchedule"}}
 	want := &NodeSettings{UID: "old", Cordoned: true, Labels: old.GetLabels()[6:], Taints: old.GetTaints()[5:]}
-	member := &spec.Member{}
-	member.Taints = []string{"gpu=new:NoSchedule"}
-	if diff := cmp.Diff(want, rec.NextNode(old, member)); diff != "" {
-		t.Errorf("NextNode (-want +got):\n%s", diff)
+	k3sNode := &spec.K3sNode{}
+	k3sNode.Taints = []string{"gpu=new:NoSchedule"}
+	if diff := cmp.Diff(want, rec.NextNodeSettings(old, k3sNode)); diff != "" {
+		t.Errorf("NextNodeSettings (-want +got):\n%s", diff)
 	}
 
-	if got := rec.NextNode(&homelabv1.Node{Cordoned: true, OwnCordon: true}, nil); got != nil {
+	if got := rec.NextNodeSettings(&homelabv1.Node{Cordoned: true, OwnCordon: true}, nil); got != nil {
 		t.Errorf("the cordon of our drain comes back: %+v", got)
 	}
 }
 
-func TestUnfinishedNodeDoesNotReplaceWhatIsRemembered(t *testing.T) {
+func TestUnfinishedNodeDoesNotReplaceSavedSettings(t *testing.T) {
 	rec := Guest{OldNode: &NodeSettings{UID: "old", Labels: []string{"zigbee=stick"}}}
 	for _, node := range []*homelabv1.Node{nil, {Uid: "new"}} {
-		if diff := cmp.Diff(rec.OldNode, rec.NextNode(node, nil)); diff != "" {
-			t.Errorf("NextNode(%v) (-want +got):\n%s", node, diff)
+		if diff := cmp.Diff(rec.OldNode, rec.NextNodeSettings(node, nil)); diff != "" {
+			t.Errorf("NextNodeSettings(%v) (-want +got):\n%s", node, diff)
 		}
 	}
-	if got := rec.NextNode(&homelabv1.Node{Uid: "old"}, nil); got != nil {
+	if got := rec.NextNodeSettings(&homelabv1.Node{Uid: "old"}, nil); got != nil {
 		t.Errorf("the old Node was never deleted, and has lost its label since: %+v", got)
 	}
 }

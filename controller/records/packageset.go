@@ -18,8 +18,8 @@ type PackageSet struct {
 	Kernel string `json:"kernel,omitempty"`
 }
 
-// Pending returns what an installation would bring.
-func Pending(pk *homelabv1.Packages) PackageSet {
+// PendingPackages returns what an installation would bring.
+func PendingPackages(pk *homelabv1.Packages) PackageSet {
 	u := PackageSet{Versions: pk.GetVersions()}
 	if len(u.Versions) == 0 {
 		u.Versions = pk.GetNames()
@@ -28,8 +28,8 @@ func Pending(pk *homelabv1.Packages) PackageSet {
 	return u
 }
 
-// AtNextBoot returns the kernel that waits for a reboot, whoever has installed it.
-func AtNextBoot(pk *homelabv1.Packages) PackageSet {
+// KernelAtNextBoot returns the kernel that waits for a reboot, whoever has installed it.
+func KernelAtNextBoot(pk *homelabv1.Packages) PackageSet {
 	if pk.GetRebootNeeded() == "" && !pk.GetUnfinished() {
 		return PackageSet{}
 	}
@@ -39,15 +39,15 @@ func AtNextBoot(pk *homelabv1.Packages) PackageSet {
 // IsZero reports whether the update brings nothing.
 func (s PackageSet) IsZero() bool { return len(s.Versions) == 0 && s.Kernel == "" }
 
-// And returns the update together with a later one.
-func (s PackageSet) And(later PackageSet) PackageSet {
+// Merge returns the update together with a later one.
+func (s PackageSet) Merge(later PackageSet) PackageSet {
 	versions := slices.Concat(s.Versions, later.Versions)
 	slices.Sort(versions)
 	return PackageSet{Versions: slices.Compact(versions), Kernel: cmp.Or(later.Kernel, s.Kernel)}
 }
 
-// Shared returns the part of the update that the other one brings too.
-func (s PackageSet) Shared(other PackageSet) (shared PackageSet) {
+// Intersect returns the part of the update that the other one brings too.
+func (s PackageSet) Intersect(other PackageSet) (shared PackageSet) {
 	if s.Kernel == other.Kernel {
 		shared.Kernel = s.Kernel
 	}

@@ -24,7 +24,7 @@ type Result struct {
 }
 
 // RecordStepSuccess returns what must be stored after a step has succeeded. For the cordon of a drain, see MarkCordoned.
-func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
+func (r *Run) RecordStepSuccess(s *homelabv1.Step, known Lookup, res Result) []Write {
 	guest := s.GetGuest()
 	old, recorded := known(guest)
 	switch subject := action.Of(s.GetAction()).Subject; {
@@ -32,7 +32,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		return r.recordFreedDisk(s, old)
 	case subject != action.VM && subject != action.Cluster:
 		return nil
-	case RenamesHolder(s):
+	case RenamesPlaceholder(s):
 		return renameDeletedGuest(s, known)
 	}
 
@@ -71,7 +71,7 @@ func (r *Run) Succeeded(s *homelabv1.Step, known Lookup, res Result) []Write {
 		return managed(func(rec *Guest) {
 			g := r.sp.Guests[guest]
 			rec.setAppliedK3sConfig(r.sp, g)
-			rec.K3sFiles = k3s.InEffect(rec.Installation, r.sp.K3s.FilesOf(g.K3s))
+			rec.K3sFiles = k3s.EffectiveSums(rec.Installation, r.sp.K3s.FilesOf(g.K3s))
 			rec.BackAt = res.Now
 		})
 	case homelabv1.Action_ACTION_UPDATE:
@@ -120,7 +120,7 @@ func renameDeletedGuest(s *homelabv1.Step, known Lookup) []Write {
 		return nil
 	}
 	if present, _ := known(s.GetGuest()); old.UUID != "" && present.UUID == "" {
-		return []Write{Put(old.Renamed(s.GetGuest())), Delete(s.GetWas())}
+		return []Write{Put(old.WithName(s.GetGuest())), Delete(s.GetWas())}
 	}
 	return []Write{Delete(s.GetWas())}
 }
@@ -137,8 +137,8 @@ func (r *Run) recordFreedDisk(s *homelabv1.Step, old Guest) []Write {
 			rec.forgetSystem(s.GetGeneration())
 			return
 		}
-		if rec.Holder.VMID == s.GetHolderVmid() {
-			rec.Holder = Holder{}
+		if rec.Placeholder.VMID == s.GetHolderVmid() {
+			rec.Placeholder = PlaceholderVM{}
 		}
 		if rec.Lifecycle().VM == VMDeleted || r.purpose.Destroys {
 			rec.DataDisks = nil
@@ -151,10 +151,10 @@ func (r *Run) recordStepResult(s *homelabv1.Step, old Guest, res Result) Write {
 	g := old.AsCreated(r.sp.Guests[s.GetGuest()])
 	return Update(s.GetGuest(), func(rec *Guest) {
 		if s.GetAction() == homelabv1.Action_ACTION_ADOPT && !action.VariantOf(s).Renames() {
-			*rec = r.Adopted(s, old)
+			*rec = r.AdoptionRecord(s, old)
 		}
 		if action.Of(s.GetAction()).Joins && !rec.Lifecycle().InCluster() && g != nil {
-			rec.firstJoin(r.sp, g, res.Withheld)
+			rec.recordFirstJoin(r.sp, g, res.Withheld)
 		}
 		rec.recordLearned(s.GetAction(), res.Learned, g != nil && g.IsK3sNode(), res.Now)
 		r.recordVMChange(rec, s, res.Started)
@@ -175,28 +175,28 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	case homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CHANGE:
 		r.recordAppliedSettings(rec, s)
 	case homelabv1.Action_ACTION_MOVE:
-		rec.Mounted(s.GetMoves())
+		rec.RecordMounts(s.GetMoves())
 	case homelabv1.Action_ACTION_MOUNT:
-		rec.Mounted(s.GetChanges())
+		rec.RecordMounts(s.GetChanges())
 	case homelabv1.Action_ACTION_DETACH:
 		if s.GetRestarts() {
-			rec.Release(s.GetSlots())
+			rec.ReleaseDisks(s.GetSlots())
 		}
 	case homelabv1.Action_ACTION_ATTACH:
 		if g := r.sp.Guests[guest]; g != nil {
-			rec.Attach(s.GetSlots(), DataDisks(r.sp, g))
+			rec.AttachDisks(s.GetSlots(), DataDisks(r.sp, g))
 		}
 	case homelabv1.Action_ACTION_BOOT:
-		if inside := change.ResolveAddresses(rec.Inside, rec.Addresses, started); inside != nil {
-			rec.Inside = inside
+		if inside := change.ResolveAddresses(rec.GuestSettings, rec.Addresses, started); inside != nil {
+			rec.GuestSettings = inside
 		}
 	case homelabv1.Action_ACTION_ADOPT:
-		if rec.Applied == nil && action.VariantOf(s) != action.TakeBack {
+		if rec.Applied == nil && action.VariantOf(s) != action.ReclaimVM {
 			r.recordAppliedSettings(rec, s)
 		}
 	case homelabv1.Action_ACTION_STOP:
 		if !r.Recreates(guest) && !r.Purges(guest) {
-			rec.Resting = true
+			rec.StoppedByHomelab = true
 		}
 	case homelabv1.Action_ACTION_LEAVE:
 		rec.Removed = r.purpose.Removes
@@ -206,8 +206,8 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	}
 }
 
-// firstJoin records the settings that a guest gets with its first join. withheld are the manifests that it did not get.
-func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
+// recordFirstJoin records the settings that a guest gets with its first join. withheld are the manifests that it did not get.
+func (r *Guest) recordFirstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	r.Role = RoleOf(g)
 	r.Removed = false
 	r.setAppliedK3sConfig(sp, g)
@@ -219,28 +219,28 @@ func (r *Guest) firstJoin(sp *spec.Spec, g *spec.Guest, withheld []string) {
 	r.NodeLabels = g.K3s.LabelList()
 	r.NodeTaints = g.K3s.Taints
 
-	if r.Inside == nil {
+	if r.GuestSettings == nil {
 		return
 	}
 	inside := change.GuestSettings(sp, g)
 	for _, setting := range []string{"k3s.role", "k3s.labels"} {
-		r.Inside[setting] = inside[setting]
+		r.GuestSettings[setting] = inside[setting]
 	}
 }
 
 // setAppliedK3sConfig records that the node has the k3s settings and files of the Spec.
 func (r *Guest) setAppliedK3sConfig(sp *spec.Spec, g *spec.Guest) {
-	r.K3s = k3s.Comparable(k3s.OfRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
+	r.K3s = k3s.Comparable(k3s.SettingsForRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	r.Updating = false
 	r.K3sFiles = k3s.Sums(sp.K3s.FilesOf(g.K3s))
 }
 
 // recordLearned records what the agent found out during a step.
-func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member bool, now time.Time) {
+func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, isNode bool, now time.Time) {
 	if len(l.GetMacs()) > 0 {
 		r.MACs = l.GetMacs()
 	}
-	r.learnSystem(l)
+	r.recordSystemFacts(l)
 	if found := PlainAddresses(l.GetAddresses()); len(found) > 0 {
 		r.Addresses = found
 	}
@@ -254,7 +254,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member boo
 	ready := action.Of(a).Joins
 	if ready {
 		r.Joined = true
-		r.GivenUp = false
+		r.ClusterDiscarded = false
 		r.OlderCopy = false
 		r.EarlierNode = ""
 	}
@@ -263,12 +263,12 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member boo
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:
 		r.Installation = nil
-		r.GivenUp = false
+		r.ClusterDiscarded = false
 		r.OlderCopy = false
 	case homelabv1.Action_ACTION_BOOT:
-		ready = !member
+		ready = !isNode
 	case homelabv1.Action_ACTION_START:
-		r.Resting = false
+		r.StoppedByHomelab = false
 		r.StartFailure = ""
 	case homelabv1.Action_ACTION_VERIFY:
 		r.Unverified = false
@@ -285,7 +285,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member boo
 		r.Cordoned = false
 		r.CordonManaged = false
 	case homelabv1.Action_ACTION_ATTACH:
-		r.Holder = Holder{}
+		r.Placeholder = PlaceholderVM{}
 	default:
 	}
 
@@ -298,15 +298,15 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, member boo
 	}
 }
 
-// learnSystem records what the agent has read from the guest's system disk.
-func (r *Guest) learnSystem(l *agentv1.Learned) {
+// recordSystemFacts records what the agent has read from the guest's system disk.
+func (r *Guest) recordSystemFacts(l *agentv1.Learned) {
 	r.MachineID = cmp.Or(l.GetMachineId(), r.MachineID)
 	r.NodeName = cmp.Or(l.GetNodeName(), r.NodeName)
 	r.User = cmp.Or(l.GetUser(), r.User)
 	if len(l.GetHostKeys()) > 0 {
 		r.HostKeys = l.GetHostKeys()
 	}
-	disk := DiskOf{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}
+	disk := DiskOrigin{UUID: l.GetDiskUuid(), Generation: l.GetDiskGeneration()}
 	if disk.UUID != "" && !r.HasAdoptedDisk() && disk != r.SystemDiskOf(r.UUID, r.Generation) {
 		r.Disk = disk
 		r.Image = ""

@@ -93,9 +93,11 @@ func (r *Run) VM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 }
 
 // PlaceholderVM is like VM, but returns the placeholder VM or rollback-disk VM that a step names.
-func (r *Run) HolderVM(s *homelabv1.Step) *homelabv1.VirtualMachine {
+func (r *Run) PlaceholderVM(s *homelabv1.Step) *homelabv1.VirtualMachine {
 	return Guest{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid()}.VMIn(r.hosts[s.GetHost()])
 }
 
-// RenamesHolder reports whether a step renames a placeholder VM or a rollback-disk VM.
-func RenamesHolder(s *homelabv1.Step) bool { return action.VariantOf(s) == action.RenamePlaceholder }
+// RenamesPlaceholder reports whether a step renames a placeholder VM or a rollback-disk VM.
+func RenamesPlaceholder(s *homelabv1.Step) bool {
+	return action.VariantOf(s) == action.RenamePlaceholder
+}

@@ -18,13 +18,13 @@ var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 func TestRecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 	ready := Guest{
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 2, MACs: []string{"BC:24:11:00:00:01"}, HostKeys: []string{"k"},
-		MachineID: "m", Addresses: []string{"10.0.0.11"}, Joined: true, Made: true, ReadyAt: noon, Failures: 1, Recreating: true,
-		Attempts: []Attempt{{Action: homelabv1.Action_ACTION_RESET, At: noon}}, Holder: Holder{VMID: 250, UUID: "h", Generation: 2},
+		MachineID: "m", Addresses: []string{"10.0.0.11"}, Joined: true, TrackedSinceCreation: true, ReadyAt: noon, Failures: 1, Recreating: true,
+		Attempts: []Attempt{{Action: homelabv1.Action_ACTION_RESET, At: noon}}, Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 2},
 	}
 	later := noon.Add(time.Hour)
 	next := Guest{
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 3, MACs: ready.MACs, Addresses: ready.Addresses,
-		Holder: ready.Holder, Began: later, Recreating: true,
+		Placeholder: ready.Placeholder, Began: later, Recreating: true,
 	}
 
 	never := ready
@@ -88,12 +88,12 @@ func TestRecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 }
 
 func TestNewGuestIsAnotherMachine(t *testing.T) {
-	gone := Guest{Name: "k3s-1", Generation: 4, Holder: Holder{VMID: 250, UUID: "h", Generation: 3}}
+	gone := Guest{Name: "k3s-1", Generation: 4, Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 3}}
 	got, err := withNewIdentity(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "new", noon)
 	if err != nil {
 		t.Fatalf("identify a forgotten guest: %v", err)
 	}
-	want := Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "new", Generation: 4, Holder: gone.Holder, Began: noon}
+	want := Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "new", Generation: 4, Placeholder: gone.Placeholder, Began: noon}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("a forgotten guest (-want +got):\n%s", diff)
 	}
@@ -110,7 +110,7 @@ func TestNewGuestIsAnotherMachine(t *testing.T) {
 }
 
 func TestGuestRecordLearnsFromStepResults(t *testing.T) {
-	placeholder := Holder{VMID: 250, UUID: "h", Generation: 1}
+	placeholder := PlaceholderVM{VMID: 250, UUID: "h", Generation: 1}
 	for _, c := range []struct {
 		name   string
 		action homelabv1.Action
@@ -129,12 +129,12 @@ func TestGuestRecordLearnsFromStepResults(t *testing.T) {
 			found: nil, member: true, want: Guest{ReadyAt: noon},
 		},
 		{
-			name: "attach", action: homelabv1.Action_ACTION_ATTACH, before: Guest{Holder: placeholder}, found: nil,
+			name: "attach", action: homelabv1.Action_ACTION_ATTACH, before: Guest{Placeholder: placeholder}, found: nil,
 			member: true, want: Guest{},
 		},
 		{
-			name: "detach", action: homelabv1.Action_ACTION_DETACH, before: Guest{Holder: placeholder}, found: nil,
-			member: true, want: Guest{Holder: placeholder},
+			name: "detach", action: homelabv1.Action_ACTION_DETACH, before: Guest{Placeholder: placeholder}, found: nil,
+			member: true, want: Guest{Placeholder: placeholder},
 		},
 		{
 			name: "a member boots", action: homelabv1.Action_ACTION_BOOT, before: Guest{Recreating: true},
@@ -154,7 +154,7 @@ func TestGuestRecordLearnsFromStepResults(t *testing.T) {
 			before: Guest{ReadyAt: noon.Add(-time.Hour)}, found: nil, member: true,
 			want: Guest{Joined: true, ReadyAt: noon.Add(-time.Hour)},
 		},
-		{name: "start", action: homelabv1.Action_ACTION_START, before: Guest{Resting: true}, found: nil, member: true, want: Guest{}},
+		{name: "start", action: homelabv1.Action_ACTION_START, before: Guest{StoppedByHomelab: true}, found: nil, member: true, want: Guest{}},
 		{
 			name: "addresses", action: homelabv1.Action_ACTION_ADOPT, before: Guest{},
 			found: &agentv1.Learned{Addresses: []string{"10.0.0.9/24"}, User: "debian"}, member: false,

@@ -23,8 +23,8 @@ func (r Guest) VMIn(o *homelabv1.Observation) *homelabv1.VirtualMachine {
 	return nil
 }
 
-// Found is a VM with the verified mark of a guest.
-type Found struct {
+// MarkedVM is a VM with the verified mark of a guest.
+type MarkedVM struct {
 	Fleet, Guest, Host string
 	VM                 *homelabv1.VirtualMachine
 	Generation         int32
@@ -32,12 +32,12 @@ type Found struct {
 
 // Record returns the record of the VM, as far as the VM shows it. Of old, the guest's record until now, only the VMs that
 // retain its disks stay. What is inside the guest is read at the next check, or through its QEMU guest agent.
-func (f Found) Record(sp *spec.Spec, old Guest) Guest {
+func (f MarkedVM) Record(sp *spec.Spec, old Guest) Guest {
 	vm := f.VM
 	rec := Guest{
 		Name: f.Guest, Host: f.Host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: f.Generation,
 		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
-		Holder: old.Holder, RollbackDiskVM: old.RollbackDiskVM, KeptHostKeys: old.KeptHostKeys, KeptSystems: old.KeptSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
+		Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 	}
 
 	if sp.Guests[f.Guest] != nil {
@@ -52,34 +52,34 @@ func (f Found) Record(sp *spec.Spec, old Guest) Guest {
 	return rec
 }
 
-// OlderCopy returns the generation in the mark of an adoption's VM, if that is earlier than the step's.
-func (r *Run) OlderCopy(s *homelabv1.Step) (generation int32, ok bool) {
+// OlderCopyGeneration returns the generation in the mark of an adoption's VM, if that is earlier than the step's.
+func (r *Run) OlderCopyGeneration(s *homelabv1.Step) (generation int32, ok bool) {
 	m, err := mark.Parse(r.VM(s).GetMark())
-	return m.Generation, action.VariantOf(s) == action.TakeBack && err == nil && m.Generation < s.GetGeneration()
+	return m.Generation, action.VariantOf(s) == action.ReclaimVM && err == nil && m.Generation < s.GetGeneration()
 }
 
-// Adopted returns the record for a VM that is adopted as it is. old is the guest's present record, if any.
-func (r *Run) Adopted(s *homelabv1.Step, old Guest) Guest {
+// AdoptionRecord returns the record for a VM that is adopted as it is. old is the guest's present record, if any.
+func (r *Run) AdoptionRecord(s *homelabv1.Step, old Guest) Guest {
 	vm := r.VM(s)
-	if generation, ok := r.OlderCopy(s); ok {
-		rec := Found{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: vm, Generation: s.GetGeneration()}.Record(r.sp, old)
+	if generation, ok := r.OlderCopyGeneration(s); ok {
+		rec := MarkedVM{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: vm, Generation: s.GetGeneration()}.Record(r.sp, old)
 		rec.EarlierDisks = old.EarlierDisks
-		rec.Disk = cmp.Or(old.EarlierDisks[generation], DiskOf{UUID: rec.UUID, Generation: generation})
-		rec.HostKeys = old.KeptHostKeys[rec.Disk.Generation]
+		rec.Disk = cmp.Or(old.EarlierDisks[generation], DiskOrigin{UUID: rec.UUID, Generation: generation})
+		rec.HostKeys = old.RetainedHostKeys[rec.Disk.Generation]
 		rec.OlderCopy = rec.Role != ""
 		return rec
 	}
 
 	sameVM := old.Generation == s.GetGeneration() && old.Host == s.GetHost() && old.VMID == s.GetVmid() && old.UUID == s.GetUuid()
-	if sameVM && (s.GetGeneration() > 0 || action.VariantOf(s) == action.TakeBack) {
+	if sameVM && (s.GetGeneration() > 0 || action.VariantOf(s) == action.ReclaimVM) {
 		// The VM is ours already. The caller may change GuestSettings while other steps read the cached record.
-		old.Inside = maps.Clone(old.Inside)
+		old.GuestSettings = maps.Clone(old.GuestSettings)
 		return old
 	}
 
 	rec := Guest{
 		Name: s.GetGuest(), Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(),
-		Inside: map[string]string{change.SSHKeys: ""}, // the VM has none of our keys
+		GuestSettings: map[string]string{change.SSHKeys: ""}, // the VM has none of our keys
 	}
 	if sameVM { // a repeated adoption does not undo a takeover
 		rec.Installation = old.Installation

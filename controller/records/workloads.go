@@ -39,8 +39,8 @@ func (all Workloads) Messages() (messages []*homelabv1.Workload) {
 	return messages
 }
 
-// Awaited divides the workloads that are not excused into those that were moved from a Node, and the others.
-func (all Workloads) Awaited(node string) (own, others Workloads) {
+// SplitByNode divides the workloads that are not excused into those that were moved from a Node, and the others.
+func (all Workloads) SplitByNode(node string) (own, others Workloads) {
 	for _, w := range all {
 		switch {
 		case w.Excused:
@@ -80,7 +80,7 @@ func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 
 // Observe applies the states of the workloads in asked, and drops those that have recovered. A workload that a run has moved
 // again since stays unchanged. overdue judges the others, by how long they have been missing.
-func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue Overdue) Workloads {
+func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState, now time.Time, overdue OverdueFunc) Workloads {
 	all = slices.Clone(all)
 	for _, s := range states {
 		id := workload.IDOf(s.GetWorkload())
@@ -90,7 +90,7 @@ func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState,
 		}
 
 		switch w := &all[i]; s.GetRecovery() {
-		case workload.Back:
+		case workload.Recovered:
 			all = slices.Delete(all, i, i+1)
 		case workload.NeedsNode:
 			w.MissingSince = time.Time{}
@@ -107,13 +107,13 @@ func (all Workloads) Observe(asked Workloads, states []*homelabv1.WorkloadState,
 }
 
 // OverdueFunc reports whether the wait for a workload that is starting or failing has timed out.
-type Overdue func(r homelabv1.Recovery, missingFor time.Duration) bool
+type OverdueFunc func(r homelabv1.Recovery, missingFor time.Duration) bool
 
 // NotOverdue is the OverdueFunc of a run that still waits.
-func NotYet(homelabv1.Recovery, time.Duration) bool { return false }
+func NotOverdue(homelabv1.Recovery, time.Duration) bool { return false }
 
 // OverdueAfter returns the OverdueFunc for a timeout. A workload that is starting gets extra time.
-func After(timeout, extra time.Duration) Overdue {
+func OverdueAfter(timeout, extra time.Duration) OverdueFunc {
 	return func(r homelabv1.Recovery, missingFor time.Duration) bool {
 		if r == workload.Starting {
 			return missingFor >= timeout+extra

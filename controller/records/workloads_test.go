@@ -13,7 +13,7 @@ func shopMoved(ready int, node string) []*homelabv1.Workload {
 	return []*homelabv1.Workload{wt.Moved("shop", ready, node)}
 }
 
-func shopIs(r homelabv1.Recovery) []*homelabv1.WorkloadState {
+func shopStates(r homelabv1.Recovery) []*homelabv1.WorkloadState {
 	return []*homelabv1.WorkloadState{{Workload: wt.Moved("shop", 2), Recovery: r, Reason: "why"}}
 }
 
@@ -22,7 +22,7 @@ func TestSecondDrainKeepsFirstCountAndOutdatesEarlierProbe(t *testing.T) {
 	first := Workloads{}.Add(shopMoved(2, "a"), now)
 	second := first.Add(shopMoved(1, "b"), now.Add(time.Second))
 
-	left := second.Observe(first, shopIs(workload.Back), now, NotYet)
+	left := second.Observe(first, shopStates(workload.Recovered), now, NotOverdue)
 	if len(left) != 1 {
 		t.Fatalf("after an earlier look: %+v, want one workload", left)
 	}
@@ -33,7 +33,7 @@ func TestSecondDrainKeepsFirstCountAndOutdatesEarlierProbe(t *testing.T) {
 		t.Errorf("Nodes = %v, want both", left[0].Nodes)
 	}
 
-	if got := second.Observe(second, shopIs(workload.Back), now, NotYet); len(got) != 0 {
+	if got := second.Observe(second, shopStates(workload.Recovered), now, NotOverdue); len(got) != 0 {
 		t.Errorf("after a later look: %+v, want no workload", got)
 	}
 }
@@ -41,7 +41,7 @@ func TestSecondDrainKeepsFirstCountAndOutdatesEarlierProbe(t *testing.T) {
 func TestTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	all := Workloads{}.Add(shopMoved(2, "a"), now)
-	for i, look := range []struct {
+	for i, probe := range []struct {
 		after   time.Duration
 		is      homelabv1.Recovery
 		missing int
@@ -52,11 +52,11 @@ func TestTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 		{5 * time.Minute, workload.Starting, 0},
 		{0, workload.Failing, 1},
 		{0, workload.Starting, 1},
-		{0, workload.Back, 0},
+		{0, workload.Recovered, 0},
 	} {
-		now = now.Add(look.after)
-		all = all.Observe(all, shopIs(look.is), now, After(2*time.Minute, workload.ExtraTime))
-		if len(all.Missing()) != look.missing {
+		now = now.Add(probe.after)
+		all = all.Observe(all, shopStates(probe.is), now, OverdueAfter(2*time.Minute, workload.ExtraTime))
+		if len(all.Missing()) != probe.missing {
 			t.Errorf("look %d: %+v", i, all)
 		}
 	}
@@ -64,7 +64,7 @@ func TestTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 
 func TestWorkloadThatAnEarlierReleaseExcusedIsProtectedAgain(t *testing.T) {
 	all := Workloads{{ID: workload.IDOf(wt.Moved("shop", 3)), ReadyBefore: 3, Overdue: "why", Excused: true}}
-	own, _ := all.Add(shopMoved(2, "a"), time.Time{}).Awaited("a")
+	own, _ := all.Add(shopMoved(2, "a"), time.Time{}).SplitByNode("a")
 	if missing := all.Missing(); len(missing) > 0 {
 		t.Errorf("Missing = %v, want none", missing)
 	}

@@ -11,7 +11,7 @@ import (
 type Defaulting struct {
 	Choices *spec.Choices
 	// BaseSpec is the Spec that the fleet followed when the values were assigned, or nil.
-	After *spec.Spec
+	BaseSpec *spec.Spec
 	// New are the values that are assigned for the first time. Notes name the guests that could not be placed yet.
 	New   []*homelabv1.Choice
 	Notes []*homelabv1.Note

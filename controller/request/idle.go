@@ -28,7 +28,7 @@ func (pl *Planner) cacheIdlePlan(req Request, w fleet.State, p *homelabv1.Plan) 
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_BUSY
 	})
 	acts := len(p.GetSteps()) > 0 || w.Request.Op != nil
-	if acts || stores || waits || w.Specs.Own.Unsettled() {
+	if acts || stores || waits || w.Specs.Own.HasUnfinishedWork() {
 		pl.idle.Store(nil)
 		return
 	}

@@ -22,7 +22,7 @@ import (
 // WithStages inspects the machines, and returns req as the first stage of an update or a reboot.
 func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.MaintenanceRequest, all []*spec.Spec) (_ Request, err error) {
 	req.Options.Op = nil
-	req.Options.Inspection, err = pl.fleet.InspectPatiently(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true}, req.Patience)
+	req.Options.Inspection, err = pl.fleet.InspectWithRetries(ctx, fleet.Machines{Guests: ask.Guests, Hosts: ask.Hosts, HostPackages: !ask.Reboots, Refresh: true}, req.WaitPolicy)
 	if err != nil {
 		return req, err
 	}
@@ -40,21 +40,21 @@ func (pl *Planner) WithStages(ctx context.Context, req Request, ask plan.Mainten
 	req.Spec = parts[0].Spec
 	req.Options.Op = parts[0].Op
 	req.Stages = parts[1:]
-	req.AllParts = true
+	req.AllPhases = true
 	return req, nil
 }
 
 // Inspect gives a later stage the inspection that it needs, if any.
 func (pl *Planner) Inspect(ctx context.Context, req *Request) (err error) {
 	op := req.Options.Op
-	if !op.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostTurn) {
+	if !op.Is(assess.OpUpdate, assess.OpDownload, assess.OpHostUpdate) {
 		return nil
 	}
-	m := fleet.Machines{Guests: op.On(), Hosts: op.Maintenance.Hosts, HostPackages: len(op.Maintenance.Hosts) > 0}
-	if op.Is(assess.OpHostTurn) {
+	m := fleet.Machines{Guests: op.NamedGuests(), Hosts: op.Maintenance.Hosts, HostPackages: len(op.Maintenance.Hosts) > 0}
+	if op.Is(assess.OpHostUpdate) {
 		m.Hosts = []string{op.Host}
 	}
-	req.Options.Inspection, err = pl.fleet.InspectPatiently(ctx, m, req.Patience)
+	req.Options.Inspection, err = pl.fleet.InspectWithRetries(ctx, m, req.WaitPolicy)
 	return err
 }
 
@@ -77,10 +77,10 @@ func (pl *Planner) previewStages(ctx context.Context, req Request, w fleet.State
 	next := &homelabv1.NextPart{Preview: &homelabv1.Plan{}}
 	bySpec := map[*spec.Spec][]*homelabv1.Plan{}
 	for _, part := range req.Stages {
-		if part.Op.Is(assess.OpUndrain, assess.OpGate) {
+		if part.Op.Is(assess.OpUndrain, assess.OpHealthCheck) {
 			continue
 		}
-		theirs := pl.previewPart(ctx, req, part, states)
+		theirs := pl.previewStage(ctx, req, part, states)
 		dropRepeatedWarnings(theirs, append([]*homelabv1.Plan{p}, next.GetParts()...))
 		next.Parts = append(next.Parts, theirs)
 		bySpec[part.Spec] = append(bySpec[part.Spec], theirs)
@@ -143,8 +143,8 @@ func refusalNotes(p *homelabv1.Plan) []*homelabv1.Note {
 	})
 }
 
-// previewPart plans a stage. states has the state of each Spec so far.
-func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Stage, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
+// previewStage plans a stage. states has the state of each Spec so far.
+func (pl *Planner) previewStage(ctx context.Context, req Request, part plan.Stage, states map[*spec.Spec]fleet.State) *homelabv1.Plan {
 	w, known := states[part.Spec]
 	if !known {
 		var err error
@@ -168,11 +168,11 @@ func (pl *Planner) previewPart(ctx context.Context, req Request, part plan.Stage
 func refusedPlan(err error) *homelabv1.Plan {
 	return &homelabv1.Plan{Notes: []*homelabv1.Note{{
 		Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Cause: homelabv1.Cause_CAUSE_OTHER,
-		Text: err.Error(), WaysOut: remediation.Messages(remediation.In(err)),
+		Text: err.Error(), WaysOut: remediation.ToProtos(remediation.FixesIn(err)),
 	}}}
 }
 
 // MayUseWindow says whether a window may update a guest now. The empty name stands for any guest.
 func (pl *Planner) MayUseWindow(sp *spec.Spec, w fleet.State, guest string) *homelabv1.Fact {
-	return plan.AllowedInWindow(pl.fleet.Desired(sp, w), fleet.Observed(sp, w), guest, pl.fleet.Now())
+	return plan.RecheckWindowUpdate(pl.fleet.Desired(sp, w), fleet.Observed(sp, w), guest, pl.fleet.Now())
 }

@@ -65,19 +65,19 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
 	}
 
-	pl.addNextPart(ctx, req, w, p)
+	pl.addNextStage(ctx, req, w, p)
 	if req.StoresSpec(p) {
 		p.SpecChange = pl.specChange(req, w, p)
 	}
 	req.addChoices(p, first)
 	warnOfMisread(req.Spec, p)
-	pl.noteWindow(req, w, p)
+	pl.addWindowNote(req, w, p)
 
 	if len(w.Others) == 0 {
 		return
 	}
 	p.Spec = req.Spec.Name
-	if !w.Specs.Own.Stored() {
+	if !w.Specs.Own.IsStored() {
 		return // --spec would not find it yet
 	}
 	for _, n := range p.GetNotes() {
@@ -99,8 +99,8 @@ func (pl *Planner) specChange(req Request, w fleet.State, p *homelabv1.Plan) *ho
 	})
 }
 
-// noteWindow says in the plan that sets a window how its text was read.
-func (pl *Planner) noteWindow(req Request, w fleet.State, p *homelabv1.Plan) {
+// addWindowNote says in the plan that sets a window how its text was read.
+func (pl *Planner) addWindowNote(req Request, w fleet.State, p *homelabv1.Plan) {
 	window := req.Spec.Window
 	if window == nil || !req.StoresSpec(p) {
 		return

@@ -18,10 +18,10 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// addNextPart sets p.Next if another stage follows p, and extends the digest to cover it. The preview is planned on the
+// addNextStage sets p.Next if another stage follows p, and extends the digest to cover it. The preview is planned on the
 // state that p is expected to leave. A wrong preview does no harm: no step of it runs, and the real stage stops before it
 // destroys or interrupts anything that the preview did not show.
-func (pl *Planner) addNextPart(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
+func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) {
 	next, ok := req.Next(p)
 	if len(req.Stages) > 0 {
 		if !req.Continues {
@@ -65,7 +65,7 @@ func (pl *Planner) addNextPart(ctx context.Context, req Request, w fleet.State, 
 func (pl *Planner) assumeAdopted(sp *spec.Spec, w fleet.State, s *homelabv1.Step) fleet.State {
 	host := w.Hosts[s.GetHost()]
 	run := records.NewRun(pl.fleet.Name, sp, records.Purpose{}, nil, map[string]*homelabv1.Observation{s.GetHost(): host.Observation})
-	rec := run.Adopted(s, w.Guests[s.GetGuest()])
+	rec := run.AdoptionRecord(s, w.Guests[s.GetGuest()])
 
 	w.Guests = maps.Clone(w.Guests)
 	w.Guests[rec.Name] = rec
@@ -93,11 +93,11 @@ func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.Sta
 			delete(old.Guests, s.GetGuest())
 		}
 	}
-	w = pl.fleet.Survey(ctx, &old, w.Stored, nil, false)
+	w = pl.fleet.ObserveWithRecords(ctx, &old, w.Stored, nil, false)
 
 	for _, s := range renames {
 		if rec, ok := w.Guests[s.GetWas()]; ok && (action.VariantOf(s) == action.RenameVM || w.Guests[s.GetGuest()].UUID == "") {
-			w.Guests[s.GetGuest()] = rec.Renamed(s.GetGuest())
+			w.Guests[s.GetGuest()] = rec.WithName(s.GetGuest())
 		}
 		delete(w.Guests, s.GetWas())
 		w.Hosts[s.GetHost()] = pl.hostAfterRename(w.Hosts[s.GetHost()], s, w.Guests[s.GetGuest()])
@@ -109,14 +109,14 @@ func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.Sta
 // hostAfterRename returns the state of a host as if a step had renamed its VM. rec is the guest's new record.
 func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec records.Guest) fleet.HostState {
 	host.Observation = proto.CloneOf(host.Observation)
-	host.Looks = maps.Clone(host.Looks)
+	host.Probes = maps.Clone(host.Probes)
 	vm := fleet.VMOf(host, records.Guest{VMID: s.GetVmid(), UUID: s.GetUuid()})
 	if vm == nil {
 		return host
 	}
 
 	if action.VariantOf(s) == action.RenamePlaceholder {
-		_, id := pl.fleet.Signer.Renamed(vm, s.GetWas(), s.GetGuest())
+		_, id := pl.fleet.Signer.RenameIdentities(vm, s.GetWas(), s.GetGuest())
 		vm.Mark = id.GetMark()
 		return host
 	}
@@ -124,10 +124,10 @@ func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec 
 	id := pl.fleet.Signer.Identity(rec)
 	vm.Name = rec.Name
 	vm.Mark = id.GetMark()
-	if look := proto.CloneOf(host.Looks[s.GetWas()]); look != nil {
-		look.Identity = id
-		host.Looks[rec.Name] = look
-		delete(host.Looks, s.GetWas())
+	if probe := proto.CloneOf(host.Probes[s.GetWas()]); probe != nil {
+		probe.Identity = id
+		host.Probes[rec.Name] = probe
+		delete(host.Probes, s.GetWas())
 	}
 	return host
 }
@@ -168,14 +168,14 @@ func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fl
 
 	for _, s := range p.GetSteps() {
 		host := w.Hosts[s.GetHost()]
-		if s.GetAction() != homelabv1.Action_ACTION_CLEAN || host.Looks[s.GetGuest()] == nil {
+		if s.GetAction() != homelabv1.Action_ACTION_CLEAN || host.Probes[s.GetGuest()] == nil {
 			continue
 		}
-		look := proto.CloneOf(host.Looks[s.GetGuest()])
+		probe := proto.CloneOf(host.Probes[s.GetGuest()])
 		no := fact.No("")
-		look.K3S = &homelabv1.K3SLook{Looked: fact.Yes(""), ServerActive: no, ServerData: no, AgentActive: no, AgentData: no}
-		host.Looks = maps.Clone(host.Looks)
-		host.Looks[s.GetGuest()] = look
+		probe.K3S = &homelabv1.K3SLook{Looked: fact.Yes(""), ServerActive: no, ServerData: no, AgentActive: no, AgentData: no}
+		host.Probes = maps.Clone(host.Probes)
+		host.Probes[s.GetGuest()] = probe
 		w.Hosts[s.GetHost()] = host
 	}
 

@@ -36,8 +36,8 @@ type Request struct {
 	Then []*spec.Spec
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []plan.Stage
-	// AllParts includes the stage that follows the plan, if there is one.
-	AllParts bool
+	// AllPhases includes the stage that follows the plan, if there is one.
+	AllPhases bool
 
 	// Digest identifies the plan that was confirmed.
 	Digest string
@@ -52,8 +52,8 @@ type Request struct {
 	// Command is nil unless a person has asked for an update or a reboot.
 	Command *goal.Command
 
-	// Patience is zero for a request that only plans, and for one that no person waits for.
-	Patience fleet.Patience
+	// WaitPolicy is zero for a request that only plans, and for one that no person waits for.
+	WaitPolicy fleet.WaitPolicy
 
 	Continues  bool       // the request is a later stage, or was resumed
 	Unattended bool       // no person has asked for the run
@@ -62,11 +62,11 @@ type Request struct {
 
 // BecomesDefault reports whether the request's Spec is the default once it is stored.
 func (req Request) BecomesDefault() bool {
-	return len(req.Text) > 0 && !req.KeepsDefault && !req.OfSelftest()
+	return len(req.Text) > 0 && !req.KeepsDefault && !req.IsSelftest()
 }
 
-// OfSelftest reports whether the request is about the Spec of hlctl selftest.
-func (req Request) OfSelftest() bool { return req.Spec.Name == spec.SelftestName }
+// IsSelftest reports whether the request is about the Spec of hlctl selftest.
+func (req Request) IsSelftest() bool { return req.Spec.Name == spec.SelftestName }
 
 // Is reports whether the request is for one of the operations.
 func (req Request) Is(kinds ...assess.OperationKind) bool {
@@ -106,7 +106,7 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 	}
 
 	takenOver := slices.DeleteFunc(slices.Clone(w.Request.TakeOver), func(name string) bool { return name == sp.Name })
-	named := slices.Concat(op.On(), takenOver, slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
+	named := slices.Concat(op.NamedGuests(), takenOver, slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
 	i := slices.IndexFunc(named, func(name string) bool {
 		_, remembered := w.Guests[name]
 		return sp.Guests[name] == nil && !remembered
@@ -117,7 +117,7 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 
 	names := sp.GuestNames()
 	for name := range w.Guests {
-		if sp.Guests[name] == nil && !w.Specs.OfAnother(name) {
+		if sp.Guests[name] == nil && !w.Specs.IsOwnedByOtherSpec(name) {
 			names = append(names, name)
 		}
 	}

@@ -48,7 +48,7 @@ func (s Stage) Approved(p *homelabv1.Plan) *goal.Approval {
 
 // Next returns the request that follows p, the plan of req. ok is false if nothing follows.
 func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
-	if !req.AllParts {
+	if !req.AllPhases {
 		return Request{}, false
 	}
 
@@ -57,24 +57,24 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 	next.Continues = true
 	next.Digest = ""
 	next.Yes = false
-	next.AllParts = false
+	next.AllPhases = false
 	next.Options.Escalate = false
 
 	switch {
 	case req.Options.Op == nil:
 		return next, slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
-			return action.VariantOf(s).Renames() || action.VariantOf(s) == action.TakeBack
+			return action.VariantOf(s).Renames() || action.VariantOf(s) == action.ReclaimVM
 		})
 	case len(req.Stages) > 0:
 		next.Spec = req.Stages[0].Spec
 		next.Options.Op = req.Stages[0].Op
 		next.Stages = req.Stages[1:]
-		next.AllParts = true
+		next.AllPhases = true
 		return next, len(goal.Blockers(p)) == 0
 	case len(req.Then) > 0:
 		next.Spec = req.Then[0]
 		next.Then = req.Then[1:]
-		next.AllParts = true
+		next.AllPhases = true
 		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
 	case req.Is(assess.OpAdopt):
 		next.Options.Op = new(*req.Options.Op)
@@ -84,7 +84,7 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		return next, len(p.GetSteps()) > 0 && len(goal.PostponedGuests(p)) > 0
 	case req.Is(assess.OpRestore, assess.OpForgetCluster):
 		next.Options.Op = nil
-		next.AllParts = true
+		next.AllPhases = true
 		// The Spec's name confirmed the end of the cluster, not of a guest with the same name.
 		next.Options.Destroy = maps.Clone(req.Options.Destroy)
 		delete(next.Options.Destroy, req.Spec.Name)

@@ -12,7 +12,7 @@ import (
 func (s Stage) AsGoal() *goal.Goal {
 	o := s.Options
 	g := &goal.Goal{
-		ID: s.GoalID, By: s.By, What: s.What, Command: s.Command, Part: s.Number, AllParts: s.AllParts, Confirmed: s.Approval,
+		ID: s.GoalID, By: s.By, What: s.What, Command: s.Command, Phase: s.Number, AllPhases: s.AllPhases, Confirmed: s.Approval,
 		Operation: o.Op, Destroy: o.Destroy, IgnoreBudgets: o.IgnoreBudgets, Delete: o.Delete, NoRestart: o.NoRestart, Prune: o.Prune, Escalate: o.Escalate,
 		TakeOver: o.TakeOver,
 	}
@@ -28,7 +28,7 @@ func (s Stage) AsGoal() *goal.Goal {
 // StageOf returns the stage that a record describes.
 func StageOf(g *goal.Goal, sp *spec.Spec, set *specs.Set) Stage {
 	req := Request{
-		Spec: sp, AllParts: g.AllParts, GoalID: g.ID, By: g.By, What: g.What, Command: g.Command, Stored: g, Continues: true,
+		Spec: sp, AllPhases: g.AllPhases, GoalID: g.ID, By: g.By, What: g.What, Command: g.Command, Stored: g, Continues: true,
 		Options: fleet.PlanOptions{
 			Op: g.Operation, Destroy: g.Destroy, IgnoreBudgets: g.IgnoreBudgets, Delete: g.Delete, NoRestart: g.NoRestart, Prune: g.Prune, Escalate: g.Escalate,
 			TakeOver: g.TakeOver,
@@ -36,14 +36,14 @@ func StageOf(g *goal.Goal, sp *spec.Spec, set *specs.Set) Stage {
 	}
 
 	for _, name := range g.Then {
-		if one := set.Named(name); one != nil && one.Complete != nil {
+		if one := set.ByName(name); one != nil && one.Complete != nil {
 			req.Then = append(req.Then, one.Complete)
 		}
 	}
 	for _, part := range g.Stages {
-		if one := set.Named(part.Spec); one != nil && one.Complete != nil {
+		if one := set.ByName(part.Spec); one != nil && one.Complete != nil {
 			req.Stages = append(req.Stages, plan.Stage{Spec: one.Complete, Op: part.Operation})
 		}
 	}
-	return Stage{Request: req, Number: g.Part, Approval: g.Confirmed, Resumed: true}
+	return Stage{Request: req, Number: g.Phase, Approval: g.Confirmed, Resumed: true}
 }

@@ -27,7 +27,7 @@ const (
 type pool struct {
 	network   *spec.Network
 	addresses spec.AddressRange
-	promised  spec.AddressRange // for load balancers and other machines that the Spec names
+	reserved  spec.AddressRange // for load balancers and other machines that the Spec names
 	next      netip.Addr
 	answering []string          // the addresses that were skipped because a machine answers there
 	probes    map[string]*Probe // by host
@@ -44,7 +44,7 @@ func (r *resolver) chooseAddresses() {
 	taken := r.explicitAddresses()
 	for _, g := range r.guests {
 		for i, nic := range g.NICs {
-			if g.open.StatesIP(i) {
+			if g.open.HasExplicitIP(i) {
 				continue
 			}
 			_, ranged := r.open.Ranges[nic.Network]
@@ -68,16 +68,16 @@ func (r *resolver) chooseAddresses() {
 
 	r.addKnownAddresses(taken)
 	pools := map[string]*pool{}
-	promised := r.Spec.PromisedAddresses()
+	promised := r.Spec.LoadBalancerAddresses()
 	for _, other := range r.Others {
-		promised = append(promised, other.Spec.PromisedAddresses()...)
+		promised = append(promised, other.Spec.LoadBalancerAddresses()...)
 	}
 	for name, addresses := range r.open.Ranges {
-		pools[name] = &pool{network: r.networks[name], addresses: addresses, promised: promised, next: addresses.First(), probes: map[string]*Probe{}}
+		pools[name] = &pool{network: r.networks[name], addresses: addresses, reserved: promised, next: addresses.First(), probes: map[string]*Probe{}}
 	}
 
 	for _, w := range open {
-		if p := pools[w.g.NICs[w.nic].Network]; !w.g.waits.Blocks() && p.network.Subnet.IsValid() {
+		if p := pools[w.g.NICs[w.nic].Network]; !w.g.skipReason.Blocks() && p.network.Subnet.IsValid() {
 			r.giveAddress(w.g, w.nic, p, taken)
 		}
 	}
@@ -213,7 +213,7 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 	for _, rec := range r.Records {
 		add(rec.Addresses...)
 		for i := range rec.MACs {
-			add(rec.Inside[change.AddressOf(i)])
+			add(rec.GuestSettings[change.AddressSetting(i)])
 		}
 	}
 	add(r.Reserved...)
@@ -226,7 +226,7 @@ func (r *resolver) addKnownAddresses(taken map[netip.Addr]string) {
 func (p *pool) nextFreeAddress(taken map[netip.Addr]string, inUse map[netip.Addr]bool) netip.Addr {
 	for ; p.next.IsValid(); p.next = p.addresses.After(p.next) {
 		switch a := p.next; {
-		case taken[a] != "" || p.promised.Contains(a) || !spec.Usable(p.network.Subnet, a):
+		case taken[a] != "" || p.reserved.Contains(a) || !spec.IsUsableAddress(p.network.Subnet, a):
 		case inUse[a]:
 			p.answering = append(p.answering, a.String())
 		default:
@@ -240,20 +240,20 @@ func (p *pool) nextFreeAddress(taken map[netip.Addr]string, inUse map[netip.Addr
 func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]string) {
 	h := g.host
 	name := p.network.Name
-	byHand := func() remediation.Way {
+	byHand := func() remediation.Fix {
 		key := "guests." + g.Name + ".networks"
 		return remediation.Edit(key, "", "or set an ip under "+key)
 	}
 
 	switch {
 	case h.Obs == nil:
-		r.leaveOut(g, blocker.Skipped("no address is assigned yet, because the host must first check that the address is free\n"+h.whyUnavailable.Text))
+		r.skipGuest(g, blocker.Skipped("no address is assigned yet, because the host must first check that the address is free\n"+h.whyUnavailable.Text))
 		return
 	case !h.Obs.GetReportsNetworks():
-		r.leaveOut(g, assess.OldAgent(h.Name, "to check that an address is free").With(byHand()))
+		r.skipGuest(g, assess.ExplainOldAgent(h.Name, "to check that an address is free").With(byHand()))
 		return
 	case r.Unprobed[h.Name] != "":
-		r.leaveOut(g, blocker.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s", h.Name, r.Unprobed[h.Name])).With(remediation.Plan.To("to try again"), byHand()))
+		r.skipGuest(g, blocker.Skipped(fmt.Sprintf("%s cannot check that an address is free: %s", h.Name, r.Unprobed[h.Name])).With(remediation.Plan.To("to try again"), byHand()))
 		return
 	case len(g.NICs) == 1 && g.K3s != nil && !p.network.Gateway.IsValid():
 		r.addQuestion(fmt.Sprintf("k3s needs a default route, and no host has a gateway in network %s", name), p.network.Subnet.Addr().Next().String(), "networks", name, "gateway")
@@ -267,7 +267,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 		if len(p.answering) > 0 {
 			why += "; other machines are using " + blocker.JoinFirst(p.answering, 5)
 		}
-		r.leaveOut(g, blocker.Refused(why).With(remediation.Edit(key, "", "widen "+key+" in "+r.keyPosition(key)).Then(remediation.Plan)))
+		r.skipGuest(g, blocker.Refused(why).With(remediation.Edit(key, "", "widen "+key+" in "+r.keyPosition(key)).Then(remediation.Plan)))
 		return
 	}
 

@@ -17,25 +17,25 @@ import (
 func (f *fleet) backUp() (restore func()) {
 	last := f.last
 	written := f.written
-	guests := maps.Clone(f.Memory)
+	guests := maps.Clone(f.Records)
 	return func() {
 		f.last = last
 		f.written = written
-		f.Memory = maps.Clone(guests)
-		for name, rec := range f.Memory {
-			if err := records.Restored(name).Change(&rec); err != nil {
+		f.Records = maps.Clone(guests)
+		for name, rec := range f.Records {
+			if err := records.MarkRestored(name).Change(&rec); err != nil {
 				f.t.Fatalf("restore the record of %s: %v", name, err)
 			}
-			f.Memory[name] = rec
+			f.Records[name] = rec
 		}
 	}
 }
 
 func (f *fleet) vm(guest string) *plantest.VM {
-	return f.Hosts[f.Memory[guest].Host].VMs[f.Memory[guest].VMID]
+	return f.Hosts[f.Records[guest].Host].VMs[f.Records[guest].VMID]
 }
 
-func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
+func TestPlanIsEmptyAfterRestoreOfOlderBackup(t *testing.T) {
 	const a, b = "{size: 2G, mount: /a}", "{size: 2G, mount: /b}"
 	disks := func(list ...string) string { return "  db: {dataDisks: [" + strings.Join(list, ", ") + "]}\n" }
 	for name, specs := range map[string][]string{ // the backup has the first Spec
@@ -77,17 +77,17 @@ func TestAfterAnOlderBackupThePresentSpecHasNothingToDo(t *testing.T) {
 
 			f.apply(present)
 			wantSettled(t, f.apply(present))
-			expect.Equal(t, "the record of db is stale", f.Memory["db"].Stale, false)
-			expect.Equal(t, "the record of server is stale", f.Memory["server"].Stale, false)
+			expect.Equal(t, "the record of db is stale", f.Records["db"].Stale, false)
+			expect.Equal(t, "the record of server is stale", f.Records["server"].Stale, false)
 		})
 	}
 }
 
-func TestAfterAnOlderBackupAnOpenVersionFollowsTheCluster(t *testing.T) {
+func TestUnsetVersionFollowsClusterAfterRestoreOfOlderBackup(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(sevenLines)
 	restore := f.backUp()
-	for _, m := range f.Members {
+	for _, m := range f.Nodes {
 		m.Version = "v1.35.1+k3s1"
 	}
 	if sp, _ := f.resolve(sevenLines); sp.K3s.Version != "v1.35.0+k3s1" {
@@ -100,7 +100,7 @@ func TestAfterAnOlderBackupAnOpenVersionFollowsTheCluster(t *testing.T) {
 	expect.Contains(t, fmt.Sprint(r.New), "the version that the cluster runs")
 }
 
-func TestAfterAnOlderBackupALowerCountKeepsADataDiskThatItLacks(t *testing.T) {
+func TestLowerCountRetainsDataDiskMissingFromOlderBackup(t *testing.T) {
 	f := newFleet(t, 1)
 	db := func(count int, disks string) string {
 		return head + fmt.Sprintf("guests:\n  db: {count: %d, dataDisks: [%s]}\n", count, disks)

@@ -65,9 +65,9 @@ func largeFleet(t *testing.T, workers int) *fleet {
 	f.Spec, _ = f.resolve(largeSpec(workers, ""))
 	f.last, f.written = f.Spec, f.parse(largeSpec(workers, ""))
 	for i, name := range f.Spec.GuestNames() {
-		vm := f.Make(name, int32(10000+i))
-		f.Run(vm)
-		f.Join(vm)
+		vm := f.AddGuestVM(name, int32(10000+i))
+		f.StartGuest(vm)
+		f.JoinNode(vm)
 	}
 	return f
 }

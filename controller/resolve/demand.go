@@ -17,20 +17,20 @@ func (r *resolver) reserveCapacity(h *host, g *guest) {
 		return
 	}
 	if assess.TakesMemory(g.Guest) {
-		r.account.TakeMemory(h.Host, r.memoryOn(h, g))
+		r.account.ReserveMemory(h.Host, r.memoryOn(h, g))
 	}
 	need := capacity.StorageBytes{}
 	if isNew := r.addDisks(need, h, g); isNew {
-		r.account.TakeNewVM(h.Host, new(r.newVM(h, g)))
+		r.account.ReserveNewVM(h.Host, new(r.newVM(h, g)))
 	}
-	r.account.Take(h.Host, need)
+	r.account.ReserveSpace(h.Host, need)
 }
 
 // memoryOn returns what a guest asks of a host once that host's boot is over. The planner has the guest wait until then.
 func (r *resolver) memoryOn(h *host, g *guest) capacity.Memory {
 	vm := g.earlier.vm
-	m := capacity.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil, Later: true}
-	if g.earlier.vmHost == h.Name && space.Counted(vm) {
+	m := capacity.Memory{Needs: max(g.Memory.Bytes, vm.GetMemoryBytes()), Exists: vm != nil, AfterBoot: true}
+	if g.earlier.vmHost == h.Name && space.CountsMemory(vm) {
 		m.Has = vm.GetMemoryBytes()
 	}
 	if m.Needs == 0 {
@@ -42,7 +42,7 @@ func (r *resolver) memoryOn(h *host, g *guest) capacity.Memory {
 // addDisks adds what a guest's disks need on a host. If it gets a new VM there, that excludes the system disk.
 func (r *resolver) addDisks(need capacity.StorageBytes, h *host, g *guest) (isNew bool) {
 	e := g.earlier
-	from := r.hostsBy[g.earlier.vmHost]
+	from := r.hostsByName[g.earlier.vmHost]
 	migrates := e.vm != nil && from != h && r.fleet.SamePVE(from.Host, h.Host)
 	copied := func(storage string, size int64) { // a copy may need the full size, also on thin storage
 		if !h.Storages[storage].GetShared() {
@@ -91,7 +91,7 @@ func (r *resolver) imageChoice(name string) *assess.ImageChoice {
 	c, known := r.files[name]
 	if !known {
 		if image := r.image(name); image != nil {
-			c = &assess.ImageChoice{Entry: image, Image: assess.Desired{Images: r.Images}.Present(image)}
+			c = &assess.ImageChoice{Entry: image, Image: assess.Desired{Images: r.Images}.CurrentImage(image)}
 		}
 		r.files[name] = c
 	}

@@ -56,6 +56,6 @@ func (r *resolver) checkDeviceAmbiguity(g *guest) blocker.Reason {
 	if r.open.Counts[g.entry] > 1 {
 		forCount = " (or guests." + g.entry + ".hosts, with one host for each guest)"
 	}
-	way := remediation.Edit(key, "", fmt.Sprintf("set %s%s in %s, or use a resource mapping", key, forCount, r.keyPosition("guests."+g.Name)))
-	return blocker.Refused(fmt.Sprintf("cannot assign a host, because %s may each have a different device at %s", blocker.JoinFirst(may, 5), socket)).With(way.Then(remediation.Plan))
+	fix := remediation.Edit(key, "", fmt.Sprintf("set %s%s in %s, or use a resource mapping", key, forCount, r.keyPosition("guests."+g.Name)))
+	return blocker.Refused(fmt.Sprintf("cannot assign a host, because %s may each have a different device at %s", blocker.JoinFirst(may, 5), socket)).With(fix.Then(remediation.Plan))
 }

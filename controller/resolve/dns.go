@@ -18,7 +18,7 @@ func resolversOf(h *host, n *spec.Network) (all []netip.Addr) {
 	for _, server := range h.Obs.GetDnsServers() {
 		a, _ := netip.ParseAddr(server)
 		hostOnly := slices.ContainsFunc(h.Obs.GetBridges(), func(b *homelabv1.Bridge) bool {
-			return bridge.Isolated(b) && slices.ContainsFunc(b.GetNetworks(), func(own *homelabv1.HostNetwork) bool {
+			return bridge.IsIsolated(b) && slices.ContainsFunc(b.GetNetworks(), func(own *homelabv1.HostNetwork) bool {
 				subnet, _ := netip.ParsePrefix(own.GetAddress())
 				return subnet.Contains(a)
 			})
@@ -51,7 +51,7 @@ func (r *resolver) setDNS(n *spec.Network, servers []netip.Addr) {
 // from another host in its network, or else its gateway.
 func (r *resolver) ensureDNS() {
 	for _, g := range r.guests {
-		if g.mayHaveVM() || g.waits.Blocks() {
+		if g.mayHaveVM() || g.skipReason.Blocks() {
 			continue
 		}
 		n := r.networks[g.NICs[0].Network]
@@ -83,7 +83,7 @@ func (r *resolver) addDNS(g *guest, n *spec.Network, has []netip.Addr) {
 
 	key := "networks." + n.Name + ".dns"
 	more, from := r.otherResolvers(n, g.fixedAddresses())
-	if stated := r.Spec.Networks[n.Name]; len(more) == 0 || (stated != nil && len(stated.DNS) > 0) {
+	if explicit := r.Spec.Networks[n.Name]; len(more) == 0 || (explicit != nil && len(explicit.DNS) > 0) {
 		r.addNote(g.Name, blocker.Warning(lack).With(remediation.Edit(key, "", "add a DNS server to "+key)))
 		return
 	}

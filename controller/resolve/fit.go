@@ -30,8 +30,8 @@ func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 	m := r.memoryOn(h, g)
 	need := m.Needs
 	free := r.account.Free(h.Host, m)
-	if shareTooSmall := g.Memory.Percent > 0 && need < capacity.LeastShare; need > free || shareTooSmall {
-		need = max(need, capacity.LeastShare)
+	if shareTooSmall := g.Memory.Percent > 0 && need < capacity.MinShare; need > free || shareTooSmall {
+		need = max(need, capacity.MinShare)
 		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.SizeBelow(max(free, 0), need), r.account.MemoryText(h.Host, m)))
 	}
 
@@ -54,12 +54,12 @@ func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 		}
 	}
 	all = append(all, assess.MissingDevices(h.Obs, g.Guest)...)
-	for _, device := range g.Exclusive() {
+	for _, device := range g.ExclusiveDevices() {
 		if other := h.devices[device]; other != "" {
 			all = append(all, other+" already uses "+device)
 		}
 	}
-	return slices.Concat(all, r.bridgeLacks(h, g), r.storageLacks(h, g))
+	return slices.Concat(all, r.unmetBridgeNeeds(h, g), r.unmetStorageNeeds(h, g))
 }
 
 // hostKeys returns the keys that a guest needs of its host.
@@ -71,7 +71,7 @@ func (g *guest) hostKeys() []hostKey {
 	return keys
 }
 
-func (r *resolver) bridgeLacks(h *host, g *guest) (all []string) {
+func (r *resolver) unmetBridgeNeeds(h *host, g *guest) (all []string) {
 	for i, nic := range g.NICs {
 		name := h.Want.Bridges[nic.Network]
 		n := r.networks[nic.Network]
@@ -82,22 +82,22 @@ func (r *resolver) bridgeLacks(h *host, g *guest) (all []string) {
 		want := &homelabv1.Nic{Network: n.Name, Options: nic.Options, Vlan: int32(n.VLAN), Mtu: int32(n.MTU)}
 		if b := h.Bridges[name]; b == nil {
 			all = append(all, "bridge "+name+" does not exist")
-		} else if why := bridge.Refusal(b, want, i == 0); why != "" {
+		} else if why := bridge.WhyRefused(b, want, i == 0); why != "" {
 			all = append(all, "bridge "+name+" "+why)
-		} else if why := bridge.TagsTwice(b, n.VLAN); why != "" {
+		} else if why := bridge.WhyDoubleTagged(b, n.VLAN); why != "" {
 			all = append(all, "bridge "+name+" "+why+": remove networks."+n.Name+".vlan")
 		}
 	}
 	return all
 }
 
-func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
+func (r *resolver) unmetStorageNeeds(h *host, g *guest) (all []string) {
 	for _, d := range g.DataDisks {
 		if d.Storage != disksKey.name && r.dataStorage(h, d.Storage) == "" {
 			all = append(all, "the host has no storage "+d.Storage)
 		}
 	}
-	if disks := h.Storages[h.Want.Storages[disksKey.name]]; g.Clone == spec.CloneLinked && !assess.HoldsTemplates(disks) {
+	if disks := h.Storages[h.Want.Storages[disksKey.name]]; g.Clone == spec.CloneLinked && !assess.SupportsTemplates(disks) {
 		all = append(all, "storage "+disks.GetName()+" cannot hold linked clones")
 	}
 	if storage, name, ok := strings.Cut(g.HookScript, ":snippets/"); ok {
@@ -121,8 +121,8 @@ func (r *resolver) storageLacks(h *host, g *guest) (all []string) {
 			all = append(all, "storage "+name+" is not active")
 		case space.ShortageOf(s.GetThinPool()).Why != "":
 			all = append(all, space.ShortageOf(s.GetThinPool()).Why)
-		case bytes > 0 && fact.IsYes(s.GetSpaceKnown()) && bytes > r.account.Left(h.Host, name):
-			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.SizeBelow(max(r.account.Left(h.Host, name), 0), bytes)))
+		case bytes > 0 && fact.IsYes(s.GetSpaceKnown()) && bytes > r.account.FreeSpace(h.Host, name):
+			all = append(all, fmt.Sprintf("%s needed on %s, %s free", human.Size(bytes), name, human.SizeBelow(max(r.account.FreeSpace(h.Host, name), 0), bytes)))
 		}
 	}
 

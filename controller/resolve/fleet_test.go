@@ -96,7 +96,7 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 	}
 
 	return resolve.Input{
-		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Memory), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Desired().VerifyMark, SSHKeys: f.keys, Now: f.Now,
+		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Records), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Desired().VerifyMark, SSHKeys: f.keys, Now: f.Now,
 		Answers: resolve.Answers{InUse: map[netip.Addr]bool{}},
 	}
 }
@@ -105,11 +105,11 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 func (f *fleet) resolveUntilDone(in resolve.Input) resolve.Result {
 	for {
 		r := resolve.Resolve(in)
-		if r.Questions.String() != "" || (r.Needs.Channel == "" && len(r.Needs.Probes) == 0 && !r.Needs.Inside) {
+		if r.Questions.String() != "" || (r.Needs.Channel == "" && len(r.Needs.Probes) == 0 && !r.Needs.GuestProbes) {
 			return r
 		}
-		if r.Needs.Inside {
-			in.Inside = resolve.GuestFactsOf(assess.Of(f.Desired(), f.Observed(), f.Now))
+		if r.Needs.GuestProbes {
+			in.GuestFacts = resolve.GuestFactsOf(assess.Of(f.Desired(), f.Observed(), f.Now))
 		}
 		in.K3sVersion = f.version
 		for _, p := range r.Needs.Probes {
@@ -175,7 +175,7 @@ func (f *fleet) apply(text string) resolve.Result {
 			w.Destroy[name] = true
 		}
 	})
-	f.ApplyNamed(p, slices.Collect(maps.Keys(r.Surplus)))
+	f.ApplyConfirmed(p, slices.Collect(maps.Keys(r.Surplus)))
 	if len(f.Violations) > 0 {
 		f.t.Fatalf("want no violations, got:\n%s", strings.Join(f.Violations, "\n"))
 	}
@@ -184,14 +184,14 @@ func (f *fleet) apply(text string) resolve.Result {
 
 func wantSettled(t *testing.T, r resolve.Result) {
 	t.Helper()
-	if !r.Settled() {
+	if !r.IsSettled() {
 		t.Errorf("want a settled result, got the new choices %v\n%s", r.New, questionsAndNotes(r))
 	}
 }
 
 func (f *fleet) loseRecords() {
 	f.last = nil
-	f.Memory = map[string]records.Guest{}
+	f.Records = map[string]records.Guest{}
 }
 
 // describePlacement lists the guests of a Spec with their hosts and the ends of their addresses.
@@ -216,7 +216,7 @@ func questionsAndNotes(r resolve.Result) string {
 	for _, n := range r.Notes {
 		lines = append(lines, fmt.Sprintf("%s %s: %s", strings.TrimPrefix(n.GetKind().String(), "NOTE_KIND_"), n.GetGuest(), n.GetText()))
 		rest := n.GetText()
-		for _, w := range remediation.Of(n.GetWaysOut()) {
+		for _, w := range remediation.FromProtos(n.GetWaysOut()) {
 			rest = strings.Replace(rest, w.String(), "", 1)
 		}
 		if strings.Contains(rest, "hlctl") {

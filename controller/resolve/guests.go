@@ -28,19 +28,19 @@ type guest struct {
 	Disk        int64
 	NICs        []spec.NIC
 
-	open    spec.OpenGuest
-	entry   string // the name of its count, or its own
-	number  int
-	earlier earlier
-	takers  int // the number of hosts on which the guest fits, up to manyHosts
-	host    *host
-	waits   blocker.Reason // why the complete Spec omits the guest
-	choice  spec.GuestChoice
-	chosen  []*homelabv1.Choice
+	open           spec.OpenGuest
+	entry          string // the name of its count, or its own
+	number         int
+	earlier        earlierState
+	candidateHosts int // the number of hosts on which the guest fits, up to manyHosts
+	host           *host
+	skipReason     blocker.Reason // why the complete Spec omits the guest
+	choice         spec.GuestChoice
+	chosen         []*homelabv1.Choice
 }
 
 // earlierState holds the sources of a guest's current values. Each field may be empty.
-type earlier struct {
+type earlierState struct {
 	name        string      // the guest's own, or the one in was
 	guest       *spec.Guest // in the last Spec
 	record      record
@@ -64,7 +64,7 @@ type record struct {
 }
 
 // exists reports whether the guest has or may have a VM. Such a guest is never skipped, because it would count as dropped.
-func (e earlier) exists() bool { return e.vm != nil || e.record.UUID != "" }
+func (e earlierState) exists() bool { return e.vm != nil || e.record.UUID != "" }
 
 func (g *guest) recordChoice(key, value, reason string) {
 	g.chosen = append(g.chosen, newChoice("guests", g.Name, key, value, reason))
@@ -73,29 +73,29 @@ func (g *guest) recordChoice(key, value, reason string) {
 // findGuests orders the guests, and finds what each has.
 func (r *resolver) findGuests() {
 	r.findRetainedDisks()
-	for _, stated := range inOrder(r.Spec.Guests) {
-		g := &guest{Guest: stated.Guest, open: r.open.Guests[stated.Name], entry: stated.entry, number: stated.number}
-		g.Image = stated.Image
-		g.User = stated.User
-		g.CPUs = stated.CPUs
-		g.Memory = stated.Memory
-		g.Disk = stated.Disk
-		g.NICs = stated.NICs
+	for _, explicit := range sortedGuests(r.Spec.Guests) {
+		g := &guest{Guest: explicit.Guest, open: r.open.Guests[explicit.Name], entry: explicit.entry, number: explicit.number}
+		g.Image = explicit.Image
+		g.User = explicit.User
+		g.CPUs = explicit.CPUs
+		g.Memory = explicit.Memory
+		g.Disk = explicit.Disk
+		g.NICs = explicit.NICs
 
-		g.earlier = r.ownOrRenamed(g)
+		g.earlier = r.findEarlierState(g)
 		r.guests = append(r.guests, g)
-		if h := r.hostsBy[cmp.Or(g.earlier.vmHost, g.earlier.record.Host)]; h != nil && g.earlier.hardware != nil {
-			h.had = append(h.had, g)
+		if h := r.hostsByName[cmp.Or(g.earlier.vmHost, g.earlier.record.Host)]; h != nil && g.earlier.hardware != nil {
+			h.existing = append(h.existing, g)
 		}
 	}
 	r.askAboutUnseenVMs()
 }
 
-// ownOrRenamed returns what a guest has under its name, or under the one in was. A deleted guest may have had its new name,
+// findEarlierState returns what a guest has under its name, or under the one in was. A deleted guest may have had its new name,
 // and its choices do not pass on.
-func (r *resolver) ownOrRenamed(g *guest) earlier {
+func (r *resolver) findEarlierState(g *guest) earlierState {
 	own := r.earlierOf(g, g.Name)
-	if g.Was == "" || r.OfOthers[g.Was] || (own.exists() && !own.gone) {
+	if g.Was == "" || r.GuestsOfOtherSpecs[g.Was] || (own.exists() && !own.gone) {
 		return own
 	}
 	renamed := r.earlierOf(g, g.Was)
@@ -113,12 +113,12 @@ type rankedGuest struct {
 	rank, number int
 }
 
-// inOrder returns the servers first, and then the guests in the natural order of their names.
-func inOrder(guests map[string]*spec.Guest) []rankedGuest {
+// sortedGuests returns the servers first, and then the guests in the natural order of their names.
+func sortedGuests(guests map[string]*spec.Guest) []rankedGuest {
 	all := make([]rankedGuest, 0, len(guests))
 	for name, g := range guests {
 		one := rankedGuest{Guest: g, rank: 1}
-		one.entry, one.number, _ = spec.Numbered(name)
+		one.entry, one.number, _ = spec.SplitNumberedName(name)
 		if g.IsServer() {
 			one.rank = 0
 		}
@@ -135,7 +135,7 @@ func (r *resolver) findRetainedDisks() {
 	r.retainedDiskHost = map[string]string{}
 	newest := map[string]string{}
 	for name, places := range r.fleet.Ours {
-		if k, ok := mark.KeptOf(name); ok && name > newest[k.Guest] { // the name contains the expiry time
+		if k, ok := mark.ParseRetainedDisk(name); ok && name > newest[k.Guest] { // the name contains the expiry time
 			r.retainedDiskHost[k.Guest] = places[0].Host
 			newest[k.Guest] = name
 		}
@@ -150,7 +150,7 @@ func (r *resolver) askAboutUnseenVMs() {
 	lost := false
 	for _, g := range r.guests {
 		e := g.earlier
-		elsewhere := slices.IndexFunc(r.fleet.Ours[g.Name], func(p inventory.Place) bool { return r.hostsBy[p.Host] == nil && !r.Removed[p.Host] })
+		elsewhere := slices.IndexFunc(r.fleet.Ours[g.Name], func(p inventory.Place) bool { return r.hostsByName[p.Host] == nil && !r.Removed[p.Host] })
 		switch {
 		case e.guest != nil, !g.needsEarlier():
 		case e.vm == nil && elsewhere >= 0:
@@ -173,23 +173,23 @@ func (r *resolver) askAboutUnseenVMs() {
 }
 
 // earlierOf returns what a guest has under a name.
-func (r *resolver) earlierOf(g *guest, name string) earlier {
-	e := earlier{name: name, guest: r.Last.Guests[name]}
+func (r *resolver) earlierOf(g *guest, name string) earlierState {
+	e := earlierState{name: name, guest: r.Last.Guests[name]}
 	if rec, ok := r.Records[name]; ok {
 		deleted := rec.Lifecycle().VM == records.VMDeleted
-		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.Inside[change.SSHKeys], rec.Applied, rec.Recreating, deleted, rec.Generation == 0}
+		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.GuestSettings[change.SSHKeys], rec.Applied, rec.Recreating, deleted, rec.Generation == 0}
 	}
 
 	here := func(places []inventory.Place) (found inventory.Place) {
 		for _, p := range places {
-			if h := r.hostsBy[p.Host]; h != nil && !h.removed && (found.VM == nil || p.Host == e.record.Host) {
+			if h := r.hostsByName[p.Host]; h != nil && !h.removed && (found.VM == nil || p.Host == e.record.Host) {
 				found = p
 			}
 		}
 		return found
 	}
 	vm := here(r.fleet.Ours[name])
-	placeholder := here(r.fleet.Ours[assess.HolderName(name)])
+	placeholder := here(r.fleet.Ours[assess.PlaceholderName(name)])
 	e.placeholder = placeholder.VM
 	e.vm = vm.VM
 	e.vmHost = vm.Host
@@ -219,16 +219,16 @@ func (r *resolver) earlierOf(g *guest, name string) earlier {
 		at = e.record.Host
 	}
 	// A move that has not happened is not kept as an assignment. But a drain moves guests only temporarily.
-	if _, drained := r.Drained[e.host]; !drained && r.hostsBy[at] != nil && !r.Removed[at] && g.mayStayOn(at) {
+	if _, drained := r.Drained[e.host]; !drained && r.hostsByName[at] != nil && !r.Removed[at] && g.mayStayOn(at) {
 		e.host = at
 	}
 	e.host = cmp.Or(e.host, e.vmHost, placeholder.Host, e.record.Host)
-	if e.host == "" && !g.IsServer() && r.hostsBy[r.retainedDiskHost[name]] != nil { // servers must be spread first
+	if e.host == "" && !g.IsServer() && r.hostsByName[r.retainedDiskHost[name]] != nil { // servers must be spread first
 		e.host = r.retainedDiskHost[name]
 	}
 
-	h := r.hostsBy[e.record.Host]
-	absent := e.vm == nil && (r.Removed[e.record.Host] || (h != nil && r.fleet.Shows(h.Host)))
+	h := r.hostsByName[e.record.Host]
+	absent := e.vm == nil && (r.Removed[e.record.Host] || (h != nil && r.fleet.ShowsAllVMs(h.Host)))
 	if absent && e.hardware == nil {
 		e.record.UUID = ""
 	}
@@ -244,7 +244,7 @@ func (g *guest) mayStayOn(host string) bool {
 // withVMValues returns the guest of the last Spec, with the values of its VM for the keys that were set in that Spec. An
 // explicit value may have been refused or postponed, and must not become an assigned value when its key is removed. If the
 // last Spec is stale, all sizes come from the VM. open lists the unset keys of the last Spec.
-func (e earlier) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest {
+func (e earlierState) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest {
 	hw := e.hardware
 	if written == nil || !e.exists() || hw.GetSystemDisk() == nil || e.vm.GetHalfBuilt() {
 		return e.guest
@@ -273,7 +273,7 @@ func (e earlier) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest 
 	}
 
 	for i, nic := range hw.GetNics() {
-		if len(hw.GetNics()) == len(g.NICs) && (open == nil || open.Guests[g.Name].StatesIP(i)) {
+		if len(hw.GetNics()) == len(g.NICs) && (open == nil || open.Guests[g.Name].HasExplicitIP(i)) {
 			g.NICs = slices.Clone(g.NICs)
 			g.NICs[i].Address, _ = netip.ParsePrefix(nic.GetAddress())
 		}
@@ -284,7 +284,7 @@ func (e earlier) withVMValues(written *spec.Guest, open *spec.Open) *spec.Guest 
 // needsEarlier reports whether the guest leaves open what only its VM could show.
 func (g *guest) needsEarlier() bool {
 	sizeOpen := g.CPUs == 0 || g.Disk == 0 || g.Memory == (spec.Memory{})
-	addressOpen := len(g.NICs) == 0 || !g.open.StatesIP(0)
+	addressOpen := len(g.NICs) == 0 || !g.open.HasExplicitIP(0)
 	return g.Host == "" || sizeOpen || addressOpen || slices.ContainsFunc(g.DataDisks, func(d spec.DataDisk) bool { return d.Slot == "" })
 }
 
@@ -308,7 +308,7 @@ func (r *resolver) askAboutRemovedServers() {
 	if len(left) > 0 {
 		g := r.guests[0]
 		was := left[0]
-		if entry, _, ok := spec.Numbered(was); ok && g.entryKey(r) != g.Name {
+		if entry, _, ok := spec.SplitNumberedName(was); ok && g.entryKey(r) != g.Name {
 			was = entry
 		}
 		r.addQuestion(fmt.Sprintf("all servers of the cluster were removed from the Spec (%s), and %s would be new\n  to replace them, keep them until the new servers have joined; if you only renamed them:",
@@ -318,11 +318,11 @@ func (r *resolver) askAboutRemovedServers() {
 
 // inNoSpec reports whether neither this Spec nor another one has a guest.
 func (r *resolver) inNoSpec(guest string) bool {
-	return r.Spec.Guests[guest] == nil && !r.OfOthers[guest]
+	return r.Spec.Guests[guest] == nil && !r.GuestsOfOtherSpecs[guest]
 }
 
-// hadInterface returns the interface that the guest's VM has in a network, or nil. networks is how many the Spec has.
-func (g *guest) hadInterface(network string, networks int) *homelabv1.Nic {
+// earlierInterface returns the interface that the guest's VM has in a network, or nil. networks is how many the Spec has.
+func (g *guest) earlierInterface(network string, networks int) *homelabv1.Nic {
 	i := slices.IndexFunc(g.NICs, func(nic spec.NIC) bool { return nic.Network == network })
 	if len(g.NICs) == 0 && networks == 1 {
 		i = 0
@@ -334,21 +334,21 @@ func (g *guest) hadInterface(network string, networks int) *homelabv1.Nic {
 }
 
 // postponeWorkers skips new workers while all servers are skipped.
-func (r *resolver) postponeAgents() {
-	isServer := func(g *guest) bool { return g.IsServer() && !g.Standby() }
-	if r.Spec.K3s == nil || r.Spec.K3s.Existing != nil || slices.ContainsFunc(r.guests, func(g *guest) bool { return isServer(g) && !g.waits.Blocks() }) {
+func (r *resolver) postponeWorkers() {
+	isServer := func(g *guest) bool { return g.IsServer() && !g.IsStandby() }
+	if r.Spec.K3s == nil || r.Spec.K3s.Existing != nil || slices.ContainsFunc(r.guests, func(g *guest) bool { return isServer(g) && !g.skipReason.Blocks() }) {
 		return
 	}
 	for _, g := range r.guests {
-		if g.IsAgent() && !g.waits.Blocks() {
-			r.leaveOut(g, blocker.Skipped("the worker is not created, because no server could be placed yet"))
+		if g.IsWorker() && !g.skipReason.Blocks() {
+			r.skipGuest(g, blocker.Skipped("the worker is not created, because no server could be placed yet"))
 		}
 	}
 }
 
 // skipGuest omits a new guest from the complete Spec. For an existing guest, it ends the resolution with the reason.
-func (r *resolver) leaveOut(g *guest, why blocker.Reason) {
-	g.waits = why
+func (r *resolver) skipGuest(g *guest, why blocker.Reason) {
+	g.skipReason = why
 	if g.earlier.exists() {
 		r.addQuestion(g.Name+": "+why.Text, "")
 	}

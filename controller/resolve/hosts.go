@@ -36,10 +36,10 @@ type hostKey struct{ section, name string }
 // and fixes says what helps.
 type gap struct {
 	fact, example string
-	fixes         []remediation.Way
+	fixes         []remediation.Fix
 }
 
-func noCandidate(fact string, ways ...remediation.Way) gap { return gap{fact: fact, fixes: ways} }
+func noCandidate(fact string, fixes ...remediation.Fix) gap { return gap{fact: fact, fixes: fixes} }
 
 // findHosts finds the hosts of the complete Spec: those that it names, or else the fleet's. A host also stays while a guest
 // is placed on it, or has its VM there.
@@ -58,8 +58,8 @@ func (r *resolver) findHosts() {
 			return
 		}
 		h := spec.Host{Name: name, Enabled: true}
-		if stated := r.Spec.Hosts[name]; stated != nil {
-			h = *stated
+		if explicit := r.Spec.Hosts[name]; explicit != nil {
+			h = *explicit
 		}
 		h.Bridges = cloneMap(h.Bridges)
 		h.Storages = cloneMap(h.Storages)
@@ -88,7 +88,7 @@ func (r *resolver) findHosts() {
 		r.fleet = r.inventoryOf(wants)
 	}
 
-	r.hostsBy = make(map[string]*host, len(wants))
+	r.hostsByName = make(map[string]*host, len(wants))
 	for _, name := range slices.Sorted(maps.Keys(wants)) {
 		h := &host{Host: r.fleet.Hosts[name], removed: r.Removed[name], listed: listed[name], gaps: map[hostKey]gap{}}
 		if h.removed {
@@ -97,7 +97,7 @@ func (r *resolver) findHosts() {
 		h.whyUnavailable = r.checkAvailable(h)
 		h.choice = spec.HostChoice{Bridges: map[string]string{}, Storages: map[string]string{}}
 		r.hosts = append(r.hosts, h)
-		r.hostsBy[name] = h
+		r.hostsByName[name] = h
 	}
 }
 
@@ -115,9 +115,9 @@ func (r *resolver) unlistedWithGuests() (hosts []string) {
 	}
 
 	for _, g := range r.Spec.Guests {
-		names := []string{g.Name, assess.HolderName(g.Name)}
-		if g.Was != "" && !r.OfOthers[g.Was] {
-			names = append(names, g.Was, assess.HolderName(g.Was))
+		names := []string{g.Name, assess.PlaceholderName(g.Name)}
+		if g.Was != "" && !r.GuestsOfOtherSpecs[g.Was] {
+			names = append(names, g.Was, assess.PlaceholderName(g.Was))
 		}
 		for _, name := range names {
 			for _, p := range r.fleet.Ours[name] {
@@ -145,7 +145,7 @@ func (r *resolver) checkAvailable(h *host) blocker.Reason {
 	case !h.Want.Enabled:
 		return blocker.Refused(h.Name + " has enabled: false")
 	case h.Obs == nil:
-		return blocker.Skipped(h.Name + ": " + h.Silence(r.Now))
+		return blocker.Skipped(h.Name + ": " + h.UnreachableReason(r.Now))
 	case drained:
 		return blocker.Skipped(h.Name + " is drained")
 	case h.Blocked.Blocks():

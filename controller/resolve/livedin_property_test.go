@@ -65,7 +65,7 @@ func (f *fleet) refusals(text string) (refused []string, unplaced int) {
 	return refused, len(r.Notes)
 }
 
-func TestPlannerAcceptsWhateverIsChosen(t *testing.T) {
+func TestPlannerAcceptsAllPlacements(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := newUnequalFleet(t, 5)
 		text := head + lan + "guests:\n" + randomCountEntry(t, "server", 3) + randomCountEntry(t, "app", 4)
@@ -76,7 +76,7 @@ func TestPlannerAcceptsWhateverIsChosen(t *testing.T) {
 		f.apply(text)
 		if f.last.Guests["app-1"] != nil { // it grows, if that fits by itself
 			grown := text + fmt.Sprintf("  app-1: {memory: %dG, disk: 90G}\n", f.last.Guests["app-1"].Memory.Bytes/gib+3)
-			if refused, _ := f.refusals(grown); len(refused) == 0 && !f.last.Guests["app-1"].Standby() {
+			if refused, _ := f.refusals(grown); len(refused) == 0 && !f.last.Guests["app-1"].IsStandby() {
 				text = grown
 			}
 		}
@@ -88,14 +88,14 @@ func TestPlannerAcceptsWhateverIsChosen(t *testing.T) {
 	})
 }
 
-// fitsByForce reports whether the planner accepts any assignment of the guests to the hosts.
-func (f *fleet) fitsByForce(text string, guests []string) bool {
+// fitsByBruteForce reports whether the planner accepts any assignment of the guests to the hosts.
+func (f *fleet) fitsByBruteForce(text string, guests []string) bool {
 	if len(guests) == 0 {
 		refused, unplaced := f.refusals(text)
 		return len(refused)+unplaced == 0
 	}
 	for host := range f.Hosts {
-		if f.fitsByForce(text+fmt.Sprintf("  %s: {host: %s}\n", guests[0], host), guests[1:]) {
+		if f.fitsByBruteForce(text+fmt.Sprintf("  %s: {host: %s}\n", guests[0], host), guests[1:]) {
 			return true
 		}
 	}
@@ -111,7 +111,7 @@ func TestPlacementSeldomMissesWhatBruteForceFinds(t *testing.T) {
 		text := head + lan + "guests:\n" + randomCountEntry(t, "server", 1) + randomCountEntry(t, "app", 2) + randomCountEntry(t, "db", 2)
 		if _, unplaced := f.refusals(text); unplaced == 0 {
 			placed++
-		} else if f.fitsByForce(text, f.parse(text).GuestNames()) {
+		} else if f.fitsByBruteForce(text, f.parse(text).GuestNames()) {
 			missed++
 		}
 	})

@@ -54,7 +54,7 @@ func (f *fleet) planOf(sp *spec.Spec, r resolve.Result, op *assess.Operation) *h
 	if f.images != nil {
 		want.Images = f.images
 	}
-	for _, p := range resolve.StatedProbes(sp, r.Choices, f.Memory) {
+	for _, p := range resolve.ExplicitAddressProbes(sp, r.Choices, f.Records) {
 		for _, a := range p.Addresses {
 			if f.answering[a.String()] {
 				want.Answering[a] = "02:00:00:00:00:01"
@@ -135,7 +135,7 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 
 	inVLAN := each(func(h *plantest.Host) { h.Bridges[0].Networks[0].Vlan = 99 })
 	sameSlot := shows(func(o *homelabv1.Observation) { o.PciDevices = []string{"0000:01:00.0"} })
-	silentOwners := func(f *fleet) {
+	unreachableOwners := func(f *fleet) {
 		f.answering["192.0.2.62"] = true
 		f.shows = func(o *homelabv1.Observation) {
 			o.ClusterVmids = append(o.ClusterVmids, &homelabv1.ClusterVmid{Vmid: 110, Node: "pve1", Type: "lxc", Name: "dns", Addresses: []string{"192.0.2.20"}})
@@ -246,9 +246,9 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 		{name: "a PCI address that all have", memory: three, text: lan + "guests: {gpu: {pci: ['01:00.0']}}", change: sameSlot, says: "set guests.gpu.host"},
 		{name: "a USB port", memory: three, text: lan + "guests: {stick: {usb: ['1-2']}}", says: "a different device at USB port 1-2"},
 		{name: "a member for each named host", memory: three, text: lan + "guests: {gpu: {count: 2, hosts: [pve2, pve3], pci: ['01:00.0']}}", change: sameSlot, steps: "gpu-1@pve2 gpu-2@pve3"},
-		{name: "silent owners in the range", memory: one, text: web, change: silentOwners, steps: "web@pve1", says: "ip=192.0.2.22;"},
+		{name: "silent owners in the range", memory: one, text: web, change: unreachableOwners, steps: "web@pve1", says: "ip=192.0.2.22;"},
 		{
-			name: "a list with a CIDR", memory: one, text: "networks: {lan: {range: [192.0.2.64/31, 192.0.2.20-21, 192.0.2.7]}}\nguests: {web: {count: 3}}", change: silentOwners,
+			name: "a list with a CIDR", memory: one, text: "networks: {lan: {range: [192.0.2.64/31, 192.0.2.20-21, 192.0.2.7]}}\nguests: {web: {count: 3}}", change: unreachableOwners,
 			steps: "web-1@pve1 web-2@pve1 web-3@pve1", says: "web-3.networks[0].ip=192.0.2.65;",
 		},
 		{
@@ -259,9 +259,9 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 		{
 			name: "another range after a deletion", memory: one, before: web, text: strings.Replace(web, ".20-", ".40-", 1), steps: "web@pve1", says: "ip=192.0.2.40;",
 			change: func(f *fleet) {
-				rec := f.Memory["web"]
+				rec := f.Records["web"]
 				rec.Deleted = true
-				f.Memory["web"] = rec
+				f.Records["web"] = rec
 				delete(f.Hosts["pve1"].VMs, rec.VMID)
 			},
 		},
@@ -270,12 +270,12 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 			says: "to try again afterwards: hlctl apply",
 		},
 		{name: "the ip of a host", memory: one, text: at("192.0.2.11"), says: "192.0.2.11 is the address of host pve1"},
-		{name: "the ip of a container", memory: one, text: at("192.0.2.20"), change: silentOwners, says: "is the address of container 110 (dns) on pve1"},
-		{name: "an ip that answers", memory: one, text: at("192.0.2.62"), change: silentOwners, says: "is the address of the machine with MAC"},
-		{name: "a change to such an ip", memory: one, before: at("192.0.2.61"), text: at("192.0.2.62"), change: silentOwners, says: "is the address of the machine with MAC"},
-		{name: "an ip in use is not checked again", memory: one, before: web, text: at("192.0.2.20"), change: silentOwners, omits: "REFUSED"},
+		{name: "the ip of a container", memory: one, text: at("192.0.2.20"), change: unreachableOwners, says: "is the address of container 110 (dns) on pve1"},
+		{name: "an ip that answers", memory: one, text: at("192.0.2.62"), change: unreachableOwners, says: "is the address of the machine with MAC"},
+		{name: "a change to such an ip", memory: one, before: at("192.0.2.61"), text: at("192.0.2.62"), change: unreachableOwners, says: "is the address of the machine with MAC"},
+		{name: "an ip in use is not checked again", memory: one, before: web, text: at("192.0.2.20"), change: unreachableOwners, omits: "REFUSED"},
 		{
-			name: "a vip that answers", memory: one, text: lan + "k3s: {endpoint: {vip: 192.0.2.62}}\nguests: {s: {k3s: {role: server}}}", change: silentOwners,
+			name: "a vip that answers", memory: one, text: lan + "k3s: {endpoint: {vip: 192.0.2.62}}\nguests: {s: {k3s: {role: server}}}", change: unreachableOwners,
 			says: "k3s.endpoint.vip is the address of the machine with MAC",
 		},
 		{
@@ -341,22 +341,22 @@ func TestRunningGuestIsRecreatedOnAHostThatIsFull(t *testing.T) {
 		t.Fatalf("want a creation, got the notes %v", p.GetNotes())
 	}
 
-	rec := f.Memory["web"] // the run ends between the destruction and the creation
+	rec := f.Records["web"] // the run ends between the destruction and the creation
 	rec.Recreating = true
-	f.Memory["web"] = rec
+	f.Records["web"] = rec
 	delete(f.Hosts["pve1"].VMs, rec.VMID)
 	if steps, reads := f.outcome(text); steps != "web@pve1" {
 		t.Errorf("it is not created again:\n%s", reads)
 	}
 }
 
-func TestChoicesEndWithADeletedGuestButNotWithALostVM(t *testing.T) {
+func TestAssignedValuesSurviveLostVMButNotDeletion(t *testing.T) {
 	for deleted, want := range map[bool]string{true: "own 2 desktop", false: "ubuntu-24.04 1 laptop"} {
 		f := newFreshFleet(t, 16)
 		f.apply(head + lan + "guests: {web: {cpus: 1}}")
-		rec := f.Memory["web"]
+		rec := f.Records["web"]
 		rec.Deleted = deleted
-		f.Memory["web"] = rec
+		f.Records["web"] = rec
 		delete(f.Hosts["pve1"].VMs, rec.VMID)
 		f.keys = []string{strings.Replace(laptop, "laptop", "desktop", 1)}
 		sp, _ := f.resolve(head + lan + "guests: {web: {}}\nimages: {own: {url: 'https://example.org/own.img'}}")
@@ -398,7 +398,7 @@ func TestBridgeThatIsInAVLANIsNotTaggedAgain(t *testing.T) {
 	f := newFreshFleet(t, 16)
 	f.apply(tagged + "guests: {web: {}}")
 	f.Hosts["pve1"].Bridges[0].Ports = []string{"eno1.10"}
-	delete(f.Hosts["pve1"].VMs, f.Memory["web"].VMID)
+	delete(f.Hosts["pve1"].VMs, f.Records["web"].VMID)
 	if steps, reads := f.outcome(tagged + "guests: {web: {}}"); steps != "web@pve1" {
 		t.Errorf("a guest that had the tag is not repaired:\n%s", reads)
 	}

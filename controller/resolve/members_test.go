@@ -46,7 +46,7 @@ func TestFixForSafetyLimitStaysShortInLargeCount(t *testing.T) {
 		}
 	}
 
-	p, _ := f.Ask(assess.Operation{Kind: assess.OpRecreate, Guest: "worker-7"})
+	p, _ := f.RunOperation(assess.Operation{Kind: assess.OpRecreate, Guest: "worker-7"})
 	const want = "stop each of the other unhealthy guests: hlctl guests stop NAME"
 	expect.None(t, "steps", p.GetSteps())
 	expect.Contains(t, fmt.Sprint(p.GetNotes()), want)

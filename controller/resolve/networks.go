@@ -29,8 +29,8 @@ type attachment struct {
 // chooseNetworks gives each network its VLAN, its subnet, its gateway and its DNS servers.
 func (r *resolver) chooseNetworks() {
 	r.networks = map[string]*spec.Network{}
-	for name, stated := range r.Spec.Networks {
-		n := *stated
+	for name, explicit := range r.Spec.Networks {
+		n := *explicit
 		r.networks[name] = &n
 	}
 	if len(r.networks) == 0 && len(r.guests) > 0 {
@@ -53,17 +53,17 @@ func (r *resolver) chooseNetworks() {
 			continue
 		}
 
-		stated := *n
+		explicit := *n
 		if settled := r.keepNetwork(n); !settled {
-			r.networkFromHosts(n)
+			r.completeNetworkFromHosts(n)
 		}
-		if !stated.Subnet.IsValid() && n.Subnet.IsValid() {
+		if !explicit.Subnet.IsValid() && n.Subnet.IsValid() {
 			c.Subnet = n.Subnet.String()
 		}
-		if stated.Gateway != n.Gateway {
+		if explicit.Gateway != n.Gateway {
 			c.Gateway = n.Gateway.String()
 		}
-		if len(stated.DNS) == 0 {
+		if len(explicit.DNS) == 0 {
 			c.DNS = addressStrings(n.DNS)
 		}
 		r.result.Choices.Networks[name] = c
@@ -83,9 +83,9 @@ func (r *resolver) askAboutRemovedNetworks() {
 // keepsAddresses reports whether a guest has a fixed address in a network that is not set in the Spec. The network then needs its gateway.
 func (r *resolver) keepsAddresses(n *spec.Network) bool {
 	return slices.ContainsFunc(r.guests, func(g *guest) bool {
-		a, err := netip.ParsePrefix(g.hadInterface(n.Name, len(r.networks)).GetAddress())
+		a, err := netip.ParsePrefix(g.earlierInterface(n.Name, len(r.networks)).GetAddress())
 		i := slices.IndexFunc(g.NICs, func(nic spec.NIC) bool { return nic.Network == n.Name })
-		return err == nil && n.Subnet.Contains(a.Addr()) && !g.open.StatesIP(max(i, 0))
+		return err == nil && n.Subnet.Contains(a.Addr()) && !g.open.HasExplicitIP(max(i, 0))
 	})
 }
 
@@ -117,7 +117,7 @@ func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 	}
 
 	for _, g := range r.guests {
-		nic := g.hadInterface(n.Name, len(r.networks))
+		nic := g.earlierInterface(n.Name, len(r.networks))
 		if a, err := netip.ParsePrefix(nic.GetAddress()); err == nil && same(a.Masked(), int(nic.GetVlan())) {
 			gateway, _ := netip.ParseAddr(nic.GetGateway())
 			n.Subnet = a.Masked()
@@ -129,23 +129,23 @@ func (r *resolver) keepNetwork(n *spec.Network) (settled bool) {
 
 // attachments returns the addresses of a host that can be in a network.
 func (r *resolver) attachments(h *host, n *spec.Network) []attachment {
-	return slices.DeleteFunc(r.inAnyVLAN(h, n), func(a attachment) bool { return a.vlan != n.VLAN })
+	return slices.DeleteFunc(r.attachmentsInAnyVLAN(h, n), func(a attachment) bool { return a.vlan != n.VLAN })
 }
 
-// inAnyVLAN is attachments without regard to the tag. Without a subnet, a range, a bridge or a tag, it returns the address
+// attachmentsInAnyVLAN is attachments without regard to the tag. Without a subnet, a range, a bridge or a tag, it returns the address
 // with the default route.
-func (r *resolver) inAnyVLAN(h *host, n *spec.Network) []attachment {
+func (r *resolver) attachmentsInAnyVLAN(h *host, n *spec.Network) []attachment {
 	var all []attachment
-	stated := h.Want.Bridges[n.Name]
+	explicit := h.Want.Bridges[n.Name]
 	ranged := r.open.Ranges[n.Name]
-	named := n.Subnet.IsValid() || len(ranged) > 0 || stated != "" || n.VLAN != 0
+	named := n.Subnet.IsValid() || len(ranged) > 0 || explicit != "" || n.VLAN != 0
 
 	for _, b := range h.Obs.GetBridges() {
 		for _, own := range b.GetNetworks() {
 			address, err := netip.ParsePrefix(own.GetAddress())
 			gateway, _ := netip.ParseAddr(own.GetGateway())
 			inSubnet := err == nil && cmp.Or(n.Subnet, address.Masked()) == address.Masked() && ranged.Within(address.Masked())
-			if inSubnet && cmp.Or(stated, b.GetName()) == b.GetName() && (named || gateway.IsValid()) {
+			if inSubnet && cmp.Or(explicit, b.GetName()) == b.GetName() && (named || gateway.IsValid()) {
 				all = append(all, attachment{h, b.GetName(), address.Masked(), gateway, int(own.GetVlan())})
 			}
 		}
@@ -153,8 +153,8 @@ func (r *resolver) inAnyVLAN(h *host, n *spec.Network) []attachment {
 	return all
 }
 
-// networkFromHosts takes what a network lacks from the hosts that have an address in it.
-func (r *resolver) networkFromHosts(n *spec.Network) {
+// completeNetworkFromHosts takes what a network lacks from the hosts that have an address in it.
+func (r *resolver) completeNetworkFromHosts(n *spec.Network) {
 	var all []attachment
 	for _, h := range r.hosts {
 		all = append(all, r.attachments(h, n)...)
@@ -210,8 +210,8 @@ func (r *resolver) networkFromHosts(n *spec.Network) {
 func (r *resolver) askForSubnet(n *spec.Network) {
 	var has []string
 	for _, h := range r.hosts {
-		for _, a := range r.inAnyVLAN(h, n) {
-			if why := bridge.TagsTwice(h.Bridges[a.bridge], n.VLAN); why != "" {
+		for _, a := range r.attachmentsInAnyVLAN(h, n) {
+			if why := bridge.WhyDoubleTagged(h.Bridges[a.bridge], n.VLAN); why != "" {
 				key := "networks." + n.Name + ".vlan"
 				r.addQuestion(fmt.Sprintf("bridge %s of %s %s\n  remove %s from %s", a.bridge, h.Name, why, key, r.keyPosition(key)), "")
 				return
@@ -222,7 +222,7 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		case h.Obs == nil:
 			has = append(has, h.whyUnavailable.Text)
 		case !h.Obs.GetReportsNetworks():
-			has = append(has, tooOld(h)+" ("+h.upgradeAgent().Line()+")")
+			has = append(has, oldAgentText(h)+" ("+h.upgradeAgentFix().Line()+")")
 		default:
 			has = append(has, h.Name+" has "+addressList(h))
 		}
@@ -238,7 +238,7 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		example = netip.PrefixFrom(ranged.First(), 24).Masked().String()
 	}
 
-	seen := blocker.FewReasons(has, 3)
+	seen := blocker.JoinFirstReasons(has, 3)
 	if seen == "" {
 		seen = r.adviseFix(remediation.AddHost.To("the fleet has no host yet"))
 	}
@@ -246,12 +246,12 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		example, "networks", n.Name, "subnet")
 }
 
-func tooOld(h *host) string {
+func oldAgentText(h *host) string {
 	return "the host agent of " + h.Name + " is too old to report its networks"
 }
 
 // upgradeAgentFix returns the fix that upgrades the host agent. The fix names the host, because a refusal may be about several hosts.
-func (h *host) upgradeAgent() remediation.Way {
+func (h *host) upgradeAgentFix() remediation.Fix {
 	return remediation.UpgradeHosts.To("to upgrade "+h.Name, h.Name)
 }
 
@@ -277,9 +277,9 @@ func (r *resolver) chooseBridges(h *host) {
 		if last := r.Last.Networks[name]; last != nil && (last.Subnet == n.Subnet || len(r.attachments(h, n)) == 0) {
 			h.keepEarlierValue(key, r.lastHost(h.Name).Bridges[name])
 		}
-		for _, g := range h.had {
+		for _, g := range h.existing {
 			if g.earlier.guest == nil {
-				h.keepEarlierValue(key, g.hadInterface(name, len(r.networks)).GetBridge())
+				h.keepEarlierValue(key, g.earlierInterface(name, len(r.networks)).GetBridge())
 			}
 		}
 		if h.keepEarlierValue(key, "") || h.Obs == nil || !fact.IsYes(h.Obs.GetBridgesKnown()) {
@@ -288,14 +288,14 @@ func (r *resolver) chooseBridges(h *host) {
 
 		path := "hosts." + h.Name + ".bridges." + name
 		none := noCandidate("the host has no address in "+n.Subnet.String(), remediation.Edit(path, "", "set the bridge in "+path))
-		if other := r.inAnyVLAN(h, n); len(other) > 0 && other[0].vlan != 0 {
+		if other := r.attachmentsInAnyVLAN(h, n); len(other) > 0 && other[0].vlan != 0 {
 			path := "networks." + name + ".vlan"
 			vlan := strconv.Itoa(other[0].vlan)
 			none = noCandidate(fmt.Sprintf("the host has %s in VLAN %s, but network %s is not in that VLAN", other[0].subnet, vlan, name),
 				remediation.Edit(path, vlan, "if the network is in that VLAN, set "+path+" to "+vlan))
 		}
 		if !h.Obs.GetReportsNetworks() {
-			none = noCandidate(tooOld(h), h.upgradeAgent())
+			none = noCandidate(oldAgentText(h), h.upgradeAgentFix())
 		}
 		h.chooseOnlyCandidate(key, r.bridgesFor(h, n), "bridges for network "+name, none)
 	}
@@ -311,7 +311,7 @@ func (r *resolver) bridgesFor(h *host, n *spec.Network) (names []string) {
 		return names
 	}
 	for _, b := range h.Obs.GetBridges() {
-		if !bridge.Isolated(b) && bridge.Refusal(b, &homelabv1.Nic{Vlan: int32(n.VLAN)}, false) == "" {
+		if !bridge.IsIsolated(b) && bridge.WhyRefused(b, &homelabv1.Nic{Vlan: int32(n.VLAN)}, false) == "" {
 			names = append(names, b.GetName())
 		}
 	}

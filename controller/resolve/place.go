@@ -15,14 +15,14 @@ import (
 
 // load is what the guests of the Spec use on a host.
 type load struct {
-	used       bool     // a guest of the complete Spec is on it
-	had        []*guest // the guests whose VMs are there
-	servers    int
-	members    int               // its guests of the count that is being placed
-	entries    map[string]int    // its guests, by the name of their count
-	images     map[string]int    // its guests, by the name of their image
-	unpromised int64             // memory, in bytes
-	devices    map[string]string // the guest that has a device
+	used        bool     // a guest of the complete Spec is on it
+	existing    []*guest // the guests whose VMs are there
+	servers     int
+	entryGuests int               // its guests of the count that is being placed
+	entries     map[string]int    // its guests, by the name of their count
+	images      map[string]int    // its guests, by the name of their image
+	uncommitted int64             // memory, in bytes
+	devices     map[string]string // the guest that has a device
 }
 
 // placeGuests gives each guest a host. Guests that have one come first, so that the others see what is left.
@@ -31,17 +31,17 @@ func (r *resolver) placeGuests() {
 		h.entries = map[string]int{}
 		h.images = map[string]int{}
 		h.devices = map[string]string{}
-		h.unpromised = r.account.Uncommitted(h.Host)
+		h.uncommitted = r.account.Uncommitted(h.Host)
 	}
 
 	var named, promised, open []*guest
 	for _, g := range r.guests {
-		switch h := r.hostsBy[g.earlier.host]; {
+		switch h := r.hostsByName[g.earlier.host]; {
 		case !r.checkHostNames(g):
 		case g.Host != "" && g.earlier.vm == nil:
 			named = append(named, g)
 		case g.Host != "":
-			r.placeOnHost(g, r.hostsBy[g.Host])
+			r.placeOnHost(g, r.hostsByName[g.Host])
 		case h == nil || h.removed || !g.mayStayOn(h.Name):
 			open = append(open, g)
 		case g.earlier.exists() || g.earlier.placeholder != nil || g.earlier.vmHost != "":
@@ -55,14 +55,14 @@ func (r *resolver) placeGuests() {
 	}
 
 	for _, g := range named { // the planner says what its host lacks
-		h := r.hostsBy[g.Host]
+		h := r.hostsByName[g.Host]
 		if r.trial && !h.whyUnavailable.Blocks() && len(r.unmetNeeds(h, g)) > 0 {
-			r.misfits = append(r.misfits, g)
+			r.unplaced = append(r.unplaced, g)
 		}
 		r.placeOnHost(g, h)
 	}
 	for _, g := range promised { // it has no VM yet, so it may go elsewhere if it no longer fits
-		if h := r.hostsBy[g.earlier.host]; h.whyUnavailable.Blocks() || len(r.unmetNeeds(h, g)) == 0 {
+		if h := r.hostsByName[g.earlier.host]; h.whyUnavailable.Blocks() || len(r.unmetNeeds(h, g)) == 0 {
 			r.placeOnHost(g, h)
 		} else {
 			open = append(open, g)
@@ -72,7 +72,7 @@ func (r *resolver) placeGuests() {
 	ranking := ranking{hosts: slices.Clone(r.hosts)}
 	for _, g := range r.mostConstrainedFirst(open) {
 		ranking.sortFor(g)
-		r.placeAgain(g, ranking.hosts)
+		r.placeOnBestHost(g, ranking.hosts)
 		ranking.update(g.host)
 	}
 }
@@ -88,7 +88,7 @@ func (r *resolver) checkHostNames(g *guest) bool {
 
 	for _, name := range names {
 		removedCandidate := g.Host == "" && r.Removed[name]
-		if r.hostsBy[name] != nil || removedCandidate {
+		if r.hostsByName[name] != nil || removedCandidate {
 			continue
 		}
 
@@ -96,44 +96,44 @@ func (r *resolver) checkHostNames(g *guest) bool {
 		for _, h := range r.hosts {
 			all = append(all, h.Name)
 		}
-		g.waits = blocker.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
+		g.skipReason = blocker.Refused(fmt.Sprintf("%s: there is no host %s; the fleet has %s\n  %s",
 			r.keyPosition("guests."+g.Name+key), name, cmp.Or(blocker.JoinFirst(all, 8), "none"), r.adviseFix(remediation.AddHost.To("correct the name, or add the host", "root@ADDRESS"))))
-		r.addQuestion(g.waits.Text, "")
+		r.addQuestion(g.skipReason.Text, "")
 		return false
 	}
 	return true
 }
 
-// placeAgain chooses the best host for a guest. Without one, a guest that exists stays where it was.
-func (r *resolver) placeAgain(g *guest, ranked []*host) {
+// placeOnBestHost chooses the best host for a guest. Without one, a guest that exists stays where it was.
+func (r *resolver) placeOnBestHost(g *guest, ranked []*host) {
 	best := r.firstFit(g, ranked)
 	var why blocker.Reason
 	switch unclear := r.checkDeviceAmbiguity(g); {
 	case len(r.fleet.Unseen) > 0 && g.earlier.host == "":
-		why = blocker.Skipped("no host is assigned yet, because the guest may exist on a host that cannot be checked: " + blocker.FewReasons(r.fleet.Unseen, 3))
+		why = blocker.Skipped("no host is assigned yet, because the guest may exist on a host that cannot be checked: " + blocker.JoinFirstReasons(r.fleet.Unseen, 3))
 	case unclear.Blocks():
 		why = unclear
 	case best == nil:
-		why = r.fitsNowhere(g)
+		why = r.explainNoHostFits(g)
 		if !g.earlier.exists() {
-			r.misfits = append(r.misfits, g)
+			r.unplaced = append(r.unplaced, g)
 		}
-	case g.IsServer() && !g.Standby() && r.hostToWaitFor(g, best) != nil:
+	case g.IsServer() && !g.IsStandby() && r.hostToWaitFor(g, best) != nil:
 		away := r.hostToWaitFor(g, best)
 		key := "guests." + g.entryKey(r) + ".hosts"
 		why = blocker.Skipped(fmt.Sprintf("waiting for %s, because every other suitable host already has a server\n%s", away.Name, away.whyUnavailable.Text)).
 			With(remediation.Edit(key, "", "to place the guest without that host, list the other hosts in "+key))
 	default:
-		g.recordChoice("host", best.Name, r.whyThere(g, best))
+		g.recordChoice("host", best.Name, r.whyPlacedOn(g, best))
 		r.placeOnHost(g, best)
 		return
 	}
 
-	if old := r.hostsBy[g.earlier.host]; old != nil && g.earlier.exists() {
-		r.addNote(g.Name, why.After("the guest cannot move from "+old.Name+": "))
+	if old := r.hostsByName[g.earlier.host]; old != nil && g.earlier.exists() {
+		r.addNote(g.Name, why.WithPrefix("the guest cannot move from "+old.Name+": "))
 		r.placeOnHost(g, old)
 	} else {
-		r.leaveOut(g, why)
+		r.skipGuest(g, why)
 	}
 }
 
@@ -170,8 +170,8 @@ func (r *resolver) hostToWaitFor(g *guest, best *host) (away *host) {
 	return away
 }
 
-// whyThere gives the reason for a placement in a line.
-func (r *resolver) whyThere(g *guest, h *host) string {
+// whyPlacedOn gives the reason for a placement in a line.
+func (r *resolver) whyPlacedOn(g *guest, h *host) string {
 	last := g.earlier.host
 	if r.Removed[last] {
 		return "moves to " + h.Name + ", because " + last + " was removed"
@@ -186,7 +186,7 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 		why = append(why, "no other server on this host")
 	case g.IsServer():
 		why = append(why, "suitable host with the fewest servers")
-	case g.number > 0 && h.members == 0:
+	case g.number > 0 && h.entryGuests == 0:
 		why = append(why, "no other "+g.entry+" on this host")
 	case g.number > 0:
 		why = append(why, "suitable host with the fewest guests of "+g.entry)
@@ -194,18 +194,18 @@ func (r *resolver) whyThere(g *guest, h *host) string {
 		why = append(why, "suitable host with the most memory")
 	}
 
-	free := r.account.Free(h.Host, capacity.Memory{Later: true})
+	free := r.account.Free(h.Host, capacity.Memory{AfterBoot: true})
 	why = append(why, human.Size(free)+" free")
 	return strings.Join(why, ", ")
 }
 
 // explainNoHostFits says what each host lacks. The result is a refusal unless a host is only temporarily unavailable.
-func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
+func (r *resolver) explainNoHostFits(g *guest) blocker.Reason {
 	const most = 10
 	kind := homelabv1.NoteKind_NOTE_KIND_REFUSED
 	lines := []string{"the guest does not fit on any host"}
 	more := 0
-	var ways []remediation.Way
+	var fixes []remediation.Fix
 
 	for _, h := range r.hosts {
 		if !g.mayGoTo(h) {
@@ -222,7 +222,7 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 		default:
 			lines = append(lines, "  "+h.Name+": "+strings.Join(r.unmetNeeds(h, g), "; "))
 			for _, key := range g.hostKeys() {
-				ways = append(ways, h.gaps[key].fixes...)
+				fixes = append(fixes, h.gaps[key].fixes...)
 			}
 		}
 	}
@@ -231,17 +231,17 @@ func (r *resolver) fitsNowhere(g *guest) blocker.Reason {
 	}
 
 	if len(r.result.Surplus) > 0 {
-		ways = append(ways, remediation.Apply.To("the guests that this plan deletes still use resources; to try again afterwards"))
+		fixes = append(fixes, remediation.Apply.To("the guests that this plan deletes still use resources; to try again afterwards"))
 	}
 	if unlisted := r.unlistedHostsFor(g); len(unlisted) > 0 {
-		ways = append(ways, remediation.Edit("hosts", "", "to use "+human.Abbreviate(unlisted, most)+", extend the hosts section of the Spec").Then(remediation.Plan))
+		fixes = append(fixes, remediation.Edit("hosts", "", "to use "+human.Abbreviate(unlisted, most)+", extend the hosts section of the Spec").Then(remediation.Plan))
 	}
 	key := "guests." + g.entryKey(r)
-	ways = append(ways, remediation.Edit(key, "", "change "+key+" in "+r.keyPosition("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
+	fixes = append(fixes, remediation.Edit(key, "", "change "+key+" in "+r.keyPosition("guests."+g.Name)+", free up resources, or add a host").Then(remediation.Plan))
 	why := blocker.New(kind, strings.Join(lines, "\n"))
-	for _, w := range ways {
-		if !slices.ContainsFunc(why.Ways(), func(have remediation.Way) bool { return have.Purpose == w.Purpose }) {
-			why.Offer(w)
+	for _, w := range fixes {
+		if !slices.ContainsFunc(why.Fixes(), func(have remediation.Fix) bool { return have.Purpose == w.Purpose }) {
+			why.AddFixes(w)
 		}
 	}
 	return why
@@ -271,24 +271,24 @@ func (r *resolver) placeOnHost(g *guest, h *host) {
 
 	wasListed := r.Written.Hosts[h.Name] != nil
 	if wasListed && !h.listed {
-		way := remediation.Edit("defaults.hosts", "", "to move the guest, list only the other hosts in defaults.hosts").Then(remediation.Plan)
-		r.addNote(g.Name, blocker.Info("the guest remains on "+h.Name+", although the Spec no longer lists that host under hosts").With(way))
+		fix := remediation.Edit("defaults.hosts", "", "to move the guest, list only the other hosts in defaults.hosts").Then(remediation.Plan)
+		r.addNote(g.Name, blocker.Info("the guest remains on "+h.Name+", although the Spec no longer lists that host under hosts").With(fix))
 	}
 
 	g.host = h
 	h.used = true
 	h.entries[g.entry]++
-	h.members++
-	if g.IsServer() && !g.Standby() {
+	h.entryGuests++
+	if g.IsServer() && !g.IsStandby() {
 		h.servers++
 	}
-	for _, device := range g.Exclusive() {
+	for _, device := range g.ExclusiveDevices() {
 		h.devices[device] = g.Name
 	}
 
 	r.reserveCapacity(h, g)
 	h.images[g.Image]++
-	h.unpromised = r.account.Uncommitted(h.Host)
+	h.uncommitted = r.account.Uncommitted(h.Host)
 }
 
 // fillGaps asks for the bridges and storages that a guest needs on its host, and that could not be assigned. It reports
@@ -302,10 +302,10 @@ func (r *resolver) fillGaps(g *guest, h *host) bool {
 		case gap.example != "":
 			r.addQuestion(gap.fact, gap.example, "hosts", h.Name, key.section, key.name)
 		case gap.fact != "":
-			r.leaveOut(g, blocker.Refused(h.Name+": "+gap.fact).With(gap.fixes...))
+			r.skipGuest(g, blocker.Refused(h.Name+": "+gap.fact).With(gap.fixes...))
 			return false
 		default:
-			r.leaveOut(g, blocker.Skipped("the bridges and storages of its host are not known yet\n"+h.whyUnavailable.Text).With(remediation.Apply.To("when the host is back")))
+			r.skipGuest(g, blocker.Skipped("the bridges and storages of its host are not known yet\n"+h.whyUnavailable.Text).With(remediation.Apply.To("when the host is back")))
 			return false
 		}
 	}

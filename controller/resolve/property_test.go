@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// life is a fleet with a short Spec that is edited.
-type life struct {
+// editedFleet is a fleet with a short Spec that is edited.
+type editedFleet struct {
 	*fleet
 	counts map[string]int
 	order  []string // of the entries in the file
@@ -22,7 +22,7 @@ type life struct {
 	fixed map[string]string
 }
 
-func (l *life) text() string {
+func (l *editedFleet) text() string {
 	entries := map[string]string{"server": "k3s: {role: server}", "worker": "memory: 8G, k3s: {role: agent}", "db": "dataDisks: [{size: 2G}, {size: 1G}]", "app": "cpus: 1"}
 	text := head + fmt.Sprintf("networks:\n  lan: {range: 192.0.2.%d-200}\nguests:\n", l.first)
 	for _, name := range l.order {
@@ -31,34 +31,34 @@ func (l *life) text() string {
 	return text
 }
 
-func (l *life) allOn() {
+func (l *editedFleet) powerOnAll() {
 	for _, h := range l.Hosts {
 		h.Off = false
 	}
 }
 
 // edit changes anything but the keys of the guests that exist.
-func (l *life) edit(t *rapid.T) {
+func (l *editedFleet) edit(t *rapid.T) {
 	switch rapid.IntRange(0, 8).Draw(t, "edit") {
 	case 0:
 		l.order = rapid.Permutation(l.order).Draw(t, "order")
 	case 1:
 		l.addHost().MemoryBytes = rapid.Int64Range(48, 256).Draw(t, "memory") << 30
 	case 2:
-		l.allOn()
+		l.powerOnAll()
 		l.Hosts[rapid.SampledFrom(slices.Sorted(maps.Keys(l.Hosts))).Draw(t, "off")].Off = true
 	case 3:
 		l.first = rapid.IntRange(5, 90).Draw(t, "range")
 		l.version = "v1.35.9+k3s1"
 		l.answering[fmt.Sprintf("192.0.2.%d", l.first+1)] = true
 	case 4:
-		l.allOn()
+		l.powerOnAll()
 		l.apply(l.text())
 		version := l.last.K3s.Version
 		l.loseRecords()
 		l.version = version // the controller asks the cluster then
 	case 5:
-		l.allOn()
+		l.powerOnAll()
 		l.counts["server"] = rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "servers")
 	default:
 		l.counts[rapid.SampledFrom([]string{"worker", "db", "app"}).Draw(t, "entry")] = rapid.IntRange(0, 4).Draw(t, "count")
@@ -66,7 +66,7 @@ func (l *life) edit(t *rapid.T) {
 }
 
 // check compares every guest that has a VM with its earlier values, and with the other guests.
-func (l *life) check(t *rapid.T) {
+func (l *editedFleet) check(t *rapid.T) {
 	now := map[string]string{}
 	owners := map[string]string{}
 	for _, h := range l.Hosts {
@@ -98,7 +98,7 @@ func (l *life) check(t *rapid.T) {
 // The model also fails the test if a lower count loses the quorum or a data disk.
 func TestUnrelatedEditNeverMovesOrRenumbersGuest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &life{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
+		l := &editedFleet{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
 		for range 7 {
 			l.apply(l.text())
 			l.check(t)
@@ -107,7 +107,7 @@ func TestUnrelatedEditNeverMovesOrRenumbersGuest(t *testing.T) {
 	})
 }
 
-func TestWithThreeHostsThatFitNoneHasAMajorityOfTheServers(t *testing.T) {
+func TestServersOnThreeHostsHaveNoMajorityOnOne(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := newFleet(t, rapid.IntRange(3, 6).Draw(t, "hosts"))
 		for _, name := range slices.Sorted(maps.Keys(f.Hosts)) {
@@ -146,7 +146,7 @@ func TestWithThreeHostsThatFitNoneHasAMajorityOfTheServers(t *testing.T) {
 func (f *fleet) guests() map[string]string {
 	all := map[string]string{}
 	for name, g := range f.last.Guests {
-		rec := f.Memory[name]
+		rec := f.Records[name]
 		all[name] = fmt.Sprint(placeOf(g), rec.VMID, rec.MACs, g.DataDisks, g.CPUs, g.Memory, g.Disk, g.Image, g.SSHKeys, f.last.K3s.Version)
 	}
 	return all
@@ -154,16 +154,16 @@ func (f *fleet) guests() map[string]string {
 
 func TestResolvedSpecGivesAnEmptyFleetTheSameGuests(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		l := &life{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
+		l := &editedFleet{fleet: newFleet(t, 3), counts: map[string]int{"server": 3, "worker": 2, "db": 1}, order: []string{"server", "worker", "db", "app"}, first: 20}
 		for range 3 {
 			l.apply(l.text())
 			l.edit(t)
 		}
-		l.allOn()
+		l.powerOnAll()
 		l.apply(l.text())
 
 		assigned := map[string]spec.Assigned{}
-		for name, rec := range l.Memory {
+		for name, rec := range l.Records {
 			assigned[name] = spec.Assigned{VMID: rec.VMID, MACs: rec.MACs}
 		}
 		text, err := l.last.Resolved([]byte(l.text()), assigned)

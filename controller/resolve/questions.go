@@ -21,7 +21,7 @@ type question struct {
 // Questions are the choices that a person must make.
 type Questions struct {
 	// Fixes are the fixes that String mentions.
-	Ways []remediation.Way
+	Fixes []remediation.Fix
 
 	spec  *spec.Spec
 	hosts []string // of the complete Spec
@@ -33,9 +33,9 @@ func (r *resolver) addQuestion(fact, example string, path ...string) {
 }
 
 // adviseFix records a fix, and returns its text for a question.
-func (r *resolver) adviseFix(way remediation.Way) string {
-	r.result.Questions.Ways = append(r.result.Questions.Ways, way)
-	return way.String()
+func (r *resolver) adviseFix(fix remediation.Fix) string {
+	r.result.Questions.Fixes = append(r.result.Questions.Fixes, fix)
+	return fix.String()
 }
 
 func (qs *Questions) add(q question) {

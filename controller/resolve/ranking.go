@@ -21,10 +21,10 @@ func (k *ranking) compare(a, b *host) int {
 	switch {
 	case k.server && a.servers != b.servers:
 		return a.servers - b.servers
-	case a.members != b.members:
-		return a.members - b.members
-	case a.unpromised != b.unpromised:
-		return cmp.Compare(b.unpromised, a.unpromised)
+	case a.entryGuests != b.entryGuests:
+		return a.entryGuests - b.entryGuests
+	case a.uncommitted != b.uncommitted:
+		return cmp.Compare(b.uncommitted, a.uncommitted)
 	}
 	return strings.Compare(a.Name, b.Name)
 }
@@ -36,9 +36,9 @@ func (k *ranking) sortFor(g *guest) {
 	}
 	if g.entry != k.entry {
 		for _, h := range k.hosts {
-			h.members = 0
+			h.entryGuests = 0
 			if g.number > 0 {
-				h.members = h.entries[g.entry]
+				h.entryGuests = h.entries[g.entry]
 			}
 		}
 	}
@@ -65,12 +65,12 @@ const manyHosts = 8
 func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
 	for i, g := range guests {
 		if i > 0 && g.needsTheSameAs(guests[i-1]) {
-			g.takers = guests[i-1].takers
+			g.candidateHosts = guests[i-1].candidateHosts
 			continue
 		}
 		for _, h := range r.hosts {
-			if g.takers < manyHosts && r.acceptsGuest(h, g) {
-				g.takers++
+			if g.candidateHosts < manyHosts && r.acceptsGuest(h, g) {
+				g.candidateHosts++
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func (r *resolver) mostConstrainedFirst(guests []*guest) []*guest {
 		return cmp.Or(
 			first(a.Memory.Percent == 0)-first(b.Memory.Percent == 0),
 			first(!assess.TakesMemory(a.Guest))-first(!assess.TakesMemory(b.Guest)),
-			a.takers-b.takers,
+			a.candidateHosts-b.candidateHosts,
 			first(a.IsServer())-first(b.IsServer()),
 			cmp.Compare(b.Memory.Bytes, a.Memory.Bytes),
 			cmp.Compare(b.Disk, a.Disk),

@@ -32,14 +32,14 @@ type Input struct {
 	// Last is the complete Spec that was applied last. It is nil if there is none, or if Spec replaces it with other guests.
 	Last *spec.Spec
 	// Written is Last as the user wrote it. It shows which values were explicit, and which were assigned automatically.
-	Written  *spec.Spec
-	Records  map[string]records.Guest
-	Images   map[string]records.Image
-	Others   []assess.OtherSpec
-	OfOthers map[string]bool               // the guests of Specs with other names
-	Hosts    map[string]inventory.Observed // all hosts of the fleet
-	Removed  map[string]bool               // the hosts that a person removed permanently
-	Drained  map[string]records.Drain
+	Written            *spec.Spec
+	Records            map[string]records.Guest
+	Images             map[string]records.Image
+	Others             []assess.OtherSpec
+	GuestsOfOtherSpecs map[string]bool               // the guests of Specs with other names
+	Hosts              map[string]inventory.Observed // all hosts of the fleet
+	Removed            map[string]bool               // the hosts that a person removed permanently
+	Drained            map[string]records.Drain
 	// VerifyMark checks that a VM is the guest that its mark names.
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) inventory.Ownership
 	SSHKeys    []string // of the person who applies the Spec
@@ -54,7 +54,7 @@ type Needs struct {
 	Probes  []Probe
 	// GuestProbes is true if the caller must probe the guests. Once nothing else is needed, the caller completes the Spec with the
 	// choices so far, and probes the guests of that Spec.
-	Inside bool
+	GuestProbes bool
 }
 
 // Probe asks a host whether machines answer at addresses.
@@ -70,7 +70,7 @@ type Answers struct {
 	K3sRuns    bool                // K3sVersion is what the cluster runs, and not the release of the channel
 	InUse      map[netip.Addr]bool // has every address that was probed
 	Unprobed   map[string]string   // why a host could not probe, by host
-	Inside     *GuestFacts         // nil until it was needed
+	GuestFacts *GuestFacts         // nil until it was needed
 }
 
 // GuestFacts is what the guests themselves show.
@@ -89,9 +89,9 @@ type Result struct {
 	Questions Questions
 }
 
-// Settled reports whether the result rests on earlier choices alone, so that newer facts cannot change it.
-func (r Result) Settled() bool {
-	return len(r.New)+len(r.Notes)+len(r.Needs.Probes)+len(r.Questions.all) == 0 && r.Needs.Channel == "" && !r.Needs.Inside
+// IsSettled reports whether the result rests on earlier choices alone, so that newer facts cannot change it.
+func (r Result) IsSettled() bool {
+	return len(r.New)+len(r.Notes)+len(r.Needs.Probes)+len(r.Questions.all) == 0 && r.Needs.Channel == "" && !r.Needs.GuestProbes
 }
 
 // resolver holds the state of one call of Resolve.
@@ -100,14 +100,14 @@ type resolver struct {
 	open             *spec.Open
 	fleet            *inventory.Fleet
 	hosts            []*host // by name
-	hostsBy          map[string]*host
+	hostsByName      map[string]*host
 	networks         map[string]*spec.Network
 	networkNames     []string          // sorted
 	guests           []*guest          // see sortedGuests
 	retainedDiskHost map[string]string // the host with a guest's old system disk
 	account          *capacity.Account
 	files            map[string]*assess.ImageChoice // by the name of the image
-	misfits          []*guest                       // the new guests that fit on no host
+	unplaced         []*guest                       // the new guests that fit on no host
 	trial            bool                           // the resolver only tests smaller sizes
 	result           Result
 }
@@ -116,10 +116,10 @@ type resolver struct {
 func Resolve(in Input) Result {
 	r := newResolver(in)
 	r.placeGuests()
-	r.adviseMisfits()
+	r.adviseSmallerSizes()
 	r.chooseAddresses()
 	r.ensureDNS()
-	r.postponeAgents()
+	r.postponeWorkers()
 	r.chooseVMIDs()
 	r.chooseVersion()
 	r.rememberRemovedDisks()
@@ -144,7 +144,7 @@ func newResolver(in Input) *resolver {
 	r.result.Questions.spec = in.Spec
 
 	r.findHosts()
-	assess.ExpectOthers(r.account, r.Others, r.Records, r.fleet.Hosts)
+	assess.ReserveForOtherSpecs(r.account, r.Others, r.Records, r.fleet.Hosts)
 	r.findGuests()
 	r.findSurplus()
 	r.askAboutRemovedServers()
@@ -162,8 +162,8 @@ func newResolver(in Input) *resolver {
 // collectChoices moves the choices of the hosts and guests into the result.
 func (r *resolver) collectChoices() {
 	for _, g := range r.guests {
-		if g.waits.Blocks() {
-			r.addNote(g.Name, g.waits)
+		if g.skipReason.Blocks() {
+			r.addNote(g.Name, g.skipReason)
 			continue
 		}
 		r.addImage(g)
@@ -202,7 +202,7 @@ func (r *resolver) findSurplus() {
 
 	r.result.Surplus = map[string]string{}
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(r.Records)), slices.Collect(maps.Keys(r.fleet.Ours))) {
-		entry, number, ok := spec.Numbered(name)
+		entry, number, ok := spec.SplitNumberedName(name)
 		exists := r.Records[name].UUID != "" || len(r.fleet.Ours[name]) > 0
 		if _, counted := r.open.Counts[entry]; !counted {
 			entry = r.open.Renamed[entry]
@@ -270,7 +270,7 @@ func (r *resolver) keepVersion(last string) {
 	if !stale || !r.requireGuestProbes() {
 		return
 	}
-	if runs := r.Inside.K3sVersion; runs != "" && runs != last && r.open.Channel.Allows(runs) {
+	if runs := r.GuestFacts.K3sVersion; runs != "" && runs != last && r.open.Channel.Allows(runs) {
 		r.result.Choices.K3sVersion = runs
 		r.result.New = append(r.result.New, newChoice("k3s", "", "version", runs, "the version that the cluster runs; "+remediation.Upgrade.To("to upgrade later").String()))
 	}
@@ -278,19 +278,19 @@ func (r *resolver) keepVersion(last string) {
 
 // requireGuestProbes reports whether the caller has probed the guests, and otherwise requests the probes.
 func (r *resolver) requireGuestProbes() bool {
-	r.result.Needs.Inside = r.Inside == nil
-	return r.Inside != nil
+	r.result.Needs.GuestProbes = r.GuestFacts == nil
+	return r.GuestFacts != nil
 }
 
 // GuestFactsOf returns what an assessment has found inside the guests.
 func GuestFactsOf(st *assess.State) *GuestFacts {
 	inside := &GuestFacts{Mounts: map[string]assess.Mounts{}}
-	if all, _ := st.MemberVersions(); len(all) > 0 {
+	if all, _ := st.NodeVersions(); len(all) > 0 {
 		inside.K3sVersion = all[len(all)-1].String()
 	}
 	for _, g := range st.Guests {
-		if g.Look.GetMountsKnown() {
-			inside.Mounts[g.Name] = assess.MountsIn(g.Look)
+		if g.Probe.GetMountsKnown() {
+			inside.Mounts[g.Name] = assess.MountsIn(g.Probe)
 		}
 	}
 	return inside

@@ -39,7 +39,7 @@ func TestSevenLinesBecomeACompleteSpec(t *testing.T) {
 
 	wantSettled(t, f.apply(sevenLines))
 	expect.None(t, "steps after a second apply", f.Plan().GetSteps())
-	expect.Equal(t, "members", len(f.Members), 6)
+	expect.Equal(t, "members", len(f.Nodes), 6)
 
 	text, err := f.last.Resolved([]byte(sevenLines), nil)
 	if err != nil {
@@ -279,7 +279,7 @@ func TestDeletedGuestReturnsToHostThatRetainsItsDisks(t *testing.T) {
 		}
 		f.apply(text(2))
 		f.apply(text(1))
-		delete(f.Memory, "db-2")
+		delete(f.Records, "db-2")
 		f.addHost().MemoryBytes = 1 << 40
 		sp, _ := f.mustResolve(text(2))
 		expect.Equal(t, "host of db-2"+entry, sp.Guests["db-2"].Host, "pve2")
@@ -297,7 +297,7 @@ func TestLostRecordsAndAHostThatIsOffEndInAQuestion(t *testing.T) {
 	expect.Contains(t, questionsAndNotes(r), "the values assigned to worker-3 can only be read from its VM, but pve3 does not report that VM")
 }
 
-func TestAfterLostRecordsAHostThatNobodyKnowsMayHaveTheMissingGuests(t *testing.T) {
+func TestMissingGuestsMayBeOnUnknownHostAfterLostRecords(t *testing.T) {
 	for pve, want := range map[string]string{
 		"lab": "the values assigned to server-3 can only be read from its VM, but pve3 does not report that VM",
 		"": "no host reports a VM of server-3, worker-3\n  power on all hosts; if there are no other hosts, list the hosts as shown below for one apply\n" +
@@ -420,9 +420,9 @@ func TestRenamedGuestInheritsNothingFromADeletedGuest(t *testing.T) {
 	for _, deleted := range []bool{true, false} { // with hlctl, or in Proxmox
 		f := newFleet(t, 3)
 		f.apply(head + lan + "guests:\n  db: {count: 3}\n  db-2: {cpus: 7}\n")
-		rec := f.Memory["db-2"]
+		rec := f.Records["db-2"]
 		rec.Deleted = deleted
-		f.Memory["db-2"] = rec
+		f.Records["db-2"] = rec
 		delete(f.Hosts[rec.Host].VMs, rec.VMID)
 
 		sp, r := f.mustResolve(head + lan + "guests:\n  db: {count: 2}\n  db-2: {was: db-3}\n")

@@ -21,10 +21,10 @@ func (r *resolver) chooseSettings() {
 			continue
 		}
 		if g.Image == "" {
-			image = cmp.Or(image, r.hadImage(g))
+			image = cmp.Or(image, r.earlierImage(g))
 		}
 		if len(g.SSHKeys) == 0 && len(keys) == 0 {
-			keys = g.hadKeys()
+			keys = g.earlierSSHKeys()
 		}
 	}
 	if len(keys) == 0 {
@@ -40,7 +40,7 @@ func (r *resolver) chooseSettings() {
 			continue
 		}
 
-		g.choice.SSHKeys = g.hadKeys()
+		g.choice.SSHKeys = g.earlierSSHKeys()
 		open := len(g.choice.SSHKeys) == 0 || g.earlier.ended
 		if open && len(keys) > 0 && !slices.Equal(keys, g.choice.SSHKeys) {
 			g.choice.SSHKeys = keys
@@ -51,7 +51,7 @@ func (r *resolver) chooseSettings() {
 	}
 }
 
-func (g *guest) hadKeys() []string {
+func (g *guest) earlierSSHKeys() []string {
 	if last := g.earlier.guest; last != nil {
 		return last.SSHKeys
 	}
@@ -73,8 +73,8 @@ func keyNames(keys []string) string {
 
 // image returns an image of the Spec. One that the Spec does not define comes from the last Spec, or else by its name.
 func (r *resolver) image(name string) *spec.Image {
-	if stated := r.Spec.Images[name]; stated != nil && !r.open.Images[name] {
-		return stated
+	if explicit := r.Spec.Images[name]; explicit != nil && !r.open.Images[name] {
+		return explicit
 	}
 	if last := r.Last.Images[name]; last != nil {
 		return last
@@ -85,7 +85,7 @@ func (r *resolver) image(name string) *spec.Image {
 	return nil
 }
 
-func (r *resolver) hadImage(g *guest) string {
+func (r *resolver) earlierImage(g *guest) string {
 	name := g.earlier.record.Image
 	if last := g.earlier.guest; last != nil {
 		name = last.Image
@@ -102,7 +102,7 @@ func (r *resolver) hadImage(g *guest) string {
 // imageOnHost returns the only disk image on a VM's host that may have been assigned to it, or "". The VM itself does not
 // name its image.
 func (r *resolver) imageOnHost(g *guest) (name string) {
-	for _, file := range r.hostsBy[g.earlier.vmHost].Obs.GetImages() {
+	for _, file := range r.hostsByName[g.earlier.vmHost].Obs.GetImages() {
 		named, byName := catalogue.Find(file.GetName())
 		hasOtherUser := byName && g.open.User && cmp.Or(g.earlier.vm.GetUser(), named.User) != named.User
 		switch image := r.image(file.GetName()); {
@@ -118,7 +118,7 @@ func (r *resolver) imageOnHost(g *guest) (name string) {
 
 // chooseImage gives a guest its image and its user. usual is the image that was assigned to other guests, or "".
 func (r *resolver) chooseImage(g *guest, usual string) {
-	had := r.hadImage(g)
+	had := r.earlierImage(g)
 	if g.Image == "" {
 		switch {
 		case had != "" && !g.earlier.ended:

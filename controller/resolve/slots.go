@@ -28,12 +28,12 @@ func (r *resolver) chooseSlots(g *guest) {
 	}
 
 	g.choice.Slots = make([]string, len(g.DataDisks))
-	had, retained := r.hadDisks(g)
+	had, retained := r.earlierDisks(g)
 	unknown := r.unknownDisks(g, slices.Concat(had, retained))
-	stated := func(d spec.DataDisk) bool { return used[d.Slot] }
-	unknown = slices.DeleteFunc(unknown, stated)
-	had = slices.DeleteFunc(had, stated)
-	retained = slices.DeleteFunc(retained, stated)
+	explicit := func(d spec.DataDisk) bool { return used[d.Slot] }
+	unknown = slices.DeleteFunc(unknown, explicit)
+	had = slices.DeleteFunc(had, explicit)
+	retained = slices.DeleteFunc(retained, explicit)
 	for _, d := range slices.Concat(had, retained) {
 		used[d.Slot] = true
 	}
@@ -116,8 +116,8 @@ func (r *resolver) mountsOf(name string) map[string]string {
 
 // seenMounts returns the mounts in a guest's /etc/fstab, if that was read.
 func (r *resolver) seenMounts(g *guest) (mounts assess.Mounts, seen bool) {
-	if r.Inside != nil {
-		mounts, seen = r.Inside.Mounts[g.Name]
+	if r.GuestFacts != nil {
+		mounts, seen = r.GuestFacts.Mounts[g.Name]
 	}
 	return mounts, seen
 }
@@ -146,8 +146,8 @@ func (r *resolver) unknownDisks(g *guest, known []spec.DataDisk) (all []spec.Dat
 	return all
 }
 
-// hadDisks returns the data disks that the guest has, and those that left it or are about to.
-func (r *resolver) hadDisks(g *guest) (had, retained []spec.DataDisk) {
+// earlierDisks returns the data disks that the guest has, and those that left it or are about to.
+func (r *resolver) earlierDisks(g *guest) (had, retained []spec.DataDisk) {
 	e := g.earlier
 	mounts := r.presentMounts(g)
 	add := func(to []spec.DataDisk, disks []*homelabv1.Disk) []spec.DataDisk {
@@ -195,11 +195,11 @@ func (r *resolver) rememberRemovedDisks() {
 		left[name] = r.mountsOf(name)
 	}
 	maps.DeleteFunc(left, func(name string, _ map[string]string) bool {
-		return len(r.fleet.Unseen)+len(r.fleet.Ours[name])+len(r.fleet.Ours[assess.HolderName(name)]) == 0
+		return len(r.fleet.Unseen)+len(r.fleet.Ours[name])+len(r.fleet.Ours[assess.PlaceholderName(name)]) == 0
 	})
 
 	for _, g := range r.guests {
-		if g.waits.Blocks() || left[g.earlier.name] == nil {
+		if g.skipReason.Blocks() || left[g.earlier.name] == nil {
 			continue
 		}
 		left[g.Name] = cloneMap(left[g.earlier.name])

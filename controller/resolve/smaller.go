@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// mostAdvised is the size of the largest fleet, in guests and hosts, for which smaller numbers are searched.
-const mostAdvised = 100
+// maxAdvisedFleetSize is the size of the largest fleet, in guests and hosts, for which smaller numbers are searched.
+const maxAdvisedFleetSize = 100
 
 // numberKey is a key of an entry whose value can be lowered.
 type numberKey string
@@ -30,18 +30,18 @@ type number struct {
 	wanted, tried, step int64
 }
 
-// adviseMisfits tells the guests that fit on no host which numbers would make the whole Spec fit.
-func (r *resolver) adviseMisfits() {
-	refused := func(g *guest) bool { return g.waits.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED }
-	if !slices.ContainsFunc(r.misfits, refused) || len(r.guests)+len(r.hosts) > mostAdvised {
+// adviseSmallerSizes tells the guests that fit on no host which numbers would make the whole Spec fit.
+func (r *resolver) adviseSmallerSizes() {
+	refused := func(g *guest) bool { return g.skipReason.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED }
+	if !slices.ContainsFunc(r.unplaced, refused) || len(r.guests)+len(r.hosts) > maxAdvisedFleetSize {
 		return
 	}
-	numbers := r.leastNumbers()
+	numbers := r.lowestNumbers()
 	if !r.fitsWith(numbers) {
 		return
 	}
 
-	var edits []remediation.Way
+	var edits []remediation.Fix
 	for i := range numbers {
 		if n := r.raiseNumber(numbers, i); n.tried < n.wanted {
 			edits = append(edits, n.editFix())
@@ -51,19 +51,19 @@ func (r *resolver) adviseMisfits() {
 		return
 	}
 
-	slices.SortFunc(edits, func(a, b remediation.Way) int { return strings.Compare(a.Key, b.Key) })
-	way := edits[0]
-	way.Purpose = "all guests fit with " + way.Purpose
+	slices.SortFunc(edits, func(a, b remediation.Fix) int { return strings.Compare(a.Key, b.Key) })
+	fix := edits[0]
+	fix.Purpose = "all guests fit with " + fix.Purpose
 	for _, next := range edits[1:] {
-		way = way.FollowedBy(next)
+		fix = fix.FollowedBy(next)
 	}
-	for _, g := range r.misfits {
-		g.waits.Offer(way)
+	for _, g := range r.unplaced {
+		g.skipReason.AddFixes(fix)
 	}
 }
 
 // editFix returns the fix that writes the tried value into the Spec.
-func (n number) editFix() remediation.Way {
+func (n number) editFix() remediation.Fix {
 	key := "guests." + n.entry + "." + string(n.key)
 	value := strconv.FormatInt(n.tried, 10)
 	if n.key == memoryKey || n.key == diskKey {
@@ -72,32 +72,32 @@ func (n number) editFix() remediation.Way {
 	return remediation.Edit(key, value, key+": "+value)
 }
 
-// leastNumbers returns the numbers that can be lowered without a change to a guest that exists, at their lowest. Those
+// lowestNumbers returns the numbers that can be lowered without a change to a guest that exists, at their lowest. Those
 // that matter most come first. Several servers matter least where they cannot have a host each.
-func (r *resolver) leastNumbers() []number {
+func (r *resolver) lowestNumbers() []number {
 	var cpus, counts, memory, disks, crowded []number
 	for i := 0; i < len(r.guests); {
 		first := r.guests[i]
 		entry := r.guests[i].entryKey(r)
 		existing := 0
 		alike := true
-		members := 0
+		entryGuests := 0
 		for ; i < len(r.guests) && r.guests[i].entryKey(r) == entry; i++ {
-			members++
+			entryGuests++
 			alike = alike && r.guests[i].hasSizesOf(first)
 			if r.guests[i].earlier.exists() {
-				existing = members
+				existing = entryGuests
 			}
 		}
 
-		count := number{entry, countKey, int64(members), int64(max(existing, 1)), 1}
+		count := number{entry, countKey, int64(entryGuests), int64(max(existing, 1)), 1}
 		if first.IsServer() {
 			count.step = 2
 		}
-		switch whole := members == max(r.open.Counts[entry], 1); {
+		switch whole := entryGuests == max(r.open.Counts[entry], 1); {
 		case !whole: // the entry's guests have different roles
 			continue
-		case first.IsServer() && len(r.hosts) < members:
+		case first.IsServer() && len(r.hosts) < entryGuests:
 			crowded = append(crowded, count)
 		default:
 			counts = append(counts, count)
@@ -155,5 +155,5 @@ func (r *resolver) fitsWith(numbers []number) bool {
 	}
 
 	trial.placeGuests()
-	return len(trial.misfits) == 0
+	return len(trial.unplaced) == 0
 }

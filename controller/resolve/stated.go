@@ -11,7 +11,7 @@ import (
 
 // ExplicitAddressProbes returns the probes for the addresses that are set in a complete Spec, and used for the first time.
 // chosen holds the choices that completed the Spec, or is nil. Resolve requests the probes for the assigned addresses.
-func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records.Guest) (probes []Probe) {
+func ExplicitAddressProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records.Guest) (probes []Probe) {
 	places := map[[2]string]int{} // in probes, by host and network
 	add := func(host, network string, a netip.Addr) {
 		h := sp.Hosts[host]
@@ -30,13 +30,13 @@ func StatedProbes(sp *spec.Spec, chosen *spec.Choices, guests map[string]records
 		}
 	}
 
-	newVIP := assess.NewVIP(sp, guests)
+	newVIP := assess.IsNewVIP(sp, guests)
 	for _, name := range sp.GuestNames() {
 		g := sp.Guests[name]
 		rec := guests[name]
 		for i, nic := range g.NICs {
 			isChosen := chosen != nil && slices.Contains(chosen.Guests[name].IPs, nic.Address.String())
-			if !isChosen && assess.NewAddress(g, i, &rec) {
+			if !isChosen && assess.IsNewAddress(g, i, &rec) {
 				add(g.Host, nic.Network, nic.Address.Addr())
 			}
 			if newVIP && g.IsServer() && sp.Networks[nic.Network].Subnet.Contains(sp.K3s.VIP) {

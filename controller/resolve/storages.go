@@ -23,7 +23,7 @@ func (r *resolver) chooseStorages(h *host) {
 	for _, key := range []hostKey{disksKey, imagesKey, snippetsKey} {
 		h.keepEarlierValue(key, last.Storages[key.name])
 	}
-	for _, g := range h.had {
+	for _, g := range h.existing {
 		h.keepEarlierValue(disksKey, g.earlier.hardware.GetSystemDisk().GetStorage())
 		for _, snippet := range g.earlier.vm.GetSnippets() {
 			h.keepEarlierValue(snippetsKey, parse.Storage(snippet))
@@ -41,7 +41,7 @@ func (r *resolver) chooseStorages(h *host) {
 	}
 	if !h.keepEarlierValue(snippetsKey, "") {
 		h.chooseStorage(snippetsKey, storagerule.ForSnippets(h.Obs, h.Want.Storages[imagesKey.name]), "storages for snippets",
-			noCandidate("no storage allows snippets, and the host agent is too old to enable them", h.upgradeAgent()))
+			noCandidate("no storage allows snippets, and the host agent is too old to enable them", h.upgradeAgentFix()))
 	}
 }
 

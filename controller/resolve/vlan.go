@@ -26,7 +26,7 @@ func (r *resolver) chooseVLAN(n *spec.Network) int {
 		if meansWhatItSays := !r.open.FromHosts(n) && h.Want.Bridges[n.Name] != ""; meansWhatItSays {
 			return 0
 		}
-		all = append(all, r.inAnyVLAN(h, n)...)
+		all = append(all, r.attachmentsInAnyVLAN(h, n)...)
 	}
 	if len(all) == 0 || slices.ContainsFunc(all, func(a attachment) bool { return a.vlan == 0 }) {
 		return 0
@@ -63,7 +63,7 @@ func (r *resolver) currentVLAN(n *spec.Network) (tag int, kept bool) {
 	}
 
 	return 0, slices.ContainsFunc(r.guests, func(g *guest) bool {
-		nic := g.hadInterface(n.Name, len(r.networks))
+		nic := g.earlierInterface(n.Name, len(r.networks))
 		address, err := netip.ParsePrefix(nic.GetAddress())
 		byDHCP := err != nil
 		return nic != nil && nic.GetVlan() == 0 && (byDHCP || same(address.Masked()))

@@ -26,12 +26,12 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 		if own.Name != sp.Was {
 			change.Replaces = own.Name
 		}
-	case !own.Stored() && !own.SetAside:
+	case !own.IsStored() && !own.SetAside:
 		change.Replaces = sc.Default.Name
 		change.Beside = slices.Contains(sc.Others(sp), sc.Default)
 	}
 
-	for _, gone := range sc.Superseded(sp) {
+	for _, gone := range sc.SupersededSpecs(sp) {
 		change.Settings = append(change.Settings, &homelabv1.SettingChange{Text: "Spec " + gone.Name + " has no guests left, and will be removed"})
 	}
 	becomesDefault = becomesDefault || sc.TakesDefault()
@@ -55,7 +55,7 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 	}
 
 	for _, name := range last.GuestNames() {
-		if sp.Guests[name] == nil && !sp.Renamed(name) && runs(name) {
+		if sp.Guests[name] == nil && !sp.IsPreviousName(name) && runs(name) {
 			change.Missing = append(change.Missing, name)
 		}
 	}
@@ -64,9 +64,9 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 	return change
 }
 
-// RefuseUnconfirmed refuses a Spec with a new name, unless a person has confirmed that. newSpec is the name that they
+// CheckConfirmed refuses a Spec with a new name, unless a person has confirmed that. newSpec is the name that they
 // confirmed for a new Spec. Missing guests are accepted: people remove guests by leaving them out, and hlctl asks about them.
-func RefuseUnconfirmed(change *homelabv1.SpecChange, newSpec string, renameConfirmed bool) error {
+func CheckConfirmed(change *homelabv1.SpecChange, newSpec string, renameConfirmed bool) error {
 	switch renames := change.GetRenames() != ""; {
 	case change.GetReplaces() == "", renames && renameConfirmed:
 		return nil

@@ -27,9 +27,9 @@ func withoutDestroyed(all []*Spec) []*Spec {
 	return slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.Destroyed })
 }
 
-// RefuseMovedDefault refuses a user's command that would mean the default, if that is not as the user has left it. That
+// CheckDefaultUnchanged refuses a user's command that would mean the default, if that is not as the user has left it. That
 // includes a fleet with one Spec, because somebody else may have destroyed the one that the user means.
-func (s *Set) RefuseMovedDefault(user string) error {
+func (s *Set) CheckDefaultUnchanged(user string) error {
 	left, hasApplied := s.stored.LeftBy[user]
 	moved := left != s.Default.ID
 	if !hasApplied {
@@ -53,7 +53,7 @@ func (s *Set) DefaultSetBy(user string, id store.SpecID) store.Default {
 	d := store.Default{ID: id, MovedBy: s.stored.MovedBy, LeftBy: map[string]store.SpecID{}}
 	maps.Copy(d.LeftBy, s.stored.LeftBy)
 	d.LeftBy[user] = id
-	if s.Default.Stored() && s.Default.ID != id {
+	if s.Default.IsStored() && s.Default.ID != id {
 		d.MovedBy = user
 	}
 	return d
@@ -76,6 +76,6 @@ func (s *Set) awaitsRebuild(one *Spec) bool { return one.Destroyed && one.ID == 
 
 // TakesDefault reports whether any apply makes the own Spec the default, also one with --spec.
 func (sc Scope) TakesDefault() bool {
-	noneLives := !sc.Default.Stored() || sc.Default.Destroyed
+	noneLives := !sc.Default.IsStored() || sc.Default.Destroyed
 	return !sc.Own.Temporary() && (noneLives || sc.awaitsRebuild(sc.Own))
 }

@@ -16,8 +16,8 @@ func TestDestroyedDefaultOfEarlierReleaseYields(t *testing.T) {
 	if both.Default != home {
 		t.Errorf("Default = %s, want home", both.Default.Name)
 	}
-	if err := both.RefuseMovedDefault("admin@me"); err != nil {
-		t.Errorf("RefuseMovedDefault = %v, want nil", err)
+	if err := both.CheckDefaultUnchanged("admin@me"); err != nil {
+		t.Errorf("CheckDefaultUnchanged = %v, want nil", err)
 	}
 
 	if set := NewSet([]*Spec{trial}, store.Default{ID: "trial"}); set.Default != trial {

@@ -12,7 +12,7 @@ import (
 )
 
 // keysOutsideDigest are the keys that can change while a Spec keeps its digest. They affect which values are assigned later.
-var beyondDigest = []string{
+var keysOutsideDigest = []string{
 	"was", "vmids", "networks.*.range", "hosts", "hosts.*.reserve.memory", "defaults.hosts", "guests.*.count", "guests.*.hosts", "guests.*.networks[].ip", "k3s.version",
 }
 
@@ -26,7 +26,7 @@ func changedKeys(last, next *spec.Spec) []spec.Change {
 	sameDefaults := last.Defaults != nil && next.Defaults != nil && last.Defaults.Equal(next.Defaults)
 	return slices.DeleteFunc(spec.Changes(last, next), func(c spec.Change) bool {
 		forLaterGuests := strings.HasPrefix(c.Path, "defaults.") && !sameDefaults
-		return sameDigest && !forLaterGuests && !slices.Contains(beyondDigest, c.Path)
+		return sameDigest && !forLaterGuests && !slices.Contains(keysOutsideDigest, c.Path)
 	})
 }
 
@@ -41,7 +41,7 @@ var defaultLines = map[string]string{
 // explainValuesStillInEffect explains the removed keys whose values stay in effect.
 func explainValuesStillInEffect(keys []spec.Change, written, complete *spec.Spec) []spec.Change {
 	for i, c := range keys {
-		if !c.Removed || !complete.HasChosen(written, c) {
+		if !c.Removed || !complete.HasAssigned(written, c) {
 			continue
 		}
 		advice := "to change it, set the key again"
@@ -57,7 +57,7 @@ func explainValuesStillInEffect(keys []spec.Change, written, complete *spec.Spec
 func defaultShrinksDisk(c spec.Change, written, complete *spec.Spec) bool {
 	return guestKey(c) == "disk" && slices.ContainsFunc(complete.GuestNames(), func(name string) bool {
 		affected := c.Item == "" || c.Item == name
-		assigned := complete.HasChosen(written, spec.Change{Path: "guests.*.disk", Item: name})
+		assigned := complete.HasAssigned(written, spec.Change{Path: "guests.*.disk", Item: name})
 		return affected && assigned && complete.Guests[name].Disk > spec.DefaultDisk
 	})
 }
@@ -68,11 +68,11 @@ func guestKey(c spec.Change) string {
 }
 
 // keyLines returns a line for each changed key that reported does not explain yet. Items with the same change share a line.
-func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.SettingChange {
+func keyLines(keys []spec.Change, reported *homelabv1.SpecChange) []*homelabv1.SettingChange {
 	var order []spec.Change
 	items := map[spec.Change][]string{}
 	for _, c := range keys {
-		if isTold(c, told) {
+		if isReported(c, reported) {
 			continue
 		}
 		line := spec.Change{Path: c.Path, How: c.How, Effect: c.Effect}
@@ -84,7 +84,7 @@ func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.Setti
 
 	var s settings
 	for _, line := range order {
-		names := human.Abbreviate(slices.Compact(items[line]), mostNames)
+		names := human.Abbreviate(slices.Compact(items[line]), maxListedNames)
 		switch key := strings.TrimPrefix(line.Path, "guests.*."); {
 		case names == "":
 			s.add(key, false, "%s%s", line.How, line.Effect)
@@ -97,15 +97,15 @@ func keyLines(keys []spec.Change, told *homelabv1.SpecChange) []*homelabv1.Setti
 	return s
 }
 
-func isTold(c spec.Change, told *homelabv1.SpecChange) bool {
+func isReported(c spec.Change, reported *homelabv1.SpecChange) bool {
 	key := guestKey(c)
 	switch c.Path {
 	case "name", "was":
-		return told.GetRenames() != ""
+		return reported.GetRenames() != ""
 	case "guests":
-		return slices.Contains(told.GetMissing(), c.Item)
+		return slices.Contains(reported.GetMissing(), c.Item)
 	case "backups.s3.url":
 		key = "backups.s3"
 	}
-	return slices.ContainsFunc(told.GetSettings(), func(s *homelabv1.SettingChange) bool { return s.GetKey() == key })
+	return slices.ContainsFunc(reported.GetSettings(), func(s *homelabv1.SettingChange) bool { return s.GetKey() == key })
 }

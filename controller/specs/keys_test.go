@@ -56,8 +56,8 @@ func newValue(k spec.Key) string {
 		return "{a: hunter2}"
 	case len(f.Words) > 0:
 		return f.Words[len(f.Words)-1]
-	case f.Most > 0:
-		return fmt.Sprint(f.Least + 1)
+	case f.Max > 0:
+		return fmt.Sprint(f.Min + 1)
 	default:
 		return cmp.Or(f.Example, "false")
 	}

@@ -13,12 +13,12 @@ import (
 // Usage says what exists under the names of guests.
 type Usage struct {
 	Guests map[string]records.Guest
-	// Kept returns the guests whose disks were last seen in VMs of their own. Such a guest may have no record.
-	Kept func() map[string]Kept
+	// Retained returns the guests whose disks were last seen in VMs of their own. Such a guest may have no record.
+	Retained func() map[string]RetainedDisks
 }
 
-// Kept describes the disks that are retained for a guest.
-type Kept struct {
+// RetainedDisks describes the disks that are retained for a guest.
+type RetainedDisks struct {
 	DataDisks bool
 	// Until is when the last of its old system disks may be freed.
 	Until time.Time
@@ -28,18 +28,18 @@ type Kept struct {
 func (u Usage) inUse(guest string) bool {
 	rec, recorded := u.Guests[guest]
 	hasVM := recorded && rec.Lifecycle().VM != records.VMDeleted
-	return hasVM || rec.Holder.VMID != 0 || u.Kept()[guest].DataDisks
+	return hasVM || rec.Placeholder.VMID != 0 || u.Retained()[guest].DataDisks
 }
 
 // isKnown reports whether anything at all is left of a guest.
 func (u Usage) isKnown(guest string) bool {
 	_, recorded := u.Guests[guest]
-	_, kept := u.Kept()[guest]
-	return recorded || kept
+	_, retained := u.Retained()[guest]
+	return recorded || retained
 }
 
 func (u Usage) guestNames() []string {
-	return slices.AppendSeq(slices.Collect(maps.Keys(u.Guests)), maps.Keys(u.Kept()))
+	return slices.AppendSeq(slices.Collect(maps.Keys(u.Guests)), maps.Keys(u.Retained()))
 }
 
 // Scope is the Specs of a fleet as a request for one of them sees them.
@@ -51,12 +51,14 @@ type Scope struct {
 }
 
 // ScopeOf returns the scope of a request for sp, which may be nil for the default Spec.
-func (s *Set) ScopeOf(sp *spec.Spec, use Usage) Scope { return Scope{s, s.Continued(sp, use), use} }
+func (s *Set) ScopeOf(sp *spec.Spec, use Usage) Scope {
+	return Scope{s, s.StoredVersionOf(sp, use), use}
+}
 
 // unrecordedOwner returns the Spec to which the guests without an owner count. A Spec from an earlier release owns all of
 // them, because that release recorded only the guests of other Specs.
 func (s *Set) unrecordedOwner() *Spec {
-	if i := slices.IndexFunc(s.All, func(one *Spec) bool { return one.Stored() && !one.RecordsLeft }); i >= 0 {
+	if i := slices.IndexFunc(s.All, func(one *Spec) bool { return one.IsStored() && !one.RecordsDropped }); i >= 0 {
 		return s.All[i]
 	}
 	return nil
@@ -85,8 +87,8 @@ func (s *Set) HasResources(one *Spec, use Usage) bool {
 	return slices.ContainsFunc(s.guestsOf(one, use), use.inUse)
 }
 
-// Superseded returns the other Specs that have nothing left, and whose guests' names sp takes. They end when sp is stored.
-func (sc Scope) Superseded(sp *spec.Spec) (all []*Spec) {
+// SupersededSpecs returns the other Specs that have nothing left, and whose guests' names sp takes. They end when sp is stored.
+func (sc Scope) SupersededSpecs(sp *spec.Spec) (all []*Spec) {
 	for _, one := range sc.All {
 		takes := func(guest string) bool { return sp.Guests[guest] != nil }
 		if one != sc.Own && slices.ContainsFunc(one.listedGuests(), takes) && !sc.HasResources(one, sc.Use) {
@@ -101,13 +103,13 @@ func (sc Scope) Others(sp *spec.Spec) []*Spec {
 	if sc.Set == nil {
 		return nil
 	}
-	gone := append(sc.Superseded(sp), sc.Own)
+	gone := append(sc.SupersededSpecs(sp), sc.Own)
 	return slices.DeleteFunc(slices.Clone(sc.All), func(one *Spec) bool { return slices.Contains(gone, one) })
 }
 
-// OfOthers returns the guests that a request for sp must leave alone. A guest without an owner is among them, unless sp is the
+// GuestsOfOtherSpecs returns the guests that a request for sp must leave alone. A guest without an owner is among them, unless sp is the
 // default, and the request does not sweep: it deletes nothing that it does not name.
-func (sc Scope) OfOthers(sp *spec.Spec, sweeps bool) map[string]bool {
+func (sc Scope) GuestsOfOtherSpecs(sp *spec.Spec, sweeps bool) map[string]bool {
 	if sc.Set == nil {
 		return nil
 	}
@@ -132,13 +134,13 @@ func (sc Scope) OfOthers(sp *spec.Spec, sweeps bool) map[string]bool {
 	return others
 }
 
-// Ownerless returns those of the guests that no Spec owns, sorted.
-func (sc Scope) Ownerless(guests map[string]bool) []string {
+// OwnerlessGuests returns those of the guests that no Spec owns, sorted.
+func (sc Scope) OwnerlessGuests(guests map[string]bool) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(guests)), func(guest string) bool { return sc.ownerOf(guest) != nil })
 }
 
-// OfAnother reports whether a guest is recorded as that of another Spec.
-func (sc Scope) OfAnother(guest string) bool {
+// IsOwnedByOtherSpec reports whether a guest is recorded as that of another Spec.
+func (sc Scope) IsOwnedByOtherSpec(guest string) bool {
 	return sc.Set != nil && sc.owners[guest] != nil && sc.owners[guest] != sc.Own
 }
 
@@ -146,9 +148,9 @@ func (sc Scope) OfAnother(guest string) bool {
 // that have left its file must stay its own, or the teardown of another Spec would destroy their disks.
 func (sc Scope) Record(sp *spec.Spec, now time.Time) store.Spec {
 	record := sc.Own.Spec
-	record.Left = sc.droppedGuests(sc.Own, sp)
-	record.RecordsLeft = true
-	if !sc.Own.Stored() {
+	record.DroppedGuests = sc.droppedGuests(sc.Own, sp)
+	record.RecordsDropped = true
+	if !sc.Own.IsStored() {
 		record.Since = now
 	}
 	return record
@@ -160,12 +162,12 @@ func (sc Scope) droppedGuests(one *Spec, sp *spec.Spec) []string {
 
 // RecordsAfterRelease returns the records of the other Specs without the guests that sp takes from them. Such a guest has left
 // its Spec, and has neither a VM nor data disks.
-func (sc Scope) Released(sp *spec.Spec) (all []store.Spec) {
+func (sc Scope) RecordsAfterRelease(sp *spec.Spec) (all []store.Spec) {
 	takes := func(guest string) bool { return sp.Guests[guest] != nil }
 	for _, one := range sc.Others(sp) {
-		if one.Stored() && slices.ContainsFunc(one.Left, takes) {
+		if one.IsStored() && slices.ContainsFunc(one.DroppedGuests, takes) {
 			record := one.Spec
-			record.Left = slices.DeleteFunc(slices.Clone(one.Left), takes)
+			record.DroppedGuests = slices.DeleteFunc(slices.Clone(one.DroppedGuests), takes)
 			all = append(all, record)
 		}
 	}
@@ -180,15 +182,15 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 		return store.Spec{}, false
 	}
 	record = one.Spec
-	record.Left = sc.droppedGuests(one, one.Written)
-	record.RecordsLeft = true
+	record.DroppedGuests = sc.droppedGuests(one, one.Written)
+	record.RecordsDropped = true
 	return record, true
 }
 
-// Ended returns the Specs that can be forgotten: they were destroyed or set aside, are not the default, and have nothing
+// EndedSpecs returns the Specs that can be forgotten: they were destroyed or set aside, are not the default, and have nothing
 // left that somebody could want back.
-func (sc Scope) Ended(now time.Time) (all []*Spec) {
-	keeps := func(guest string) bool { return sc.Use.inUse(guest) || sc.Use.Kept()[guest].Until.After(now) }
+func (sc Scope) EndedSpecs(now time.Time) (all []*Spec) {
+	keeps := func(guest string) bool { return sc.Use.inUse(guest) || sc.Use.Retained()[guest].Until.After(now) }
 	for _, one := range sc.All {
 		over := (one.Destroyed && !one.Temporary() && !sc.awaitsRebuild(one)) || one.SetAside
 		if one != sc.Default && over && !slices.ContainsFunc(sc.guestsOf(one, sc.Use), keeps) {

@@ -46,7 +46,7 @@ func settingChanges(last, next *spec.Spec) []*homelabv1.SettingChange {
 
 func (s *settings) compareBackups(last, next *spec.Backups) {
 	s.compareDestination("backups.folder", last.Folder, next.Folder)
-	s.compareDestination("backups.s3", records.Address(last.S3URL), records.Address(next.S3URL))
+	s.compareDestination("backups.s3", records.RedactURL(last.S3URL), records.RedactURL(next.S3URL))
 	if last.Keep > 0 && next.Keep > 0 {
 		s.compareRetention("backups.keep", "backups", last.Keep, next.Keep)
 	}
@@ -87,10 +87,10 @@ func (s *settings) compareSnapshots(last, next spec.Snapshots) {
 
 func (s *settings) compareProtectedVMIDs(last, next []spec.VMIDRange) {
 	if lost := uncoveredRanges(last, next); len(lost) > 0 {
-		s.add("protect", true, "VMID %s is no longer protected", human.Abbreviate(lost, mostNames))
+		s.add("protect", true, "VMID %s is no longer protected", human.Abbreviate(lost, maxListedNames))
 	}
 	if added := uncoveredRanges(next, last); len(added) > 0 {
-		s.add("protect", false, "VMID %s is protected", human.Abbreviate(added, mostNames))
+		s.add("protect", false, "VMID %s is protected", human.Abbreviate(added, maxListedNames))
 	}
 }
 
@@ -113,8 +113,8 @@ func uncoveredRanges(ranges, by []spec.VMIDRange) (parts []string) {
 	return parts
 }
 
-// mostNames is how many names a line lists.
-const mostNames = 4
+// maxListedNames is how many names a line lists.
+const maxListedNames = 4
 
 // compareGuests adds one line for all guests that have the same change.
 func (s *settings) compareGuests(last, next *spec.Spec) {
@@ -147,6 +147,6 @@ func (s *settings) compareGuests(last, next *spec.Spec) {
 	}
 
 	for _, c := range order {
-		s.add(c.key, c.asks, "%s for %s", c.fromTo, human.Abbreviate(names[c], mostNames))
+		s.add(c.key, c.asks, "%s for %s", c.fromTo, human.Abbreviate(names[c], maxListedNames))
 	}
 }

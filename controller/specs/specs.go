@@ -40,27 +40,27 @@ type Spec struct {
 	FailedGoals []goal.Goal
 }
 
-// Stored reports whether the store has the Spec's text.
-func (s *Spec) Stored() bool { return len(s.Text) > 0 }
+// IsStored reports whether the store has the Spec's text.
+func (s *Spec) IsStored() bool { return len(s.Text) > 0 }
 
 // Temporary reports whether it is the Spec of hlctl selftest. That is never the default, and is in no status and no backup.
 func (s *Spec) Temporary() bool { return s.Name == spec.SelftestName }
 
 // Guests returns the names that the Spec lists, and those that have left it.
-func (s *Spec) Guests() []string { return slices.Concat(s.Left, s.listedGuests()) }
+func (s *Spec) Guests() []string { return slices.Concat(s.DroppedGuests, s.listedGuests()) }
 
-// Unsettled reports whether a goal or a restore has not ended.
-func (s *Spec) Unsettled() bool { return s.Goal != nil || s.GivenUpFor != "" }
+// HasUnfinishedWork reports whether a goal or a restore has not ended.
+func (s *Spec) HasUnfinishedWork() bool { return s.Goal != nil || s.DiscardedFor != "" }
 
 // RestoringSnapshot returns the snapshot of a restore that has not got past its first phase, or "". s may be nil.
-func (s *Spec) Restores() string {
+func (s *Spec) RestoringSnapshot() string {
 	switch {
 	case s == nil:
 		return ""
 	case s.Goal != nil && s.Goal.Operation.Is(assess.OpRestore):
 		return s.Goal.Operation.Snapshot.GetName()
 	}
-	return s.GivenUpFor
+	return s.DiscardedFor
 }
 
 // listedGuests returns the guests in the Spec's text, with their earlier names.
@@ -109,7 +109,7 @@ func NewSet(all []*Spec, stored store.Default) *Set {
 		own(one, one.listedGuests())
 	}
 	for _, one := range slices.Backward(s.All) {
-		own(one, one.Left)
+		own(one, one.DroppedGuests)
 	}
 	for _, one := range s.All {
 		own(one, slices.DeleteFunc(one.listedGuests(), func(guest string) bool { return !one.listsGuest(guest) }))
@@ -146,19 +146,19 @@ func (s *Set) Managed() (all []*Spec) {
 // Permanent is Managed without the temporary Spec.
 func (s *Set) Permanent() []*Spec { return slices.DeleteFunc(s.Managed(), (*Spec).Temporary) }
 
-// On returns the Specs that use a host, the default first.
-func (s *Set) On(host string) []*Spec {
+// OnHost returns the Specs that use a host, the default first.
+func (s *Set) OnHost(host string) []*Spec {
 	return slices.DeleteFunc(s.Managed(), func(one *Spec) bool { return one.Complete.Hosts[host] == nil || !one.Complete.Hosts[host].Enabled })
 }
 
-// Several reports whether a command must say which Spec it means.
-func (s *Set) Several() bool { return len(s.Permanent()) > 1 }
+// HasSeveral reports whether a command must say which Spec it means.
+func (s *Set) HasSeveral() bool { return len(s.Permanent()) > 1 }
 
 // Owner returns the Spec of a guest, or nil.
 func (s *Set) Owner(guest string) *Spec { return s.owners[guest] }
 
-// Named returns the Spec with a name, or nil.
-func (s *Set) Named(name string) *Spec {
+// ByName returns the Spec with a name, or nil.
+func (s *Set) ByName(name string) *Spec {
 	if i := slices.IndexFunc(s.All, func(one *Spec) bool { return name != "" && one.Name == name }); i >= 0 {
 		return s.All[i]
 	}
@@ -168,7 +168,7 @@ func (s *Set) Named(name string) *Spec {
 // Choose returns the Spec that a call means: the one with the name, or else the owner of the guests, or else the default.
 // name may be empty. The result has no Complete before the first apply.
 func (s *Set) Choose(name string, guests ...string) (*Spec, error) {
-	chosen := s.Named(name)
+	chosen := s.ByName(name)
 	by := ""
 	if chosen == nil && name != "" {
 		return nil, s.unknownSpecError(name)
@@ -207,11 +207,11 @@ func (s *Set) unknownSpecError(name string) error {
 
 // StoredVersionOf returns the Spec of which sp is a version, or a new Spec. That is the Spec with sp's name, or else the one
 // in sp's key "was", or else the one whose guests sp has. CheckTakeover says whether that is allowed. A nil sp is the default.
-func (s *Set) Continued(sp *spec.Spec, use Usage) *Spec {
+func (s *Set) StoredVersionOf(sp *spec.Spec, use Usage) *Spec {
 	if sp == nil {
 		return s.Default
 	}
-	if known := cmp.Or(s.Named(sp.Name), s.Named(sp.Was)); known != nil {
+	if known := cmp.Or(s.ByName(sp.Name), s.ByName(sp.Was)); known != nil {
 		return known
 	}
 	if sp.Name == spec.SelftestName {
@@ -236,10 +236,10 @@ func (s *Set) freeID(name string) store.SpecID {
 	return id
 }
 
-// Heals reports whether heal may act on a Spec. One that came from a backup may be older than what its user wants.
+// MayHeal reports whether heal may act on a Spec. One that came from a backup may be older than what its user wants.
 // An unfinished goal stops heal, except for an update or a reboot that is only waiting.
-func (s *Spec) Heals() bool {
-	if s.Complete == nil || s.Complete.Heal != spec.HealAuto || s.Recovered || s.GivenUpFor != "" {
+func (s *Spec) MayHeal() bool {
+	if s.Complete == nil || s.Complete.Heal != spec.HealAuto || s.Recovered || s.DiscardedFor != "" {
 		return false
 	}
 	return s.Goal == nil || (s.Goal.IsMaintenance() && s.Goal.State == goal.Waiting)

@@ -45,9 +45,9 @@ func (s *Set) takenNames(sp *spec.Spec, own *Spec, use Usage) (all []takeover) {
 
 // CheckTakeover refuses a Spec, as it is written, that names the guests of another Spec. It accepts a rename: either the
 // key "was" is set, or an apply has the same guests at the same addresses, which the engine asks the user to confirm.
-func (sc Scope) RefuseTakeover(sp *spec.Spec, applies bool) error {
+func (sc Scope) CheckTakeover(sp *spec.Spec, applies bool) error {
 	own := sc.Own
-	isNew := sc.Named(sp.Name) == nil && sc.Named(sp.Was) == nil
+	isNew := sc.ByName(sp.Name) == nil && sc.ByName(sp.Was) == nil
 	mayBeRenamed := applies && own.Written != nil && sameGuestsAndAddresses(sp, own.Written)
 	if isNew && own.Name != "" && !mayBeRenamed {
 		own = nil

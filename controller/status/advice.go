@@ -33,26 +33,26 @@ func (f Facts) addOffers(s *controllerv1.StatusResponse, a *plan.Adviser) {
 	}
 
 	for _, k := range s.GetKept() {
-		k.WaysOut = f.fixMessages(offers.ForKept(k), s.GetSpec())
+		k.WaysOut = f.fixMessages(offers.RetainedDiskFixes(k), s.GetSpec())
 	}
 	for _, g := range s.GetGuests() {
 		if g.GetStoppedOnPurpose() && g.GetHealth() == controllerv1.Health_HEALTH_UNWELL {
-			g.ToStart = f.fixMessages(offers.ToStart(g.GetName()), s.GetSpec())
+			g.ToStart = f.fixMessages(offers.StartFixes(g.GetName()), s.GetSpec())
 		}
 		if g.GetOutdated() {
-			g.ToRenew = f.fixMessages(offers.ToRenew(g.GetName()), s.GetSpec())
+			g.ToRenew = f.fixMessages(offers.RecreateFixes(g.GetName()), s.GetSpec())
 		}
 	}
 }
 
 // fixMessages converts fixes to their proto form. If there are several Specs, each fix names its Spec.
-func (f Facts) fixMessages(ways []remediation.Way, spec string) []*homelabv1.WayOut {
+func (f Facts) fixMessages(fixes []remediation.Fix, spec string) []*homelabv1.WayOut {
 	if len(f.Specs) > 1 {
-		for i, w := range ways {
-			ways[i] = w.ForSpec(spec)
+		for i, w := range fixes {
+			fixes[i] = w.ForSpec(spec)
 		}
 	}
-	return remediation.Messages(ways)
+	return remediation.ToProtos(fixes)
 }
 
 // adviceByProblem returns the fixes for each problem of a status.
@@ -70,8 +70,8 @@ func (f Facts) adviceByProblem(resp *controllerv1.StatusResponse, advisers []*pl
 			continue
 		}
 
-		if ways := advisers[i].For(p); len(ways) > 0 {
-			all[string(p.ID())] = &controllerv1.Advice{WaysOut: f.fixMessages(ways, f.Specs[i].Assessed.Spec.Name)}
+		if fixes := advisers[i].FixesFor(p); len(fixes) > 0 {
+			all[string(p.ID())] = &controllerv1.Advice{WaysOut: f.fixMessages(fixes, f.Specs[i].Assessed.Spec.Name)}
 		}
 	}
 	return all

@@ -33,7 +33,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	}
 	s.MayFail = int32(cluster.Tally().Spare())
 	if cluster.Lost != "" {
-		s.Lost = st.Advise(cluster.WhyLost().Worded()).Words
+		s.Lost = st.AddSpecToFixes(cluster.ExplainLost().TextWithFixes()).Words
 	}
 	if cluster.FailedConversion.Blocks() {
 		s.FailedConversion = cluster.FailedConversion.Note("", "")
@@ -43,7 +43,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	if sp.K3s.VIP.IsValid() {
 		s.Vip = sp.K3s.VIP.String()
 		s.VipAnswers = cluster.VIPAnswers
-		s.VipHolder = cluster.VIPHolder
+		s.VipHolder = cluster.VIPOwner
 	}
 
 	s.UnmanagedServers = unmanagedServers(st)
@@ -71,7 +71,7 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 
 func clusterFindings(st *assess.State) (all []*controllerv1.ClusterFinding) {
 	for _, f := range st.Findings() {
-		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: remediation.Messages(f.Ways)})
+		all = append(all, &controllerv1.ClusterFinding{Kind: f.Kind, Guest: f.Guest, Name: f.Name, Text: f.Text, Bad: f.Bad, WaysOut: remediation.ToProtos(f.Fixes)})
 	}
 	return all
 }
@@ -98,7 +98,7 @@ func etcdMemberStatus(st *assess.State, m *homelabv1.EtcdMember) *controllerv1.M
 		if fixed := g.NICs[0].Address; fixed.IsValid() {
 			addresses = append(addresses, fixed.Addr().String())
 		}
-		if found := cluster.Member(g.NodeName(), addresses); found.GetId() == m.GetId() {
+		if found := cluster.EtcdMember(g.NodeName(), addresses); found.GetId() == m.GetId() {
 			s.Guest = name
 			if s.GetNode() == "" && strings.HasPrefix(m.GetName(), g.NodeName()+"-") && cluster.Node(g.NodeName()) != nil {
 				s.Node = g.NodeName()
@@ -114,7 +114,7 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 	if s == nil {
 		return
 	}
-	s.LastSnapshot = Stamp(last.At)
+	s.LastSnapshot = Timestamp(last.At)
 	s.LastSnapshotOn = slices.DeleteFunc(slices.Clone(last.Hosts), func(host string) bool { return st.Desired.Removed[host] })
 	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() {
 		return
@@ -129,6 +129,6 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 		text += ": " + reason
 	}
 
-	text, ways := st.Advise(remediation.Textf("%s; %v", text, remediation.Snapshot.To("to take one now"))).Fields()
-	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text, WaysOut: ways, Bad: true})
+	text, fixes := st.AddSpecToFixes(remediation.Textf("%s; %v", text, remediation.Snapshot.To("to take one now"))).Fields()
+	s.Findings = append(s.Findings, &controllerv1.ClusterFinding{Kind: "snapshot", Text: text, WaysOut: fixes, Bad: true})
 }

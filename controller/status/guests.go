@@ -26,21 +26,21 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.Health = healths[c.Health]
 		s.Reason = c.Reason
 		s.Evidence = new(human.FirstLine(c.Evidence()))
-		s.Since = Stamp(c.Since)
+		s.Since = Timestamp(c.Since)
 		s.Signal = string(c.Signal)
-		s.Until = Stamp(c.Until)
+		s.Until = Timestamp(c.Until)
 
-		s.Look = withoutSecrets(g.Look)
-		s.Parked = g.ParkedText()
-		s.PartlySilent = assess.PartlySilent(st, g).Text
-		s.LateOnce = st.LateOnce(g)
+		s.Look = withoutSecrets(g.Probe)
+		s.Parked = g.WhyRepairSuspended()
+		s.PartlySilent = assess.WarnIfPartlyUnreachable(st, g).Text
+		s.LateOnce = st.IsLateOnlyOnce(g)
 		s.StoppedOnPurpose = s.GetStoppedOnPurpose() || st.OffOnPurpose(g)
 		s.Outdated = st.Outdated(g).Any()
 		s.ImageUnknown = g.VM != nil && g.Record.ImageSHA256 == ""
-		s.Voter = g.HoldsCluster()
-		s.OwnCordon = st.OwnCordon(g)
+		s.Voter = g.HasClusterData()
+		s.OwnCordon = st.HasOwnCordon(g)
 		s.LeftWithData = st.LeftWithData(g)
-		s.VerifyFailure = g.Record.GateFailure(st.Spec, g.Want)
+		s.VerifyFailure = g.Record.HealthCheckFailure(st.Spec, g.Want)
 		if v := st.CheckDeclared(g); v.Blocks() {
 			s.UndeclaredNode = v.Note(g.Name, g.Want.Host)
 		}
@@ -48,16 +48,16 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		if v := st.CheckStartable(g); v.Blocks() {
 			s.CannotStart = v.Note(g.Name, g.Want.Host)
 		}
-		if way := st.ToRestore(g); way.Exists() {
-			s.ToRestore = remediation.Messages([]remediation.Way{way})
+		if fix := st.RestoreBackupFix(g); fix.Exists() {
+			s.ToRestore = remediation.ToProtos([]remediation.Fix{fix})
 		}
 
 		s.Volumes = st.CoverageOf(g.Name)
 		s.MissingMounts = missingMounts(g)
-		for _, v := range st.Unclaimed(g) {
+		for _, v := range st.UnclaimedFolders(g) {
 			s.Unclaimed = append(s.Unclaimed, volumeMessage(v, s.GetNodeName()))
 		}
-		if inside := records.PlainAddresses(g.Look.GetAddresses()); len(inside) > 0 {
+		if inside := records.PlainAddresses(g.Probe.GetAddresses()); len(inside) > 0 {
 			s.Addresses = inside
 		}
 		for _, at := range st.OldVMs(g.Name) {
@@ -77,7 +77,7 @@ func withUnplaced(list []*controllerv1.GuestStatus, written, complete *spec.Spec
 	for name, g := range written.Guests {
 		if complete.Guests[name] == nil {
 			list = append(list, &controllerv1.GuestStatus{
-				Name: name, Role: assess.ProtoRole(g), Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: assess.Absence,
+				Name: name, Role: assess.ProtoRole(g), Power: homelabv1.Power_POWER_ABSENT, Health: controllerv1.Health_HEALTH_UNKNOWN, Reason: assess.ReasonAbsent,
 			})
 		}
 	}
@@ -109,9 +109,9 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 		Name: g.Name, Host: g.Want.Host, Vmid: rec.VMID, Uuid: rec.UUID, Generation: g.Record.Generation,
 		Role: assess.ProtoRole(g.Want), Addresses: g.VM.GetAddresses(), Policy: string(g.Policy()), Adopted: g.Adopted(),
 		Hardware: g.VM.GetHardware(), User: cmp.Or(rec.User, g.Want.User), HostKeys: rec.HostKeys,
-		StoppedOnPurpose: rec.RestsOnPurpose(), Deleted: rec.Lifecycle().VM == records.VMDeleted,
-		Removed: rec.Lifecycle().Membership == records.RemovedMember, Recreating: rec.Recreating,
-		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Twice,
+		StoppedOnPurpose: rec.IsStoppedOnRequest(), Deleted: rec.Lifecycle().VM == records.VMDeleted,
+		Removed: rec.Lifecycle().Membership == records.RemovedFromCluster, Recreating: rec.Recreating,
+		Conflict: g.Situation == assess.Foreign || g.Situation == assess.Elsewhere || g.Situation == assess.Duplicated,
 	}
 
 	if s.GetVmid() == 0 {
@@ -146,11 +146,11 @@ var healths = map[assess.Health]controllerv1.Health{
 
 // withoutSecrets returns a probe result that viewers may see. An agent removes only the usual secrets from k3s's settings,
 // because the planner compares the others.
-func withoutSecrets(look *homelabv1.GuestLook) *homelabv1.GuestLook {
-	config := look.GetK3S().GetConfigYaml()
+func withoutSecrets(probe *homelabv1.GuestLook) *homelabv1.GuestLook {
+	config := probe.GetK3S().GetConfigYaml()
 	if hidden := redact.Settings(config); hidden != config {
-		look = proto.CloneOf(look)
-		look.K3S.ConfigYaml = hidden
+		probe = proto.CloneOf(probe)
+		probe.K3S.ConfigYaml = hidden
 	}
-	return look
+	return probe
 }

@@ -14,7 +14,7 @@ import (
 func imageStatuses(f Facts) []*controllerv1.ImageStatus {
 	var list []*controllerv1.ImageStatus
 	for _, s := range f.Hosts {
-		if !problem.Answers(s) {
+		if !problem.IsReachable(s) {
 			continue
 		}
 
@@ -59,7 +59,7 @@ func (f Facts) isCurrent(name, sha256 string) bool {
 	return sha256 != "" && slices.ContainsFunc(f.Specs, func(s Spec) bool {
 		want := s.Assessed.Desired
 		if image := want.Spec.Images[name]; image != nil {
-			return want.Present(image).SHA256 == sha256
+			return want.CurrentImage(image).SHA256 == sha256
 		}
 		return want.Images[name].SHA256 == sha256
 	})

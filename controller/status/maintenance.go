@@ -23,23 +23,23 @@ func (f Facts) lastMaintenance(st *assess.State, of records.Machine) *homelabv1.
 	}
 
 	s := &homelabv1.Maintenance{
-		State: string(m.State), Run: m.Run, Failure: m.Failure, DueBy: Stamp(seen.DueBy), LeftOut: m.LeftOut, MissedWindows: m.MissedWindows,
+		State: string(m.State), Run: m.Run, Failure: m.Failure, DueBy: Timestamp(seen.DueBy), LeftOut: m.SkipReason, MissedWindows: m.MissedWindows,
 	}
 	if beginsCommand(m.Failure, st.Spec.Guests[of.Name()]) {
 		s.Failure = verifytext.Failed
 	}
-	if g := st.Guest(of.Name()); !of.IsHost() && g != nil && st.PowerProtection("", g.VMID, g.VM).Blocks() {
+	if g := st.Guest(of.Name()); !of.IsHost() && g != nil && st.CheckPowerProtection("", g.VMID, g.VM).Blocks() {
 		s.MissedWindows = 0 // a protected guest gets no updates
 	}
 	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil {
 		isAway := h.Obs == nil || seen.State == records.Rebooting
-		s.Overdue = isAway && seen.Overdue(f.Now)
+		s.Overdue = isAway && seen.IsOverdue(f.Now)
 	}
 
 	// A reboot blocks its versions too. That becomes a problem when the reboot is late, and nothing else reports it.
-	isAbandoned := f.Run == 0 && seen.Overdue(f.Now) && !s.GetOverdue()
+	isAbandoned := f.Run == 0 && seen.IsOverdue(f.Now) && !s.GetOverdue()
 	if m.State != records.Rebooting || isAbandoned {
-		s.Held = m.Held().String()
+		s.Held = m.BlockedVersions().String()
 	}
 	return s
 }

@@ -54,7 +54,7 @@ func checkRehearsal(s Spec) blocker.Reason {
 	case datastore.Blocks():
 		return blocker.Info("homelab cannot restore a cluster without embedded etcd").With(remediation.Snapshot.To("to see what you can do", "--dry-run"))
 	case st.Spec.K3s.Snapshots.Every == 0:
-		return blocker.Info("Periodic etcd snapshots are switched off").With(st.Edit("k3s.snapshots", "to switch them on, set k3s.snapshots.every").Then(remediation.Apply))
+		return blocker.Info("Periodic etcd snapshots are switched off").With(st.EditKeyFix("k3s.snapshots", "to switch them on, set k3s.snapshots.every").Then(remediation.Apply))
 	case s.Snapshots.At.IsZero() && !s.Snapshots.Overdue && s.Snapshots.Failed == "":
 		return blocker.Info("There is no etcd snapshot to restore yet").With(remediation.Snapshot.To("to take one now"))
 	}

@@ -101,7 +101,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	st := s.Assessed
 	resp := &controllerv1.StatusResponse{
 		Spec: st.Spec.Name, SpecState: s.State, Guests: withUnplaced(Guests(st), s.Written, st.Spec), Cluster: clusterStatus(st, s.NewerPatch),
-		Kept: slices.DeleteFunc(st.KeptDisks(), func(k *homelabv1.KeptDisk) bool { return st.Desired.OfOthers[k.GetGuest()] }),
+		Kept: slices.DeleteFunc(st.DescribeRetainedDisks(), func(k *homelabv1.KeptDisk) bool { return st.Desired.GuestsOfOtherSpecs[k.GetGuest()] }),
 	}
 	resp.Dropped = unmanagedGuestStatuses(st, st.Dropped())
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
@@ -112,7 +112,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	if c := resp.GetCluster(); c != nil {
 		c.Rehearsal = rehearseRestore(s)
 		c.Volumes = st.Coverage()
-		c.VolumesListed = Stamp(st.Volumes().Listed)
+		c.VolumesListed = Timestamp(st.Volumes().Listed)
 	}
 	return resp
 }
@@ -134,7 +134,7 @@ func (f Facts) addSetAside(resp *controllerv1.StatusResponse, s SetAside) {
 // addDrains marks the hosts that are drained for a Spec.
 func addDrains(hosts []*homelabv1.HostStatus, s Spec, now time.Time) {
 	want := s.Assessed.Desired
-	off, back := assess.Drained(want, s.Seen, now)
+	off, back := assess.DrainedHosts(want, s.Seen, now)
 	for _, h := range hosts {
 		_, drained := off[h.GetName()]
 		if is := slices.Contains(back, h.GetName()); drained || is {
@@ -144,8 +144,8 @@ func addDrains(hosts []*homelabv1.HostStatus, s Spec, now time.Time) {
 	}
 }
 
-// Only returns a status that has the Spec with a name, and no other. It returns nil if there is no such Spec.
-func Only(all *controllerv1.StatusResponse, name string) *controllerv1.StatusResponse {
+// FilterBySpec returns a status that has the Spec with a name, and no other. It returns nil if there is no such Spec.
+func FilterBySpec(all *controllerv1.StatusResponse, name string) *controllerv1.StatusResponse {
 	for _, s := range problem.Specs(all) {
 		if s.GetSpec() == name {
 			return problem.WithSpec(all, s)
@@ -154,8 +154,8 @@ func Only(all *controllerv1.StatusResponse, name string) *controllerv1.StatusRes
 	return nil
 }
 
-// Stamp returns a time for a message, or nil for the zero time.
-func Stamp(t time.Time) *timestamppb.Timestamp {
+// Timestamp returns a time for a message, or nil for the zero time.
+func Timestamp(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil
 	}

@@ -20,7 +20,7 @@ func missingVolumes(st *assess.State) (all []*controllerv1.MissingVolume) {
 
 // missingMounts returns the mounts of the Spec that a booted guest's /etc/fstab lacks.
 func missingMounts(g *assess.Guest) (all []*homelabv1.Mount) {
-	if g.Situation != assess.Booted || !g.Look.GetMountsKnown() {
+	if g.Situation != assess.Booted || !g.Probe.GetMountsKnown() {
 		return nil
 	}
 	for _, d := range g.Want.DataDisks {

@@ -14,39 +14,39 @@ type BackupStatus struct {
 	// Series is the part of the file names that identifies these records.
 	Series string `json:"series"`
 	// Digest identifies the content of the latest backup.
-	Digest string                                       `json:"digest,omitempty"`
-	Places map[controllerv1.BackupPlaceKind]BackupPlace `json:"places,omitempty"`
+	Digest       string                                             `json:"digest,omitempty"`
+	Destinations map[controllerv1.BackupPlaceKind]BackupDestination `json:"places,omitempty"`
 	// MoreDestinations has the further off-site destinations of a kind, if the Specs name several.
-	More map[controllerv1.BackupPlaceKind][]BackupPlace `json:"more,omitempty"`
+	MoreDestinations map[controllerv1.BackupPlaceKind][]BackupDestination `json:"more,omitempty"`
 	// Deleted identifies the etcd snapshots that people have deleted last. No new backup holds them.
 	Deleted []string `json:"deleted,omitempty"`
 }
 
 // Of returns the backup destinations of the given kind.
-func (s *BackupStatus) Of(k controllerv1.BackupPlaceKind) []BackupPlace {
-	first, used := s.Places[k]
+func (s *BackupStatus) Of(k controllerv1.BackupPlaceKind) []BackupDestination {
+	first, used := s.Destinations[k]
 	if !used {
 		return nil
 	}
-	return append([]BackupPlace{first}, s.More[k]...)
+	return append([]BackupDestination{first}, s.MoreDestinations[k]...)
 }
 
 // Set replaces the backup destinations of the given kind. Call it within BackupTable.Change.
-func (s *BackupStatus) Set(k controllerv1.BackupPlaceKind, places []BackupPlace) {
-	delete(s.Places, k)
-	delete(s.More, k)
+func (s *BackupStatus) Set(k controllerv1.BackupPlaceKind, places []BackupDestination) {
+	delete(s.Destinations, k)
+	delete(s.MoreDestinations, k)
 	if len(places) > 0 {
-		s.Places[k] = places[0]
+		s.Destinations[k] = places[0]
 	}
 	if len(places) > 1 {
-		s.More[k] = places[1:]
+		s.MoreDestinations[k] = places[1:]
 	}
 }
 
 // BackupDestination is the state of the backups at one destination.
-type BackupPlace struct {
-	// Place is the off-site folder or bucket.
-	Place string `json:"place,omitempty"`
+type BackupDestination struct {
+	// Location is the off-site folder or bucket.
+	Location string `json:"place,omitempty"`
 	// Name and At are the last backup that arrived, and when. Hosts keep it, or wrote it off-site.
 	Name  string    `json:"name,omitempty"`
 	At    time.Time `json:"at,omitzero"`
@@ -66,11 +66,11 @@ func (t BackupTable) Get(ctx context.Context) (BackupStatus, error) {
 // Change changes the status, and returns the result. change may be called more than once.
 func (t BackupTable) Change(ctx context.Context, change func(*BackupStatus)) (BackupStatus, error) {
 	return changeJSON(ctx, t.db, "backups", func(s *BackupStatus, _ bool) error {
-		if s.Places == nil {
-			s.Places = map[controllerv1.BackupPlaceKind]BackupPlace{}
+		if s.Destinations == nil {
+			s.Destinations = map[controllerv1.BackupPlaceKind]BackupDestination{}
 		}
-		if s.More == nil {
-			s.More = map[controllerv1.BackupPlaceKind][]BackupPlace{}
+		if s.MoreDestinations == nil {
+			s.MoreDestinations = map[controllerv1.BackupPlaceKind][]BackupDestination{}
 		}
 		change(s)
 		return nil

@@ -39,7 +39,7 @@ func (t ClusterTable) Delete(ctx context.Context, lock *Lock, id SpecID, guests 
 		if !known[name].Lifecycle().InCluster() {
 			continue
 		}
-		if _, err := GuestTable(t).Change(ctx, lock, name, records.MarkClusterAbandoned); err != nil {
+		if _, err := GuestTable(t).Change(ctx, lock, name, records.MarkClusterDiscarded); err != nil {
 			return err
 		}
 	}

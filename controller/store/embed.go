@@ -20,9 +20,9 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
-// embedStart bounds the start of the embedded etcd. It takes under 0.1 s; a
+// embedStartTimeout bounds the start of the embedded etcd. It takes under 0.1 s; a
 // large log after a crash takes longer.
-const embedStart = 30 * time.Second
+const embedStartTimeout = 30 * time.Second
 
 // startEmbeddedEtcd starts a single etcd member in this process. The member opens no port: the client reaches it by function
 // calls.
@@ -124,7 +124,7 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, embedStart, fmt.Errorf("not ready after %s", embedStart))
+	ctx, cancel := context.WithTimeoutCause(ctx, embedStartTimeout, fmt.Errorf("not ready after %s", embedStartTimeout))
 	defer cancel()
 	select {
 	case <-e.Server.ReadyNotify():

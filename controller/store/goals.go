@@ -47,8 +47,8 @@ func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g g
 	return t.db.commitLocked(ctx, lock, "write goal", clientv3.OpTxn([]clientv3.Cmp{exists}, ops, nil))
 }
 
-// Apply lets an event happen to a Spec's goal, if that still has goalID. It needs no lock, and returns the goal if its state has changed.
-func (t GoalTable) Apply(ctx context.Context, id SpecID, goalID string, e goal.Event, now time.Time) (after goal.Goal, changed bool, err error) {
+// ApplyEvent lets an event happen to a Spec's goal, if that still has goalID. It needs no lock, and returns the goal if its state has changed.
+func (t GoalTable) ApplyEvent(ctx context.Context, id SpecID, goalID string, e goal.Event, now time.Time) (after goal.Goal, changed bool, err error) {
 	for range changeAttempts {
 		old, err := t.db.get(ctx, id.key(goalKind))
 		if err != nil {

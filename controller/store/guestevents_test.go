@@ -24,7 +24,7 @@ func TestGuestRecordsSurviveARestart(t *testing.T) {
 		g.Role = "server"
 		g.User = "ubuntu"
 		g.DataDisks = []records.Disk{{Slot: "scsi1", Storage: "local-zfs", Size: 1 << 30}}
-		g.Holder = records.Holder{VMID: 250, UUID: "u-2", Generation: 1}
+		g.Placeholder = records.PlaceholderVM{VMID: 250, UUID: "u-2", Generation: 1}
 		g.Began = noon
 		g.ReadyAt = noon.Add(time.Minute)
 		g.Failures = 2

@@ -27,9 +27,9 @@ func (t MaintenanceTable) All(ctx context.Context) (map[records.Machine]records.
 // withoutCommands removes the verify commands that earlier releases quoted.
 func withoutCommands(m records.Maintenance) records.Maintenance {
 	if m.Down { // else the installation has failed
-		m.Failure = verifytext.ReasonOfAnyStep(m.Failure)
+		m.Failure = verifytext.RedactReasonOfAnyStep(m.Failure)
 	}
-	m.LeftOut = verifytext.Line(m.LeftOut)
+	m.SkipReason = verifytext.RedactLine(m.SkipReason)
 	return m
 }
 
@@ -66,7 +66,7 @@ func (t MaintenanceTable) Rename(ctx context.Context, lock *Lock, from, to recor
 func (t MaintenanceTable) Forget(ctx context.Context, of records.Machine) error {
 	key := maintenancePrefix + string(of)
 	m, found, err := getJSON[records.Maintenance](ctx, t.db, key)
-	if err != nil || !found || !m.Held().IsZero() {
+	if err != nil || !found || !m.BlockedVersions().IsZero() {
 		return err
 	}
 	return t.db.deleteKeys(ctx, nil, "forget "+key, key)

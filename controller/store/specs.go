@@ -30,14 +30,14 @@ type Spec struct {
 	Since time.Time `json:"since,omitzero"`
 	// DroppedGuests are the guests that were removed from the text, and that the Spec still owns. An earlier release did not
 	// record them, and left RecordsDropped false.
-	Left        []string `json:"left,omitempty"`
-	RecordsLeft bool     `json:"recordsLeft,omitempty"`
+	DroppedGuests  []string `json:"left,omitempty"`
+	RecordsDropped bool     `json:"recordsLeft,omitempty"`
 	// Destroyed is true from hlctl destroy until the next apply.
 	Destroyed bool `json:"destroyed,omitempty"`
 	// Recovered is true from the import of a backup until the next apply. The user's file may be newer than Text.
 	Recovered bool `json:"recovered,omitempty"`
-	// GivenUpFor is the snapshot for whose restore k3s is being removed from the nodes of the Spec's cluster.
-	GivenUpFor string `json:"givenUpFor,omitempty"`
+	// DiscardedFor is the snapshot for whose restore k3s is being removed from the nodes of the Spec's cluster.
+	DiscardedFor string `json:"givenUpFor,omitempty"`
 }
 
 // Specs is all that the store has of the Specs themselves, at one moment.

@@ -363,7 +363,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 	expect.DeepEqual(t, "number of events", events, 100)
 }
 
-func TestFollowerThatGoesAwayEnds(t *testing.T) {
+func TestFollowReturnsWhenCancelled(t *testing.T) {
 	s := openStore(t, t.TempDir())
 	defer s.Close()
 	run, err := s.Runs.Begin(t.Context(), acquireRunLock(t, s), "a", "apply", noon)

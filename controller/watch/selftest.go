@@ -10,13 +10,13 @@ import (
 )
 
 // TemporaryStatus is Status with only the Spec of hlctl selftest. It publishes nothing, so what the test breaks raises no alarm.
-func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, looks bool) (*controllerv1.StatusResponse, error) {
+func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, probeGuests bool) (*controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	began := w.fleet.Now()
-	views, err := w.observeSpecs(ctx, []*specs.Spec{one}, fresh, looks)
+	views, err := w.observeSpecs(ctx, []*specs.Spec{one}, fresh, probeGuests)
 	if err != nil {
 		return nil, err
 	}
@@ -26,11 +26,11 @@ func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, l
 // selftestStatus returns the state of hlctl selftest. It is nil if none runs, and none has left its Spec.
 func (w *Watcher) selftestStatus(ctx context.Context, set *specs.Set) (s *controllerv1.SelftestStatus, err error) {
 	holder, held, err := w.fleet.Store.SelftestLock.Holder(ctx)
-	switch left := set.Named(spec.SelftestName); {
+	switch left := set.ByName(spec.SelftestName); {
 	case held:
-		s = &controllerv1.SelftestStatus{By: holder.By, Since: status.Stamp(holder.Since)}
+		s = &controllerv1.SelftestStatus{By: holder.By, Since: status.Timestamp(holder.Since)}
 	case left != nil:
-		s = &controllerv1.SelftestStatus{Since: status.Stamp(left.At)}
+		s = &controllerv1.SelftestStatus{Since: status.Timestamp(left.At)}
 	}
 	return s, err
 }

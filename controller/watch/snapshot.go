@@ -57,7 +57,7 @@ func (w *Watcher) findNewestSnapshot(ctx context.Context, v *view) status.Newest
 	var faults []string
 	asking, cancel := context.WithTimeout(ctx, snapshotListTimeout)
 	defer cancel()
-	unknown := w.fleet.AskAll(asking, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
+	unknown := w.fleet.QueryHosts(asking, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
 		got, err := client.ListSnapshots(ctx, &agentv1.ListSnapshotsRequest{VerifyCached: last.Name})
 
 		mu.Lock()
@@ -91,7 +91,7 @@ func (w *Watcher) findNewestSnapshot(ctx context.Context, v *view) status.Newest
 // newestOf returns the newest of the snapshots that belong to a view's cluster, or nil.
 func newestOf(v *view, all []*homelabv1.Snapshot) (newest *homelabv1.Snapshot) {
 	for _, snap := range all {
-		own := snap.GetName() == v.snapshots.Name || snapshot.IsOf(snap, v.spec.Complete, v.state.Cluster)
+		own := snap.GetName() == v.snapshots.Name || snapshot.BelongsToCluster(snap, v.spec.Complete, v.state.Cluster)
 		if own && (newest == nil || snap.GetAt().AsTime().After(newest.GetAt().AsTime())) {
 			newest = snap
 		}

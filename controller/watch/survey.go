@@ -33,15 +33,15 @@ type view struct {
 
 // Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With probeGuests, it also
 // probes the guests from inside.
-func (w *Watcher) Status(ctx context.Context, fresh, looks bool) (*controllerv1.StatusResponse, error) {
-	_, s, err := w.observeStatus(ctx, fresh, looks)
+func (w *Watcher) Status(ctx context.Context, fresh, probeGuests bool) (*controllerv1.StatusResponse, error) {
+	_, s, err := w.observeStatus(ctx, fresh, probeGuests)
 	return s, err
 }
 
 // Latest returns the status that was published last, or nil before the first check. Nobody may change it.
 func (w *Watcher) Latest() *controllerv1.StatusResponse { return w.latest.Load() }
 
-func (w *Watcher) observeStatus(ctx context.Context, fresh, looks bool) ([]view, *controllerv1.StatusResponse, error) {
+func (w *Watcher) observeStatus(ctx context.Context, fresh, probeGuests bool) ([]view, *controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -52,7 +52,7 @@ func (w *Watcher) observeStatus(ctx context.Context, fresh, looks bool) ([]view,
 	if len(all) == 0 {
 		all = []*specs.Spec{set.Default}
 	}
-	views, err := w.observeSpecs(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), looks)
+	views, err := w.observeSpecs(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), probeGuests)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,9 +65,9 @@ func (w *Watcher) observeStatus(ctx context.Context, fresh, looks bool) ([]view,
 		return nil, nil, err
 	}
 
-	w.storeOutcomes(ctx, views, looks && s.GetRun() == 0)
+	w.storeOutcomes(ctx, views, probeGuests && s.GetRun() == 0)
 	w.firstSeen.update(s, w.fleet.Now())
-	if looks || w.latest.Load() != nil { // before the first check, the guests are unknown
+	if probeGuests || w.latest.Load() != nil { // before the first check, the guests are unknown
 		w.latest.Store(s)
 		w.hooks.Published()
 	}
@@ -80,7 +80,7 @@ func (w *Watcher) storeOutcomes(ctx context.Context, views []view, ofUpdates boo
 		if v.spec.Complete == nil {
 			continue
 		}
-		err := w.fleet.StoreReturns(ctx, v.spec.Complete, v.state)
+		err := w.fleet.StoreHostReturns(ctx, v.spec.Complete, v.state)
 		if err == nil && ofUpdates {
 			err = w.fleet.StoreOutcomes(ctx, v.spec.Complete, v.state)
 		}
@@ -92,20 +92,20 @@ func (w *Watcher) storeOutcomes(ctx context.Context, views []view, ofUpdates boo
 
 // observeSpecs returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
 // status only once.
-func (w *Watcher) observeSpecs(ctx context.Context, all []*specs.Spec, fresh, looks bool) ([]view, error) {
+func (w *Watcher) observeSpecs(ctx context.Context, all []*specs.Spec, fresh, probeGuests bool) ([]view, error) {
 	views := make([]view, len(all))
 	var g errgroup.Group
 	for i, one := range all {
 		g.Go(func() (err error) {
 			views[i].spec = one
-			views[i].state, err = w.fleet.Look(ctx, one.Complete, fresh, looks)
+			views[i].state, err = w.fleet.ReadState(ctx, one.Complete, fresh, probeGuests)
 			if err != nil {
 				return err
 			}
-			if err := w.addSnapshots(ctx, &views[i], looks); err != nil {
+			if err := w.addSnapshots(ctx, &views[i], probeGuests); err != nil {
 				return err
 			}
-			return w.addWorkloads(ctx, &views[i], looks)
+			return w.addWorkloads(ctx, &views[i], probeGuests)
 		})
 	}
 	return views, g.Wait()
@@ -123,8 +123,8 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 	hosts := hostsOf(views)
 	facts := status.Facts{
 		Fleet: f.Name, Version: w.version, Now: f.Now(), Paused: first.Paused, Run: runs.run, Hosts: fleet.HostStatuses(hosts),
-		Busy:     func(guest string) bool { return runs.guests[guest] || f.Busy(guest) },
-		SetAside: setAside(set, first.Guests), Images: first.Images, VerifyMark: f.Verifier(first.Stored),
+		Busy:     func(guest string) bool { return runs.guests[guest] || f.IsBusy(guest) },
+		SetAside: setAsideSpecs(set, first.Guests), Images: first.Images, VerifyMark: f.Verifier(first.Stored),
 	}
 
 	for _, v := range views {
@@ -155,10 +155,10 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 
 	s := status.Spec{
 		Assessed: w.fleet.Assess(sp, v.state), Seen: fleet.Observed(sp, v.state), Written: v.spec.Written,
-		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.SnapshotOverdue(sp, v.state, last), Newest: v.newest},
+		Snapshots: status.Snapshots{At: last.At, Hosts: last.Hosts, Failed: last.Failed, Overdue: w.reconciler.IsSnapshotOverdue(sp, v.state, last), Newest: v.newest},
 		State: &controllerv1.SpecState{
-			OneOfSeveral: set.Several() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
-			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.Heals(), File: path.Base(v.spec.File),
+			OneOfSeveral: set.HasSeveral() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
+			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.MayHeal(), File: path.Base(v.spec.File),
 			MissingWorkloads: v.moved.Missing(), Pods: v.state.Pods,
 		},
 	}
@@ -195,11 +195,11 @@ func hostsOf(views []view) map[string]fleet.HostState {
 	return hosts
 }
 
-// setAside returns the Specs that were set aside, and still have VMs.
-func setAside(set *specs.Set, guests map[string]records.Guest) (all []status.SetAside) {
+// setAsideSpecs returns the Specs that were set aside, and still have VMs.
+func setAsideSpecs(set *specs.Set, guests map[string]records.Guest) (all []status.SetAside) {
 	for _, one := range set.All {
 		aside := status.SetAside{Name: one.Name}
-		for _, name := range one.Left {
+		for _, name := range one.DroppedGuests {
 			if rec := guests[name]; one.SetAside && rec.Lifecycle().VM == records.HasVM && set.Owner(name) == one {
 				aside.Guests = append(aside.Guests, name)
 			}
@@ -215,7 +215,7 @@ func setAside(set *specs.Set, guests map[string]records.Guest) (all []status.Set
 func oldestObservation(hosts map[string]fleet.HostState, now time.Time) *timestamppb.Timestamp {
 	at := now
 	for _, s := range hosts {
-		if fleet.Answers(s) && s.ObservedAt.Before(at) {
+		if fleet.IsReachable(s) && s.ObservedAt.Before(at) {
 			at = s.ObservedAt
 		}
 	}

@@ -91,10 +91,10 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 		}
 
 		checkIsDue := w.fleet.Now().Sub(looked) >= w.CheckEvery || w.fleet.AnyUnhealthy() || w.Latest().GetRun() != 0
-		if w.isEager(ctx) {
+		if w.needsFrequentChecks(ctx) {
 			halfway = time.After(w.ObserveEvery / 2)
 		} else if !checkIsDue {
-			w.observeKnown(ctx, nil)
+			w.observeKnownHosts(ctx, nil)
 			continue
 		}
 
@@ -109,16 +109,16 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 	}
 }
 
-// isEager reports whether a Spec heals, or has an unfinished goal. The next check reports an error of the store.
-func (w *Watcher) isEager(ctx context.Context) bool {
+// needsFrequentChecks reports whether a Spec heals, or has an unfinished goal. The next check reports an error of the store.
+func (w *Watcher) needsFrequentChecks(ctx context.Context) bool {
 	set, err := w.fleet.Specs(ctx)
-	return err == nil && slices.ContainsFunc(set.Permanent(), func(s *specs.Spec) bool { return s.Heals() || s.Goal != nil })
+	return err == nil && slices.ContainsFunc(set.Permanent(), func(s *specs.Spec) bool { return s.MayHeal() || s.Goal != nil })
 }
 
 // anyVMHasStopped observes the hosts, and reports whether fewer VMs run than in the published status.
 func (w *Watcher) anyVMHasStopped(ctx context.Context) bool {
 	published := w.Latest().GetHosts()
-	w.observeKnown(ctx, nil)
+	w.observeKnownHosts(ctx, nil)
 
 	now := w.fleet.Observer.All()
 	return slices.ContainsFunc(published, func(h *homelabv1.HostStatus) bool {
@@ -150,7 +150,7 @@ func (w *Watcher) check(ctx context.Context) ([]view, error) {
 	if err := w.fleet.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		w.fleet.Log.Warn("use of the storages not stored", "error", err)
 	}
-	w.fleet.Observer.ProbeSilentHosts(ctx)
+	w.fleet.Observer.ProbeUnreachableHosts(ctx)
 	return views, nil
 }
 
@@ -197,11 +197,11 @@ func (w *Watcher) ObserveHosts(ctx context.Context, names []string) {
 		w.storeObservation(ctx, err)
 		return
 	}
-	w.observeKnown(ctx, names)
+	w.observeKnownHosts(ctx, names)
 }
 
-// observeKnown is ObserveHosts with the Specs as they were last read.
-func (w *Watcher) observeKnown(ctx context.Context, names []string) {
+// observeKnownHosts is ObserveHosts with the Specs as they were last read.
+func (w *Watcher) observeKnownHosts(ctx context.Context, names []string) {
 	w.fleet.Observer.Observe(ctx, slices.DeleteFunc(w.fleet.Targets(ctx, nil), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
 	if w.storeObservation(ctx, nil) && w.hostsChanged() {
 		_, _ = w.Status(ctx, false, false) // it publishes the change; the next check reports an error
@@ -219,7 +219,7 @@ func (w *Watcher) hostsChanged() bool {
 func (w *Watcher) storeObservation(ctx context.Context, observed error) bool {
 	err := observed
 	if err == nil {
-		err = errors.Join(w.fleet.ForgetRemoved(ctx), w.fleet.StoreHosts(ctx))
+		err = errors.Join(w.fleet.ForgetRemovedHosts(ctx), w.fleet.StoreHosts(ctx))
 		w.hooks.Observed()
 	}
 	if err != nil && ctx.Err() == nil {

@@ -17,7 +17,7 @@ const workloadsTimeout = 8 * time.Second
 
 // addWorkloads gives a view the moved workloads that have not recovered, and the pods that need attention. With probeGuests,
 // it checks them first. It reads no pod unless a record or a Node gives a reason.
-func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err error) {
+func (w *Watcher) addWorkloads(ctx context.Context, v *view, probeGuests bool) (err error) {
 	sp := v.spec.Complete
 	table := w.fleet.Store.Workloads
 	if sp == nil || sp.K3s == nil || v.spec.Destroyed {
@@ -32,7 +32,7 @@ func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err er
 	// A run records a workload before it evicts the pods, so the workload would seem to have recovered.
 	v.state.Pods = w.lastFindings(sp)
 	_, running, err := w.fleet.Store.RunLock.Holder(ctx)
-	if err != nil || running || !looks || len(fleet.StepsInFlight(v.state.Hosts)) > 0 {
+	if err != nil || running || !probeGuests || len(fleet.StepsInFlight(v.state.Hosts)) > 0 {
 		return err
 	}
 
@@ -50,7 +50,7 @@ func (w *Watcher) addWorkloads(ctx context.Context, v *view, looks bool) (err er
 
 	now := w.fleet.Now()
 	v.moved, err = table.Change(ctx, v.spec.ID, func(all records.Workloads) records.Workloads {
-		return all.Observe(v.moved, resp.GetStates(), now, records.After(spec.DefaultVerify, workload.ExtraTime))
+		return all.Observe(v.moved, resp.GetStates(), now, records.OverdueAfter(spec.DefaultVerifyTimeout, workload.ExtraTime))
 	})
 	return err
 }

@@ -46,8 +46,8 @@ const (
 	MayMigrate
 	// MayStop checks that the reason for stopping or draining the machine still holds.
 	MayStop
-	// MayTakeAway checks that the guest can still be recreated or deleted.
-	MayTakeAway
+	// MayRecreateOrDelete checks that the guest can still be recreated or deleted.
+	MayRecreateOrDelete
 	// MayDestroy is like MayRecreateOrDelete, but accepts a VM that is already gone.
 	MayDestroy
 	// MayLeave checks that the cluster keeps its quorum without the guest.
@@ -104,24 +104,24 @@ type Info struct {
 	// Joins marks actions that make the guest a cluster node.
 	Joins bool
 	Load  Load
-	// NeedsHolder marks actions whose step names a placeholder VM, which only stores disks.
-	NeedsHolder bool
+	// NeedsPlaceholder marks actions whose step names a placeholder VM, which only stores disks.
+	NeedsPlaceholder bool
 	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
 	// Timeout is the step's timeout. ExtraTime, if set, is added to it.
-	Limit     time.Duration
+	Timeout   time.Duration
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
 
-// Needless is the note of the event for a step that is skipped, because its guest does not restart after all.
-const Needless = "needless"
+// SkippedNote is the note of the event for a step that is skipped, because its guest does not restart after all.
+const SkippedNote = "needless"
 
 // NotDownloaded is the default reason of a fetch step.
 const NotDownloaded = "the image is not downloaded yet"
 
-// Slack is the time that a step gets on top of its own waits: for connecting, a final check,
+// TimeoutMargin is the time that a step gets on top of its own waits: for connecting, a final check,
 // stopping a unit and reading its log.
-const Slack = 2 * time.Minute
+const TimeoutMargin = 2 * time.Minute
 
 // table lists the actions in display order. Steps also run in this order, as far as their
 // dependencies allow.
@@ -131,200 +131,200 @@ var table = []struct {
 }{
 	{homelabv1.Action_ACTION_ALLOW, Info{
 		Subject: Host, Mark: "~", Sentence: "enable snippets on storage %s", Phase: "allowing snippets", ShortPhase: "allowing", Done: "snippets enabled",
-		Sum: "storage to change", Limit: 5 * time.Minute,
+		Sum: "storage to change", Timeout: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_FETCH, Info{
 		Subject: Image, Mark: "+", Minor: true, Sentence: "fetch %s", Phase: "fetching", Done: "fetched",
-		Limit: 30 * 24 * time.Hour, // a connection can be slow; a stall ends the step
+		Timeout: 30 * 24 * time.Hour, // a connection can be slow; a stall ends the step
 	}},
 	{homelabv1.Action_ACTION_ROLLBACK, Info{
 		Mark: "!", Sentence: "remove the incomplete VM of %s", Phase: "undoing", PlanName: "roll back", Done: "rolled back",
-		Loss: "destroys the incomplete VM", AlwaysDestroys: true, Limit: 10 * time.Minute,
+		Loss: "destroys the incomplete VM", AlwaysDestroys: true, Timeout: 10 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_TEMPLATE, Info{
 		Subject: Image, Mark: "+", Minor: true, Sentence: "create a template of %s", Phase: "creating a template", ShortPhase: "creating", Done: "created",
-		Limit: time.Hour, // the image is copied onto a slow disk
+		Timeout: time.Hour, // the image is copied onto a slow disk
 	}},
 	{homelabv1.Action_ACTION_CHANGE, Info{
 		Mark: "~", Minor: true, Sentence: "change settings of %s", Phase: "changing", Done: "changed",
 		// A 10 s old observation is accepted, so that changing many guests does not observe all
 		// hosts once per guest.
-		Check: MayChange, MaxObservationAge: 10 * time.Second, Limit: lockTimeout, ExtraTime: packagesTimeout,
+		Check: MayChange, MaxObservationAge: 10 * time.Second, Timeout: lockTimeout, ExtraTime: packagesTimeout,
 	}},
 	{homelabv1.Action_ACTION_SNAPSHOT, Info{
 		Subject: Etcd, Mark: "+", Minor: true, Sentence: "take an etcd snapshot before %s changes,", Phase: "taking a snapshot", ShortPhase: "snapshot",
 		Done: "snapshot taken", Sum: "snapshot to take",
-		Limit: 15 * time.Minute, // gigabytes at most, from a small VM's disk
+		Timeout: 15 * time.Minute, // gigabytes at most, from a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_CHECK, Info{
 		Mark: "+", Minor: true, Routine: true, Sentence: "run the k3s preflight checks for %s", Phase: "checking", Done: "checked", OnlyWaits: true,
-		Limit: 30 * time.Minute, // the release may be copied through the guest agent
+		Timeout: 30 * time.Minute, // the release may be copied through the guest agent
 	}},
 	{homelabv1.Action_ACTION_DOWNLOAD, Info{
 		Mark: "+", Minor: true, Sentence: "download the updates of %s", Phase: "downloading", ShortPhase: "download", Done: "updates downloaded",
-		Sum: "updates to download in %s", Limit: downloadTimeout,
+		Sum: "updates to download in %s", Timeout: downloadTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_DOWNLOAD, Info{
 		Subject: Host, Mark: "+", Minor: true, Sentence: "download updates%s", Phase: "downloading", ShortPhase: "download", PlanName: "download",
-		Done: "updates downloaded", Sum: "updates to download on %s", Limit: downloadTimeout,
+		Done: "updates downloaded", Sum: "updates to download on %s", Timeout: downloadTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_INSTALL, Info{
-		Subject: Host, Mark: "~", Sentence: "install updates%s", Phase: "installing", PlanName: "update", Done: "updated", Sum: "%s to update", Limit: installTimeout,
+		Subject: Host, Mark: "~", Sentence: "install updates%s", Phase: "installing", PlanName: "update", Done: "updated", Sum: "%s to update", Timeout: installTimeout,
 	}},
 	{homelabv1.Action_ACTION_INSTALL, Info{
-		Mark: "~", Sentence: "install the updates of %s", Phase: "installing", PlanName: "update", Done: "updated", Check: MayChange, Disruptive: true, Limit: installTimeout,
+		Mark: "~", Sentence: "install the updates of %s", Phase: "installing", PlanName: "update", Done: "updated", Check: MayChange, Disruptive: true, Timeout: installTimeout,
 	}},
 	{homelabv1.Action_ACTION_DEFRAG, Info{
 		Mark: "~", Sentence: "defragment etcd in %s", Phase: "defragmenting", ShortPhase: "defrag", Done: "defragmented", Sum: "etcd to defragment on %s",
-		Check: MayChange, Limit: 15 * time.Minute, // gigabytes at most, on a small VM's disk
+		Check: MayChange, Timeout: 15 * time.Minute, // gigabytes at most, on a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_DISARM, Info{
 		Mark: "~", Minor: true, Sentence: "check that etcd accepts writes in %s", Phase: "checking", PlanName: "check etcd", Done: "etcd accepts writes",
-		Sum: "etcd to check on %s", Limit: 5 * time.Minute,
+		Sum: "etcd to check on %s", Timeout: 5 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_SAVE, Info{
 		Mark: "+", Minor: true, Routine: true, Sentence: "save the configuration of %s", Phase: "saving", Done: "configuration saved",
-		Limit: time.Hour, // a compressed image is unpacked completely
+		Timeout: time.Hour, // a compressed image is unpacked completely
 	}},
 	{homelabv1.Action_ACTION_DRAIN, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "drain %s", Phase: "draining", ContinuingPhase: "running", Done: "drained",
-		Check: MayStop, Limit: Slack, ExtraTime: drainTimeout,
+		Check: MayStop, Timeout: TimeoutMargin, ExtraTime: drainStepTimeout,
 	}},
 	{homelabv1.Action_ACTION_HALT, Info{
 		Mark: "~", Sentence: "stop k3s in %s", Phase: "stopping k3s", ShortPhase: "stopping", PlanName: "stop k3s", Done: "k3s stopped", Sum: "k3s to stop on %s",
-		Check: MayTakeAway, Disruptive: true, StopsK3s: true, Limit: 5*time.Minute + EndPodsLimit,
+		Check: MayRecreateOrDelete, Disruptive: true, StopsK3s: true, Timeout: 5*time.Minute + StopPodsTimeout,
 	}},
 	{homelabv1.Action_ACTION_TAKEOVER, Info{
 		Mark: "~", Sentence: "take over k3s in %s", Phase: "taking over k3s", ShortPhase: "takeover", PlanName: "take over", Done: "k3s taken over", Sum: "k3s to take over on %s",
-		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
+		Check: MayStop, Disruptive: true, StopsK3s: true, Timeout: 5 * TimeoutMargin,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinStepTimeout(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_UPDATE, Info{
 		Mark: "~", Sentence: "update k3s in %s", Phase: "updating k3s", ShortPhase: "updating", PlanName: "update k3s", Done: "k3s updated", Sum: "k3s to update on %s",
-		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 5 * Slack,
+		Check: MayStop, Disruptive: true, StopsK3s: true, Timeout: 5 * TimeoutMargin,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return joinStepTimeout(req) + req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_STOP, Info{
 		Mark: "~", Sentence: "stop %s", Phase: "stopping", Done: "stopped",
-		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Limit: GracefulStopLimit + EndPodsLimit + 2*Slack, ExtraTime: shutdownTimeout,
+		Check: MayStop, Disruptive: true, StopsVM: true, StopsK3s: true, Timeout: GracefulStopTimeout + StopPodsTimeout + 2*TimeoutMargin, ExtraTime: shutdownStepTimeout,
 	}},
 	{homelabv1.Action_ACTION_REBOOT, Info{
-		Subject: Host, Mark: "~", Sentence: "start the reboot%s", Phase: "rebooting", Done: "reboot started", Sum: "%s to reboot", Check: MayStop, Limit: Slack,
+		Subject: Host, Mark: "~", Sentence: "start the reboot%s", Phase: "rebooting", Done: "reboot started", Sum: "%s to reboot", Check: MayStop, Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_LEAVE, Info{
 		Subject: Cluster, Mark: "!", Sentence: "remove %s from the cluster", Phase: "leaving", Done: "left the cluster", Sum: "to leave the cluster",
-		Check: MayLeave, Disruptive: true, Limit: 5*time.Minute + WebhookLimit,
+		Check: MayLeave, Disruptive: true, Timeout: 5*time.Minute + WebhookTimeout,
 	}},
 	{homelabv1.Action_ACTION_CLEAN, Info{
 		Mark: "!", Sentence: "remove the k3s state from %s", Phase: "cleaning", PlanName: "clean k3s", Done: "k3s state removed",
-		Sum: "k3s state to remove from %s", Limit: 10*time.Minute + EndPodsLimit,
+		Sum: "k3s state to remove from %s", Timeout: 10*time.Minute + StopPodsTimeout,
 	}},
 	{homelabv1.Action_ACTION_DETACH, Info{
 		Mark: "~", Sentence: "move the data disks of %s to a placeholder VM", OldDiskSentence: "retain the system disk of %s",
 		Phase: "moving disks", ShortPhase: "detaching", Done: "disks detached", Sum: "data disks to detach from %s",
-		Check: MayTakeAway, Disruptive: true, NeedsHolder: true, Limit: lockTimeout,
+		Check: MayRecreateOrDelete, Disruptive: true, NeedsPlaceholder: true, Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_DESTROY, Info{
-		Mark: "!", Sentence: "destroy %s", Phase: "destroying", Done: "destroyed", Check: MayDestroy, Disruptive: true, Limit: lockTimeout,
+		Mark: "!", Sentence: "destroy %s", Phase: "destroying", Done: "destroyed", Check: MayDestroy, Disruptive: true, Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_MIGRATE, Info{
-		Mark: "~", Sentence: "migrate %s", Phase: "migrating", Done: "migrated", Check: MayMigrate, Limit: 24 * time.Hour, // large disks, slow network
+		Mark: "~", Sentence: "migrate %s", Phase: "migrating", Done: "migrated", Check: MayMigrate, Timeout: 24 * time.Hour, // large disks, slow network
 	}},
 	{homelabv1.Action_ACTION_SNIPPET, Info{
-		Mark: "~", Minor: true, Sentence: "update the cloud-init snippet of %s", Phase: "snippet", Done: "snippet updated", Sum: "snippets to update for %s", Limit: Slack,
+		Mark: "~", Minor: true, Sentence: "update the cloud-init snippet of %s", Phase: "snippet", Done: "snippet updated", Sum: "snippets to update for %s", Timeout: TimeoutMargin,
 	}},
-	{homelabv1.Action_ACTION_ADOPT, Info{Mark: "+", Sentence: "adopt %s", Phase: "adopting", Done: "adopted", Limit: Slack}},
+	{homelabv1.Action_ACTION_ADOPT, Info{Mark: "+", Sentence: "adopt %s", Phase: "adopting", Done: "adopted", Timeout: TimeoutMargin}},
 	{homelabv1.Action_ACTION_CREATE, Info{
 		Mark: "+", Sentence: "create %s", Load: LoadWhile, Phase: "creating", Done: "created",
-		Limit: time.Hour, // the image is copied onto a slow disk
+		Timeout: time.Hour, // the image is copied onto a slow disk
 	}},
 	{homelabv1.Action_ACTION_ATTACH, Info{
 		Mark: "~", Sentence: "reattach the data disks of %s", OldDiskSentence: "restore the old system disk of %s",
-		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "data disks to attach to %s", NeedsHolder: true, Limit: lockTimeout,
+		Phase: "moving disks", ShortPhase: "attaching", Done: "disks attached", Sum: "data disks to attach to %s", NeedsPlaceholder: true, Timeout: lockTimeout,
 	}},
-	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Repair: "a resume", Starts: true, Limit: Slack}},
+	{homelabv1.Action_ACTION_RESUME, Info{Mark: "~", Sentence: "resume %s", Phase: "resuming", Done: "resumed", Repair: "a resume", Starts: true, Timeout: TimeoutMargin}},
 	{homelabv1.Action_ACTION_RESET, Info{
-		Mark: "~", Sentence: "reset %s", Phase: "resetting", Done: "reset", Repair: "a reset", Check: MayChange, Disruptive: true, Limit: Slack,
+		Mark: "~", Sentence: "reset %s", Phase: "resetting", Done: "reset", Repair: "a reset", Check: MayChange, Disruptive: true, Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_RESTART, Info{
 		Mark: "~", Sentence: "restart k3s in %s", Phase: "restarting", PlanName: "restart k3s", Done: "k3s restarted", Sum: "k3s to restart on %s",
-		Repair: "a restart of k3s", Check: MayChange, Disruptive: true, Limit: Slack,
+		Repair: "a restart of k3s", Check: MayChange, Disruptive: true, Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_START, Info{
-		Mark: "~", Routine: true, Sentence: "start %s", Load: LoadFrom, Phase: "starting", Done: "started", Repair: "a start", Starts: true, Limit: 10 * time.Minute,
+		Mark: "~", Routine: true, Sentence: "start %s", Load: LoadFrom, Phase: "starting", Done: "started", Repair: "a start", Starts: true, Timeout: 10 * time.Minute,
 	}},
 	{homelabv1.Action_ACTION_BOOT, Info{
-		Mark: "~", Routine: true, Sentence: "boot %s", Load: LoadUntil, Phase: "booting", Done: "booted", OnlyWaits: true, Limit: Slack,
+		Mark: "~", Routine: true, Sentence: "boot %s", Load: LoadUntil, Phase: "booting", Done: "booted", OnlyWaits: true, Timeout: TimeoutMargin,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration {
 			return BootTimeout(req.GetWant()) + CloudInitTimeout(req.GetWant())
 		},
 	}},
 	{homelabv1.Action_ACTION_MOUNT, Info{
 		Mark: "~", Minor: true, Sentence: "set up the data disks of %s", Phase: "mounting", Done: "mounts set up", Sum: "mounts to set up in %s",
-		Limit: 15 * time.Minute, // a large disk is discarded when it is formatted
+		Timeout: 15 * time.Minute, // a large disk is discarded when it is formatted
 	}},
 	{homelabv1.Action_ACTION_MOVE, Info{
 		Mark: "~", Sentence: "move files of %s onto its data disk", Phase: "moving files", ShortPhase: "moving", PlanName: "move files", Done: "files moved", Sum: "files to move in %s",
-		Check: MayStop, Disruptive: true, StopsK3s: true, Limit: 48 * time.Hour, // terabytes are copied, and read twice
+		Check: MayStop, Disruptive: true, StopsK3s: true, Timeout: 48 * time.Hour, // terabytes are copied, and read twice
 	}},
 	{homelabv1.Action_ACTION_INIT, Info{
 		Mark: "+", Sentence: "create the cluster with %s", Phase: "joining", PlanName: "new cluster", Done: "created the cluster", Sum: "cluster to create", Joins: true,
-		Limit: 2 * Slack, ExtraTime: joinStepTimeout,
+		Timeout: 2 * TimeoutMargin, ExtraTime: joinStepTimeout,
 	}},
 	{homelabv1.Action_ACTION_RESTORE, Info{
 		Mark: "+", Sentence: "restore the cluster with %s", Phase: "restoring", PlanName: "restore", Done: "restored the cluster", Sum: "cluster to restore", Joins: true,
-		Limit: 15 * time.Minute, ExtraTime: joinStepTimeout, // gigabytes at most, onto a small VM's disk
+		Timeout: 15 * time.Minute, ExtraTime: joinStepTimeout, // gigabytes at most, onto a small VM's disk
 	}},
 	{homelabv1.Action_ACTION_ADMIT, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Routine: true, Sentence: "check the node password of %s", Phase: "joining", Done: "password checked", Limit: Slack + WebhookLimit,
+		Subject: Cluster, Mark: "~", Minor: true, Routine: true, Sentence: "check the node password of %s", Phase: "joining", Done: "password checked", Timeout: TimeoutMargin + WebhookTimeout,
 	}},
-	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Routine: true, Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Limit: 2 * Slack, ExtraTime: joinStepTimeout}},
+	{homelabv1.Action_ACTION_JOIN, Info{Mark: "+", Routine: true, Sentence: "join %s", Phase: "joining", Done: "joined", Joins: true, Timeout: 2 * TimeoutMargin, ExtraTime: joinStepTimeout}},
 	{homelabv1.Action_ACTION_UNCORDON, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Routine: true, Sentence: "uncordon %s", Phase: "uncordoning", ShortPhase: "uncordon", Done: "uncordoned",
-		Limit: Slack,
+		Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_SETTLE, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "finish moving pods for %s", Phase: "draining", Done: "pods moved", Limit: Slack, ExtraTime: drainTimeout,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "finish moving pods for %s", Phase: "draining", Done: "pods moved", Timeout: TimeoutMargin, ExtraTime: drainStepTimeout,
 	}},
 	{homelabv1.Action_ACTION_LABEL, Info{
-		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "labels to change on %s", Limit: Slack,
+		Subject: Cluster, Mark: "~", Minor: true, Sentence: "set labels of %s", Phase: "labelling", Done: "labels set", Sum: "labels to change on %s", Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_SOAK, Info{
 		Mark: "~", Minor: true, Routine: true, Sentence: "check that %s stays healthy", Phase: "soaking", ContinuingPhase: "running", Done: "stayed healthy", Sum: "health of %s to monitor",
-		OnlyWaits: true, Limit: wait.Patience + Slack,
+		OnlyWaits: true, Timeout: wait.UnreachableTimeout + TimeoutMargin,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetSoak().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_AWAIT, Info{
 		Mark: "~", Minor: true, Routine: true, Sentence: "wait for the workloads of %s", Phase: "waiting for workloads", ShortPhase: "workloads", ContinuingPhase: "running",
-		PlanName: "workloads", Done: "workloads ready", Sum: "workloads of %s to wait for", OnlyWaits: true, Limit: Slack,
+		PlanName: "workloads", Done: "workloads ready", Sum: "workloads of %s to wait for", OnlyWaits: true, Timeout: TimeoutMargin,
 	}},
 	{homelabv1.Action_ACTION_VERIFY, Info{
-		Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Limit: verifyTimeout,
+		Mark: "~", Minor: true, Sentence: "verify %s", Phase: "verifying", Done: "verified", Timeout: verifyTimeout,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetWant().GetVerifyTimeout().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_VERIFY_CLUSTER, Info{
 		Subject: Cluster, Mark: "~", Minor: true, Sentence: "verify the cluster for %s", Phase: "verifying", PlanName: "k3s.verify", Done: "cluster verified",
-		Sum: "cluster to verify for %s", Limit: verifyTimeout,
+		Sum: "cluster to verify for %s", Timeout: verifyTimeout,
 		ExtraTime: func(req *agentv1.RunRequest) time.Duration { return req.GetThrough().GetVerifyTimeout().AsDuration() },
 	}},
 	{homelabv1.Action_ACTION_REMOVE_KERNELS, Info{
 		Mark: "~", Minor: true, Sentence: "remove the old kernels of %s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
-		Sum: "old kernels to remove in %s", Limit: lockTimeout,
+		Sum: "old kernels to remove in %s", Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, Info{
 		Subject: Host, Mark: "~", Minor: true, Sentence: "remove old kernels%s", Phase: "removing", PlanName: "clean up", Done: "cleaned up",
-		Sum: "old kernels to remove on %s", Limit: lockTimeout,
+		Sum: "old kernels to remove on %s", Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_FREE, Info{
 		Subject: OldDisk, Mark: "!", Minor: true, Sentence: "destroy the data disks of %s", OldDiskSentence: "delete the old system disk of %s",
-		Phase: "freeing", Done: "disks deleted", Sum: "retained disks of %s to destroy", AlwaysDestroys: true, NeedsHolder: true, Limit: lockTimeout,
+		Phase: "freeing", Done: "disks deleted", Sum: "retained disks of %s to destroy", AlwaysDestroys: true, NeedsPlaceholder: true, Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_PRUNE, Info{
-		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Limit: lockTimeout,
+		Subject: Image, Mark: "!", Sentence: "remove %s", Phase: "removing", PlanName: "remove", Done: "removed", AlwaysDestroys: true, Timeout: lockTimeout,
 	}},
 	{homelabv1.Action_ACTION_SWEEP, Info{
 		Subject: Host, Mark: "!", Sentence: "remove snippets and host keys%s", Phase: "removing snippets", ShortPhase: "removing", PlanName: "remove", Done: "snippets removed", Sum: "snippets and keys to remove on %s",
-		Limit: 5 * Slack,
+		Timeout: 5 * TimeoutMargin,
 	}},
 }
 
@@ -347,10 +347,10 @@ var ByWeight = []homelabv1.Action{
 }
 
 // StopPodsTimeout is how long all pods of a node may take to stop without a drain.
-const EndPodsLimit = 30 * time.Minute
+const StopPodsTimeout = 30 * time.Minute
 
-// WebhookLimit is how long a step waits for an admission webhook whose pods are down.
-const WebhookLimit = 3 * time.Minute
+// WebhookTimeout is how long a step waits for an admission webhook whose pods are down.
+const WebhookTimeout = 3 * time.Minute
 
 // lockTimeout is the timeout of quick steps that may have to wait for a Proxmox lock.
 const lockTimeout = 15 * time.Minute
@@ -453,9 +453,9 @@ var weights = func() map[homelabv1.Action]int {
 
 // MostSignificant returns the action that describes a guest best: the step's action, or else soFar. A step that only changes
 // settings ranks below all other steps.
-func Leading(soFar homelabv1.Action, s *homelabv1.Step) homelabv1.Action {
+func MostSignificant(soFar homelabv1.Action, s *homelabv1.Step) homelabv1.Action {
 	switch next := s.GetAction(); {
-	case OnlySets(s):
+	case OnlyChangesSettings(s):
 		return cmp.Or(soFar, homelabv1.Action_ACTION_CHANGE)
 	case soFar == homelabv1.Action_ACTION_CHANGE, weights[next] > weights[soFar]:
 		return next
@@ -463,8 +463,8 @@ func Leading(soFar homelabv1.Action, s *homelabv1.Step) homelabv1.Action {
 	return soFar
 }
 
-// OnlySets reports whether a step changes settings, and restarts nothing.
-func OnlySets(s *homelabv1.Step) bool { return len(s.GetChanges()) > 0 && !s.GetRestarts() }
+// OnlyChangesSettings reports whether a step changes settings, and restarts nothing.
+func OnlyChangesSettings(s *homelabv1.Step) bool { return len(s.GetChanges()) > 0 && !s.GetRestarts() }
 
 // Interrupts reports whether a step drains a Node, or stops a VM, a k3s or a host. Such a step passes the safety check just before it
 // runs. That includes every Disruptive action that is not listed as an exception here.

@@ -22,7 +22,7 @@ func TestActionTableIsComplete(t *testing.T) {
 		if i.Phase == "" || i.Done == "" {
 			t.Errorf("%s: Phase = %q, Done = %q, want both set", a, i.Phase, i.Done)
 		}
-		if i.Limit == 0 {
+		if i.Timeout == 0 {
 			t.Errorf("%s has no time limit", a)
 		}
 		if !slices.Contains([]string{"+", "~", "!"}, i.Mark) {

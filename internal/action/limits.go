@@ -9,16 +9,16 @@ import (
 
 // Defaults of the timeouts that the Spec can set.
 const (
-	DefaultBoot      = 5 * time.Minute
-	DefaultCloudInit = 10 * time.Minute
-	DefaultJoin      = 10 * time.Minute
-	DefaultDrain     = time.Minute
+	DefaultBootTimeout      = 5 * time.Minute
+	DefaultCloudInitTimeout = 10 * time.Minute
+	DefaultJoinTimeout      = 10 * time.Minute
+	DefaultDrainTimeout     = time.Minute
 )
 
 // Timeouts within a step that are the same for every guest.
 const (
-	// GracefulStopLimit is how long k3s may take to stop before its VM is shut down.
-	GracefulStopLimit = 45 * time.Second
+	// GracefulStopTimeout is how long k3s may take to stop before its VM is shut down.
+	GracefulStopTimeout = 45 * time.Second
 
 	// shutdownChecks is the time for qm and our own checks.
 	shutdownChecks = 20 * time.Second
@@ -28,49 +28,49 @@ const (
 	unannouncedShutdown = 10 * time.Minute
 )
 
-// ShutdownLimit returns how long a VM may take to shut down: at least as long as Proxmox would give it.
-func ShutdownLimit(s *homelabv1.Startup) time.Duration {
+// ShutdownTimeout returns how long a VM may take to shut down: at least as long as Proxmox would give it.
+func ShutdownTimeout(s *homelabv1.Startup) time.Duration {
 	down := time.Duration(s.GetDownSeconds()) * time.Second
 	return max(down, proxmoxShutdown) + shutdownChecks
 }
 
-func shutdownTimeout(req *agentv1.RunRequest) time.Duration {
-	return max(ShutdownLimit(req.GetWant().GetHardware().GetStartup()), unannouncedShutdown)
+func shutdownStepTimeout(req *agentv1.RunRequest) time.Duration {
+	return max(ShutdownTimeout(req.GetWant().GetHardware().GetStartup()), unannouncedShutdown)
 }
 
 // StepTimeout returns a step's timeout. An agent runs a step without its caller's deadline, so this
 // timeout cancels a step that would otherwise never finish.
-func Deadline(req *agentv1.RunRequest) time.Duration {
+func StepTimeout(req *agentv1.RunRequest) time.Duration {
 	i := Of(req.GetStep().GetAction())
 	if i.ExtraTime != nil {
-		return i.Limit + i.ExtraTime(req)
+		return i.Timeout + i.ExtraTime(req)
 	}
-	return max(i.Limit, Slack)
+	return max(i.Timeout, TimeoutMargin)
 }
 
 // BootTimeout returns how long a guest may take to become reachable.
 func BootTimeout(w *homelabv1.GuestWant) time.Duration {
-	return orDefault(w.GetBootTimeout().AsDuration(), DefaultBoot)
+	return orDefault(w.GetBootTimeout().AsDuration(), DefaultBootTimeout)
 }
 
 // CloudInitTimeout returns how long cloud-init may take once the guest is reachable.
 func CloudInitTimeout(w *homelabv1.GuestWant) time.Duration {
-	return orDefault(w.GetCloudInitTimeout().AsDuration(), DefaultCloudInit)
+	return orDefault(w.GetCloudInitTimeout().AsDuration(), DefaultCloudInitTimeout)
 }
 
 // JoinTimeout returns how long a guest can take to join the cluster.
 func JoinTimeout(w *homelabv1.GuestWant) time.Duration {
-	return orDefault(w.GetJoinTimeout().AsDuration(), DefaultJoin)
+	return orDefault(w.GetJoinTimeout().AsDuration(), DefaultJoinTimeout)
 }
 
 // DrainTimeout returns how long a drain may take to evict a Node's pods.
 func DrainTimeout(req *agentv1.RunRequest) time.Duration {
-	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrain)
+	return orDefault(req.GetDrainTimeout().AsDuration(), DefaultDrainTimeout)
 }
 
 // drainStepTimeout returns how long all waits of a drain may take: for the replicas that are evicted first, for the other pods, for
 // their replacements, and for the pods that cannot move. All but the third can get extra time.
-func drainTimeout(req *agentv1.RunRequest) time.Duration {
+func drainStepTimeout(req *agentv1.RunRequest) time.Duration {
 	return 2*DrainTimeout(req) + 2*req.GetWorkloadTimeout().AsDuration() + 3*req.GetExtraTime().AsDuration()
 }
 

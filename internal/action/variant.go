@@ -15,7 +15,7 @@ const (
 	Plain             Variant = iota
 	RenameVM                  // adopt: gives a guest's VM the guest's new name
 	RenamePlaceholder         // adopt: does the same for a placeholder VM of the guest
-	TakeBack                  // adopt: restores the access to a VM that is ours already
+	ReclaimVM                 // adopt: restores the access to a VM that is ours already
 	RetainSystemDisk          // save, detach, destroy: moves the system disk to a placeholder VM
 	RestoreSystemDisk         // attach: brings a retained system disk back
 	FreeSystemDisk            // free: destroys a retained system disk, and no data disk
@@ -31,7 +31,7 @@ func VariantOf(s *homelabv1.Step) Variant {
 	case s.GetWas() != "":
 		return RenameVM
 	case s.GetTakesBack():
-		return TakeBack
+		return ReclaimVM
 	case s.GetKept() == nil:
 		return Plain
 	case s.GetAction() == homelabv1.Action_ACTION_ATTACH:

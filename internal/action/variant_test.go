@@ -16,7 +16,7 @@ func TestVariants(t *testing.T) {
 		"adoption":                    {&homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT}, Plain},
 		"rename":                      {&homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, Was: "a"}, RenameVM},
 		"rename with a retained disk": {&homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, Was: "a", HolderVmid: 900, Kept: disk}, RenamePlaceholder},
-		"take-back":                   {&homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, TakesBack: true}, TakeBack},
+		"take-back":                   {&homelabv1.Step{Action: homelabv1.Action_ACTION_ADOPT, TakesBack: true}, ReclaimVM},
 		"destroy that retains":        {&homelabv1.Step{Action: homelabv1.Action_ACTION_DESTROY, Kept: disk}, RetainSystemDisk},
 		"undo":                        {&homelabv1.Step{Action: homelabv1.Action_ACTION_ATTACH, Kept: disk}, RestoreSystemDisk},
 		"free of a system disk":       {&homelabv1.Step{Action: homelabv1.Action_ACTION_FREE, Kept: disk}, FreeSystemDisk},

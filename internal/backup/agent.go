@@ -13,12 +13,12 @@ import (
 type Agent struct {
 	Client agentv1.AgentServiceClient
 	// Destination is an off-site destination that the agent can reach, or nil for the agent's state folder.
-	Place *homelabv1.BackupPlace
+	Destination *homelabv1.BackupPlace
 }
 
 // List implements Source.
 func (a Agent) List(ctx context.Context) ([]File, error) {
-	resp, err := a.Client.ListBackups(ctx, &agentv1.ListBackupsRequest{Place: a.Place})
+	resp, err := a.Client.ListBackups(ctx, &agentv1.ListBackupsRequest{Place: a.Destination})
 	var files []File
 	for _, f := range resp.GetFiles() {
 		files = append(files, FileOf(f))
@@ -29,7 +29,7 @@ func (a Agent) List(ctx context.Context) ([]File, error) {
 // Get implements Source.
 func (a Agent) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	stream, err := a.Client.GetBackup(ctx, &agentv1.GetBackupRequest{Name: name, Place: a.Place})
+	stream, err := a.Client.GetBackup(ctx, &agentv1.GetBackupRequest{Name: name, Place: a.Destination})
 	if err != nil {
 		cancel()
 		return nil, err
@@ -38,14 +38,14 @@ func (a Agent) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 // Store makes the agent call the function Store for its destination.
-func (a Agent) Keep(ctx context.Context, f File, from io.Reader, keep int) error {
+func (a Agent) Store(ctx context.Context, f File, from io.Reader, keep int) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := a.Client.KeepBackup(ctx)
 	if err != nil {
 		return err
 	}
-	head := &agentv1.KeepBackupRequest{File: f.Proto(), Place: a.Place, Keep: int32(keep)}
+	head := &agentv1.KeepBackupRequest{File: f.Proto(), Place: a.Destination, Keep: int32(keep)}
 	return rpc.Upload(stream, head, from, func(data []byte) *agentv1.KeepBackupRequest { return &agentv1.KeepBackupRequest{Data: data} })
 }
 

@@ -174,19 +174,19 @@ func namesIn(t *testing.T, s Source) (names []string) {
 	return names
 }
 
-func keep(ctx context.Context, p Place, name string, n int) error {
-	return Keep(ctx, p, File{name, int64(len(name))}, strings.NewReader(name), n)
+func storeBackup(ctx context.Context, p Destination, name string, n int) error {
+	return Store(ctx, p, File{name, int64(len(name))}, strings.NewReader(name), n)
 }
 
 // testDestination tests the contract of all destinations.
-func testPlace(t *testing.T, p Place) {
+func testDestination(t *testing.T, p Destination) {
 	t.Helper()
 	ctx := t.Context()
 	day := 24 * time.Hour
 	otherFleet := Name{"work", noon.Add(-9 * day), series}.String()
 	earlierRecords := Name{"home", noon.Add(-8 * day), "ffffffffffff"}.String()
 	for _, name := range []string{otherFleet, earlierRecords, nameAt(3 * day), nameAt(day + time.Hour), nameAt(day), nameAt(2 * time.Minute), nameAt(time.Minute), nameAt(0)} {
-		must(t, keep(ctx, p, name, 2))
+		must(t, storeBackup(ctx, p, name, 2))
 	}
 	want := []string{nameAt(0), nameAt(time.Minute), nameAt(day), earlierRecords, otherFleet}
 	if diff := cmp.Diff(want, namesIn(t, p)); diff != "" {
@@ -218,23 +218,23 @@ func TestFolderKeepsNewestBackupsAndOtherFiles(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 		must(t, os.Chtimes(filepath.Join(dir, name), time.Unix(0, 0), time.Unix(0, 0)))
 	}
-	testPlace(t, Folder(dir))
+	testDestination(t, Folder(dir))
 	if entries, _ := os.ReadDir(dir); len(entries) != 7 {
 		t.Errorf("want five backups and the two files of others: %v", entries)
 	}
 }
 
 // corruptingFolder returns other bytes than those that it stored.
-type rotting struct{ Folder }
+type corruptingFolder struct{ Folder }
 
-func (rotting) Get(context.Context, string) (io.ReadCloser, error) {
+func (corruptingFolder) Get(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(strings.NewReader("rot")), nil
 }
 
 func TestCorruptCopyReplacesNoOlderBackup(t *testing.T) {
 	dir := Folder(t.TempDir())
-	must(t, keep(t.Context(), dir, nameAt(time.Minute), 1))
-	err := keep(t.Context(), rotting{dir}, nameAt(0), 1)
+	must(t, storeBackup(t.Context(), dir, nameAt(time.Minute), 1))
+	err := storeBackup(t.Context(), corruptingFolder{dir}, nameAt(0), 1)
 	if err == nil {
 		t.Error("Keep accepted a copy that reads back differently")
 	}
@@ -245,7 +245,7 @@ func TestCorruptCopyReplacesNoOlderBackup(t *testing.T) {
 
 func TestOpenTakesAFileOfAnyNameOrAFolder(t *testing.T) {
 	dir := t.TempDir()
-	must(t, keep(t.Context(), Folder(dir), nameAt(0), 1))
+	must(t, storeBackup(t.Context(), Folder(dir), nameAt(0), 1))
 	must(t, os.WriteFile(filepath.Join(dir, "saved"), nil, 0o600))
 	for from, want := range map[string]string{dir: nameAt(0), filepath.Join(dir, "saved"): "saved"} {
 		s, err := Open(from, "")

@@ -29,7 +29,7 @@ const Version = 1
 
 // The entries of the archive, in order.
 const (
-	headEntry     = "contents.json"
+	headerEntry   = "contents.json"
 	recordsEntry  = "records.json"
 	snapshotEntry = "etcd-snapshot.db"
 )
@@ -115,13 +115,13 @@ type Spec struct {
 }
 
 // header is the first entry of the archive.
-type head struct {
+type header struct {
 	Contents
-	snapshotHead
-	MoreJSON []snapshotHead `json:"moreSnapshots,omitempty"`
+	snapshotHeader
+	MoreJSON []snapshotHeader `json:"moreSnapshots,omitempty"`
 }
 
-type snapshotHead struct {
+type snapshotHeader struct {
 	SnapshotJSON   json.RawMessage `json:"snapshot,omitempty"`
 	TokenText      string          `json:"token,omitempty"`
 	AgentTokenText string          `json:"agentToken,omitempty"`
@@ -136,14 +136,14 @@ func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error 
 	}
 
 	c.Version = Version
-	h := head{Contents: c}
+	h := header{Contents: c}
 	for i, snap := range c.Snapshots() {
-		one := snapshotHead{TokenText: snap.Tokens.Server.Reveal(), AgentTokenText: snap.Tokens.Agent.Reveal()}
+		one := snapshotHeader{TokenText: snap.Tokens.Server.Reveal(), AgentTokenText: snap.Tokens.Agent.Reveal()}
 		if one.SnapshotJSON, err = protojson.Marshal(snap.Snapshot); err != nil {
 			return err
 		}
 		if i == 0 {
-			h.snapshotHead = one
+			h.snapshotHeader = one
 		} else {
 			h.MoreJSON = append(h.MoreJSON, one)
 		}
@@ -154,7 +154,7 @@ func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error 
 		return err
 	}
 	archive := tar.NewWriter(sealed)
-	if err := writeJSON(archive, headEntry, h); err != nil {
+	if err := writeJSON(archive, headerEntry, h); err != nil {
 		return err
 	}
 	if err := writeJSON(archive, recordsEntry, c.Records); err != nil {
@@ -243,21 +243,21 @@ func Peek(r io.Reader, key mark.Key) (Contents, error) {
 	return in.contents, nil
 }
 
-// opened is a backup whose first entry was read.
-type opened struct {
+// backupReader is a backup whose first entry was read.
+type backupReader struct {
 	source   failureReader
 	plain    io.Reader
 	archive  *tar.Reader
 	contents Contents
 }
 
-func openBackup(r io.Reader, key mark.Key) (*opened, error) {
+func openBackup(r io.Reader, key mark.Key) (*backupReader, error) {
 	id, err := ageIdentity(key)
 	if err != nil {
 		return nil, err
 	}
 
-	in := &opened{source: failureReader{from: r}}
+	in := &backupReader{source: failureReader{from: r}}
 	in.plain, err = age.Decrypt(&in.source, id)
 	if _, other := errors.AsType[*age.NoIdentityMatchError](err); other {
 		return nil, errdefs.Errorf(errdefs.ErrDenied, "cannot decrypt the backup with this fleet key: it belongs to another fleet, or is damaged")
@@ -267,13 +267,13 @@ func openBackup(r io.Reader, key mark.Key) (*opened, error) {
 	}
 
 	in.archive = tar.NewReader(in.plain)
-	var h head
-	err = readJSON(in.archive, headEntry, &h)
+	var h header
+	err = readJSON(in.archive, headerEntry, &h)
 	if h.Version > Version {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "the backup was written by a newer version of homelab (format %d); use that version", h.Version)
 	}
 
-	for _, one := range append([]snapshotHead{h.snapshotHead}, h.MoreJSON...) {
+	for _, one := range append([]snapshotHeader{h.snapshotHeader}, h.MoreJSON...) {
 		if err == nil && one.SnapshotJSON != nil {
 			snap := Snapshot{new(homelabv1.Snapshot), k3s.Tokens{Server: k3s.NewSecret(one.TokenText), Agent: k3s.NewSecret(one.AgentTokenText)}}
 			err = protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(one.SnapshotJSON, snap.Snapshot)
@@ -289,7 +289,7 @@ func openBackup(r io.Reader, key mark.Key) (*opened, error) {
 }
 
 // wrapReadError blames the file for an error, unless its source has failed.
-func (in *opened) wrapReadError(err error) error {
+func (in *backupReader) wrapReadError(err error) error {
 	if in.source.err != nil {
 		return in.source.err
 	}

@@ -26,7 +26,7 @@ type Source interface {
 }
 
 // Destination stores backups. Put and Delete return ErrInvalid for a name that is not a backup's.
-type Place interface {
+type Destination interface {
 	Source
 	// Put stores a file of exactly f.Bytes, and replaces one of the same name. An incomplete file is never listed.
 	Put(ctx context.Context, f File, from io.Reader) error
@@ -45,7 +45,7 @@ func checkName(name string) error {
 }
 
 // Store writes a backup, reads it back, and only then calls Prune. It deletes a copy that reads back differently.
-func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error {
+func Store(ctx context.Context, p Destination, f File, from io.Reader, keep int) error {
 	sent := sha256.New()
 	got := sha256.New()
 	if err := p.Put(ctx, f, io.TeeReader(from, sent)); err != nil {
@@ -70,7 +70,7 @@ func Keep(ctx context.Context, p Place, f File, from io.Reader, keep int) error 
 
 // Prune deletes the backups that have expired now that latest is stored. It never deletes latest, or a file of
 // another series. It begins with the oldest, and stops without an error if a bucket forbids deletion.
-func Prune(ctx context.Context, p Place, latest string, keep int) error {
+func Prune(ctx context.Context, p Destination, latest string, keep int) error {
 	name, _ := ParseName(latest)
 	files, err := p.List(ctx)
 	if err != nil {
@@ -114,19 +114,19 @@ func Open(from, credentials string) (Source, error) {
 	case st.IsDir():
 		return Folder(from), nil
 	}
-	return oneFile{path: from, bytes: st.Size()}, nil
+	return fileSource{path: from, bytes: st.Size()}, nil
 }
 
-type oneFile struct {
+type fileSource struct {
 	path  string
 	bytes int64
 }
 
-func (f oneFile) List(context.Context) ([]File, error) {
+func (f fileSource) List(context.Context) ([]File, error) {
 	return []File{{Name: filepath.Base(f.path), Bytes: f.bytes}}, nil
 }
 
-func (f oneFile) Get(_ context.Context, name string) (io.ReadCloser, error) {
+func (f fileSource) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	if name != filepath.Base(f.path) {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "%s is not %s", f.path, name)
 	}

@@ -33,7 +33,7 @@ type bucket struct {
 
 // NewS3 returns the Destination at the URL of a bucket. It uses no other server and no other credentials: not those of the
 // environment, and no metadata service. It never creates the bucket.
-func NewS3(address string, c Credentials) (Place, error) {
+func NewS3(address string, c Credentials) (Destination, error) {
 	a, err := parseS3Address(address)
 	if err != nil {
 		return nil, err

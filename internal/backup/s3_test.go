@@ -73,7 +73,7 @@ func (b *lockedBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func openBucket(t *testing.T, address string, lines ...string) (Place, error) {
+func openBucket(t *testing.T, address string, lines ...string) (Destination, error) {
 	t.Helper()
 	c, err := ParseCredentials([]byte("access_key_id = id\nsecret_access_key = hunter2\n" + strings.Join(lines, "\n")))
 	must(t, err)
@@ -84,15 +84,15 @@ func TestBucketWorksWithObjectLockAndOwnCA(t *testing.T) {
 	b := newLockedBucket(t, true)
 	p, err := openBucket(t, b.url, "AWS_DEFAULT_REGION=home-1", "AWS_CA_BUNDLE="+b.ca)
 	must(t, err)
-	testPlace(t, p)
+	testDestination(t, p)
 }
 
 func TestKeyWithoutDeletePermissionKeepsEveryCopy(t *testing.T) {
 	b := newLockedBucket(t, false)
 	p, err := openBucket(t, b.url, "region = home-1", "ca_bundle = "+b.ca)
 	must(t, err)
-	must(t, keep(t.Context(), p, nameAt(time.Minute), 1))
-	must(t, keep(t.Context(), p, nameAt(0), 1))
+	must(t, storeBackup(t.Context(), p, nameAt(time.Minute), 1))
+	must(t, storeBackup(t.Context(), p, nameAt(0), 1))
 	if got := namesIn(t, p); len(got) != 2 {
 		t.Errorf("the bucket has %v", got)
 	}

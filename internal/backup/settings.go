@@ -29,8 +29,8 @@ type Settings struct {
 	Address string `json:"address"`
 	// Files has the content of each file, by its path.
 	Files map[string][]byte `json:"files,omitempty"`
-	// LeftOut says why a section that was configured is missing.
-	LeftOut map[Section]string `json:"leftOut,omitempty"`
+	// Skipped says why a section that was configured is missing.
+	Skipped map[Section]string `json:"leftOut,omitempty"`
 }
 
 // Sections has the form of controller.yaml. A section that is not configured is nil. They are typed, so that a key of a later
@@ -76,7 +76,7 @@ type Web struct {
 }
 
 // Enabled returns the sections that enable a feature.
-func (s *Sections) On() (on []Section) {
+func (s *Sections) Enabled() (on []Section) {
 	if n := s.Notify; n != nil && len(n.URLs)+len(n.URLFiles)+len(n.Heartbeat)+len(n.HeartbeatFile) > 0 {
 		on = append(on, SectionNotify)
 	}
@@ -93,7 +93,7 @@ func (s *Sections) On() (on []Section) {
 }
 
 // CopySection copies one section from others.
-func (s *Sections) Take(section Section, others Sections) {
+func (s *Sections) CopySection(section Section, others Sections) {
 	switch section {
 	case SectionNotify:
 		s.Notify = others.Notify
@@ -137,7 +137,7 @@ func (s *Sections) Paths(section Section) map[string]*string {
 // name. They never get their old paths: the new host may have other files there, and the controller may not read them.
 func (s *Settings) MoveTo(ip netip.Addr, state string) map[string][]byte {
 	files := map[string][]byte{}
-	for _, section := range s.On() {
+	for _, section := range s.Enabled() {
 		for name, value := range s.Paths(section) {
 			files[RestoredPrefix+name] = s.Files[*value]
 			*value = path.Join(state, RestoredPrefix+name)

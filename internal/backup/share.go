@@ -27,11 +27,11 @@ func (d Share) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 
 // Put implements Destination. It waits until the deadline of ctx, or else for an hour.
 func (d Share) Put(ctx context.Context, f File, from io.Reader) error {
-	limit := time.Hour
+	timeout := time.Hour
 	if end, ok := ctx.Deadline(); ok {
-		limit = time.Until(end)
+		timeout = time.Until(end)
 	}
-	return stall.Do(string(d), limit, func() error { return Folder(d).Put(ctx, f, from) })
+	return stall.Do(string(d), timeout, func() error { return Folder(d).Put(ctx, f, from) })
 }
 
 // Delete implements Destination.

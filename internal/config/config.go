@@ -128,8 +128,8 @@ func (f *File) Require(key, value string) {
 	if value != "" || f.broken {
 		return
 	}
-	line, there := f.findLine(key)
-	if there {
+	line, found := f.findLine(key)
+	if found {
 		f.addFault(line, key+" is empty")
 		return
 	}
@@ -138,7 +138,7 @@ func (f *File) Require(key, value string) {
 
 // findLine returns the line of a key. If the key is missing, it returns the line of the innermost
 // section that exists.
-func (f *File) findLine(key string) (line int, there bool) {
+func (f *File) findLine(key string) (line int, found bool) {
 	n := f.root
 	for part := range strings.SplitSeq(key, ".") {
 		var next *yaml.Node
@@ -159,8 +159,8 @@ func (f *File) findLine(key string) (line int, there bool) {
 	return line, true
 }
 
-// Paths makes relative paths absolute, based on the file's folder. An empty path stays empty.
-func (f *File) Paths(paths ...*string) {
+// ResolvePaths makes relative paths absolute, based on the file's folder. An empty path stays empty.
+func (f *File) ResolvePaths(paths ...*string) {
 	for _, p := range paths {
 		if *p != "" && !filepath.IsAbs(*p) {
 			*p = filepath.Join(f.dir, *p)

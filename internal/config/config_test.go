@@ -22,7 +22,7 @@ type settings struct {
 	} `yaml:"etcd"`
 }
 
-const good = `name: pve1
+const validConfig = `name: pve1
 advertise: 127.9.1.1
 seeds: ["127.9.1.201:7946"]
 ca: ca.pem
@@ -41,7 +41,7 @@ func parse(text string) (settings, error) {
 }
 
 func TestParseKeepsDefaultsAndResolvesRelativePaths(t *testing.T) {
-	got, err := parse(good + "etcd: {ca: x}\n")
+	got, err := parse(validConfig + "etcd: {ca: x}\n")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,15 +74,15 @@ func TestFaultsAreReportedTogetherWithLines(t *testing.T) {
 			`agent.yaml:4: seeds: "pve2" is not IP:PORT`,
 			"agent.yaml:10: etcd.ca is empty",
 		}},
-		{"a key in a part", good + "etcd: {}\n", []string{"agent.yaml:9: etcd.ca is missing"}},
-		{"any address", strings.Replace(good, "127.9.1.1", "0.0.0.0", 1) + "etcd: {ca: x}\n", []string{`agent.yaml:2: advertise: "0.0.0.0" is not the IP address of this machine`}},
+		{"a key in a part", validConfig + "etcd: {}\n", []string{"agent.yaml:9: etcd.ca is missing"}},
+		{"any address", strings.Replace(validConfig, "127.9.1.1", "0.0.0.0", 1) + "etcd: {ca: x}\n", []string{`agent.yaml:2: advertise: "0.0.0.0" is not the IP address of this machine`}},
 		{"no mapping", "- a\n", []string{"agent.yaml:1: cannot unmarshal !!seq into config_test.settings", "agent.yaml: name is missing"}},
-		{"metrics for everybody", good + "etcd: {ca: x}\nmetrics:\n  listen: 127.0.0.1:8410\n", []string{"agent.yaml:11: metrics.listen: everybody in the network could read the metrics; add tokenFile"}},
-		{"metrics nowhere", good + "etcd: {ca: x}\nmetrics:\n  tokenFile: x\n", []string{"agent.yaml:10: metrics.listen is missing"}},
-		{"metrics at a name", good + "etcd: {ca: x}\nmetrics: {listen: pve1:8410, tokenFile: x}\n", []string{`agent.yaml:10: metrics.listen: "pve1:8410" is not IP:PORT`}},
-		{"two documents", good + "etcd: {ca: x}\n---\nname: x\n", []string{"agent.yaml: the file has a second YAML document"}},
-		{"a tab", good + "etcd:\n\tca: x\n", []string{"agent.yaml:10: a tab in the indentation: use spaces"}},
-		{"no YAML", good + "etcd: {ca: x\n", []string{"a { is not closed, or a comma is missing: write {a: 1, b: 2}\n"}},
+		{"metrics for everybody", validConfig + "etcd: {ca: x}\nmetrics:\n  listen: 127.0.0.1:8410\n", []string{"agent.yaml:11: metrics.listen: everybody in the network could read the metrics; add tokenFile"}},
+		{"metrics nowhere", validConfig + "etcd: {ca: x}\nmetrics:\n  tokenFile: x\n", []string{"agent.yaml:10: metrics.listen is missing"}},
+		{"metrics at a name", validConfig + "etcd: {ca: x}\nmetrics: {listen: pve1:8410, tokenFile: x}\n", []string{`agent.yaml:10: metrics.listen: "pve1:8410" is not IP:PORT`}},
+		{"two documents", validConfig + "etcd: {ca: x}\n---\nname: x\n", []string{"agent.yaml: the file has a second YAML document"}},
+		{"a tab", validConfig + "etcd:\n\tca: x\n", []string{"agent.yaml:10: a tab in the indentation: use spaces"}},
+		{"no YAML", validConfig + "etcd: {ca: x\n", []string{"a { is not closed, or a comma is missing: write {a: 1, b: 2}\n"}},
 		{"nothing", "", []string{"agent.yaml: the file has no settings yet"}},
 		{"comments", "# as packaged\n#name: pve1\n", []string{"agent.yaml: the file has no settings yet"}},
 	} {
@@ -108,7 +108,7 @@ func TestReadMissingFile(t *testing.T) {
 	}
 
 	file := filepath.Join(dir, "agent.yaml")
-	if err := os.WriteFile(file, []byte(good+"etcd: {ca: x}\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(validConfig+"etcd: {ca: x}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s := settings{Daemon: config.Daemon{Port: 1, GossipPort: 1}}

@@ -41,7 +41,7 @@ type Metrics struct {
 
 // Check makes the paths absolute, and adds an error to f for each missing or wrong setting.
 func (d *Daemon) Check(f *File) {
-	f.Paths(&d.CA, &d.Cert, &d.Key, &d.GossipKeys, &d.State, &d.Metrics.TokenFile)
+	f.ResolvePaths(&d.CA, &d.Cert, &d.Key, &d.GossipKeys, &d.State, &d.Metrics.TokenFile)
 
 	f.Require("name", d.Name)
 	f.Require("advertise", d.Advertise)
@@ -56,8 +56,8 @@ func (d *Daemon) Check(f *File) {
 			f.Errorf("advertise", "%q is not the IP address of this machine", d.Advertise)
 		}
 	}
-	f.Port("port", d.Port)
-	f.Port("gossipPort", d.GossipPort)
+	f.CheckPort("port", d.Port)
+	f.CheckPort("gossipPort", d.GossipPort)
 	for _, s := range d.Seeds {
 		if _, err := netip.ParseAddrPort(s); err != nil {
 			f.Errorf("seeds", "%q is not IP:PORT", s)
@@ -80,8 +80,8 @@ func (m Metrics) check(f *File) {
 	}
 }
 
-// Port adds an error if a key's value is not a valid port number.
-func (f *File) Port(key string, port int) {
+// CheckPort adds an error if a key's value is not a valid port number.
+func (f *File) CheckPort(key string, port int) {
 	if port < 1 || port > 65535 {
 		f.Errorf(key, "%d is not a port", port)
 	}

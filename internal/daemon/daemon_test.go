@@ -57,12 +57,12 @@ func TestDaemonCommandLine(t *testing.T) {
 	}
 }
 
-func unusable(context.Context, string, *slog.Logger) error {
+func runWithUnusableConfig(context.Context, string, *slog.Logger) error {
 	return errdefs.Errorf(errdefs.ErrInvalid, "/etc/homelab/x.crt does not exist")
 }
 
 // runInSubprocess runs one test of this binary in a new process, with HL_X set, and returns the exit code.
-func runAgain(t *testing.T, name string) int {
+func runInSubprocess(t *testing.T, name string) int {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run", "^"+name+"$")
 	cmd.Env = append(os.Environ(), "HL_X=1")

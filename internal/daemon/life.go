@@ -16,9 +16,9 @@ import (
 	"github.com/homeiac/homelab/internal/sys/version"
 )
 
-// lifeFile records how the daemon's last process ended, so that the next process can log why it was
+// lifecycleFile records how the daemon's last process ended, so that the next process can log why it was
 // started. It is in the state folder, and losing it does no harm.
-const lifeFile = "life.json"
+const lifecycleFile = "life.json"
 
 // Lifecycle records the start and exit of a daemon process.
 type Lifecycle struct {
@@ -44,7 +44,7 @@ type record struct {
 // RecordStart records a start in the state folder, and finds out why the process was started. If it
 // cannot write the file, it logs that, and the daemon continues.
 func RecordStart(state string, log *slog.Logger) *Lifecycle {
-	l := &Lifecycle{file: filepath.Join(state, lifeFile), log: log, current: record{Version: version.String()}}
+	l := &Lifecycle{file: filepath.Join(state, lifecycleFile), log: log, current: record{Version: version.String()}}
 	if id, err := os.ReadFile("/proc/sys/kernel/random/boot_id"); err == nil {
 		l.current.Boot = strings.TrimSpace(string(id))
 	}

@@ -77,7 +77,7 @@ func TestStartReasonNamesHowTheLastProcessEnded(t *testing.T) {
 	wantReason(RecordStart(dir, log), "the disk is full")
 
 	// A file that cannot be read or written does not stop the daemon.
-	if err := os.WriteFile(filepath.Join(dir, lifeFile), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, lifecycleFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := RecordStart(dir, log).StartReason; got != "unknown" {

@@ -16,11 +16,11 @@ type Supervisor struct {
 
 // SystemdSupervisor finds the service manager from the environment (NOTIFY_SOCKET, WATCHDOG_USEC).
 func SystemdSupervisor(log *slog.Logger) *Supervisor {
-	patience, err := daemon.SdWatchdogEnabled(false)
+	watchdogTimeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		log.Warn("watchdog", "error", err)
 	}
-	return NewSupervisor(patience, func(state string) {
+	return NewSupervisor(watchdogTimeout, func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
 			log.Warn("service manager", "error", err)
 		}
@@ -28,8 +28,8 @@ func SystemdSupervisor(log *slog.Logger) *Supervisor {
 }
 
 // NewSupervisor returns a Supervisor that passes sd_notify(3) messages to send. A watchdogTimeout of 0 disables the watchdog.
-func NewSupervisor(patience time.Duration, tell func(state string)) *Supervisor {
-	return &Supervisor{send: tell, interval: patience / 2}
+func NewSupervisor(watchdogTimeout time.Duration, send func(state string)) *Supervisor {
+	return &Supervisor{send: send, interval: watchdogTimeout / 2}
 }
 
 // Ready tells systemd that the daemon has started. systemctl status shows status.

@@ -15,7 +15,7 @@ import (
 )
 
 // fakeSystemd listens as the service manager does, and returns a function that reads the next notification.
-func fakeSystemd(t *testing.T) (hears func() string) {
+func fakeSystemd(t *testing.T) (nextMessage func() string) {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "notify")
 	c, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
@@ -37,7 +37,7 @@ func fakeSystemd(t *testing.T) (hears func() string) {
 }
 
 func TestSystemdIsNotifiedOfReadinessLivenessAndStop(t *testing.T) {
-	hears := fakeSystemd(t)
+	nextMessage := fakeSystemd(t)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	s := daemon.SystemdSupervisor(slog.New(slog.DiscardHandler))
 	s.Ready("host pve1")
@@ -47,7 +47,7 @@ func TestSystemdIsNotifiedOfReadinessLivenessAndStop(t *testing.T) {
 	s.FeedWatchdog()
 	s.Stopping("waits for qm")
 	for _, want := range []string{"READY=1\nSTATUS=host pve1", "WATCHDOG=1", "STOPPING=1\nSTATUS=waits for qm"} {
-		if got := hears(); got != want {
+		if got := nextMessage(); got != want {
 			t.Errorf("it hears %q, want %q", got, want)
 		}
 	}
@@ -106,14 +106,14 @@ func TestLogSaysWhyDaemonStopped(t *testing.T) {
 }
 
 // An unusable configuration does not fix itself, so systemd must not keep restarting the daemon.
-func TestAnUnusableConfigurationHasAnExitCodeOfItsOwn(t *testing.T) {
+func TestUnusableConfigurationHasItsOwnExitCode(t *testing.T) {
 	if os.Getenv("HL_X") != "" {
-		cmd := daemon.Command("hl-x", "An example", "x.yaml", unusable)
+		cmd := daemon.Command("hl-x", "An example", "x.yaml", runWithUnusableConfig)
 		cmd.SetArgs([]string{})
 		daemon.Main(cmd)
 		return
 	}
-	exit := runAgain(t, "TestAnUnusableConfigurationHasAnExitCodeOfItsOwn")
+	exit := runInSubprocess(t, "TestUnusableConfigurationHasItsOwnExitCode")
 	if exit != 78 {
 		t.Errorf("exit code %d, want 78", exit)
 	}

@@ -10,7 +10,7 @@ import (
 // ConfigAddresses returns the addresses in a node's config.yaml: the node's own (node-ip), and that of the
 // server it joined through. A missing or invalid address is empty. The function scans lines instead of
 // parsing YAML, which is much slower, because a plan calls it for every guest.
-func Uses(config string) (own []string, server string) {
+func ConfigAddresses(config string) (own []string, server string) {
 	for line := range strings.Lines(config) {
 		key, value, _ := strings.Cut(line, ":")
 		value = strings.Trim(value, " \"'\n")

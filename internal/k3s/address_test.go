@@ -18,7 +18,7 @@ func TestAddressScriptRewritesNodeIPAndServer(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	own, server := Uses(text)
+	own, server := ConfigAddresses(text)
 	if want := []string{"192.0.2.11", "2001:db8::11"}; !slices.Equal(own, want) {
 		t.Errorf("own addresses = %q, want %q", own, want)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // newAuthority creates a CA that parent signs, or a root CA if parent is nil.
-func newAuthority(t *testing.T, name string, over *x509.Certificate, overKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
+func newAuthority(t *testing.T, name string, parent *x509.Certificate, parentKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -25,11 +25,11 @@ func newAuthority(t *testing.T, name string, over *x509.Certificate, overKey *ec
 		SerialNumber: big.NewInt(time.Now().UnixNano()), Subject: pkix.Name{CommonName: name}, IsCA: true, BasicConstraintsValid: true,
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), KeyUsage: x509.KeyUsageCertSign,
 	}
-	if over == nil {
-		over = c
-		overKey = key
+	if parent == nil {
+		parent = c
+		parentKey = key
 	}
-	der, err := x509.CreateCertificate(rand.Reader, c, over, key.Public(), overKey)
+	der, err := x509.CreateCertificate(rand.Reader, c, parent, key.Public(), parentKey)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func ConfigYAML(c Config) ([]byte, error) {
 			return nil, fmt.Errorf("k3s.config.%s %s", key, reason)
 		}
 	}
-	maps.Copy(out, OfRole(c.Role, c.User))
+	maps.Copy(out, SettingsForRole(c.Role, c.User))
 	if len(c.NodeIPs) > 0 {
 		out["node-ip"] = joinWithCommas(c.NodeIPs)
 	}
@@ -139,12 +139,12 @@ func SettingValues(value any) []string {
 }
 
 // SettingsForRole returns the settings in user that apply to the role. Workers support only a subset.
-func OfRole(r Role, user map[string]any) map[string]any {
+func SettingsForRole(r Role, user map[string]any) map[string]any {
 	if r == Server || len(user) == 0 {
 		return user
 	}
 	known := maps.Clone(user)
-	maps.DeleteFunc(known, func(key string, _ any) bool { return !isForAgents(key) })
+	maps.DeleteFunc(known, func(key string, _ any) bool { return !isForWorkers(key) })
 	return known
 }
 
@@ -179,8 +179,8 @@ func ServerURL(a netip.Addr) string {
 	return "https://" + netip.AddrPortFrom(a, APIPort).String()
 }
 
-// owned maps each config.yaml key that we set ourselves, or do not support, to the reason.
-var owned = map[string]string{
+// ownedKeys maps each config.yaml key that we set ourselves, or do not support, to the reason.
+var ownedKeys = map[string]string{
 	"server":                     "is set automatically for each node",
 	"cluster-init":               "is set automatically on the first server",
 	"cluster-reset":              "is for manual recovery, and is not a setting",
@@ -209,20 +209,20 @@ var owned = map[string]string{
 // OwnedKey reports whether a config.yaml key is forbidden in the Spec's k3s.config, and why. It
 // ignores a trailing +, which is k3s's syntax for appending.
 func OwnedKey(key string) (reason string, is bool) {
-	reason, is = owned[strings.TrimLeft(strings.TrimRight(key, "+"), "-")]
+	reason, is = ownedKeys[strings.TrimLeft(strings.TrimRight(key, "+"), "-")]
 	return reason, is
 }
 
-// usual maps owned keys to the value that our nodes have anyway.
-var usual = map[string]string{
+// ownedKeyValues maps owned keys to the value that our nodes have anyway.
+var ownedKeyValues = map[string]string{
 	"cluster-init": "true", "cluster-reset": "false", "with-node-id": "false", "disable-etcd": "false", "disable-apiserver": "false",
 	"data-dir": "/var/lib/rancher/k3s", "https-listen-port": "6443", "supervisor-port": "6443",
 }
 
-// Redundant reports whether an owned key has the value that our nodes have anyway. Such lines come
+// IsRedundant reports whether an owned key has the value that our nodes have anyway. Such lines come
 // with a config.yaml that was copied from another cluster.
-func Redundant(key, value string) bool {
-	v, is := usual[key]
+func IsRedundant(key, value string) bool {
+	v, is := ownedKeyValues[key]
 	return is && v == strings.ToLower(strings.TrimSuffix(value, "/"))
 }
 
@@ -234,11 +234,11 @@ func OwnedVariable(name string) (reason string, is bool) {
 	return reason, is && ofK3s
 }
 
-// shared lists the settings that must be equal on all servers (CriticalControlArgs in k3s's
+// sharedSettings lists the settings that must be equal on all servers (CriticalControlArgs in k3s's
 // source). A server with different values cannot join. The text explains why the setting cannot
 // change in an existing cluster, and what to do instead. It is empty if the servers can be changed
 // one at a time.
-var shared = map[string]string{
+var sharedSettings = map[string]string{
 	"cluster-cidr":                "pods and nodes use addresses from this range, so a change requires a new cluster",
 	"service-cidr":                "Services use addresses from this range, so a change requires a new cluster",
 	"cluster-dns":                 "all pods use this DNS address, so a change requires a new cluster",
@@ -258,14 +258,14 @@ var shared = map[string]string{
 	"tls-san":                     "",
 }
 
-// Shared reports whether a setting must have the same value on all servers.
-func Shared(key string) bool {
-	_, is := shared[strings.TrimRight(key, "+")]
+// IsSharedSetting reports whether a setting must have the same value on all servers.
+func IsSharedSetting(key string) bool {
+	_, is := sharedSettings[strings.TrimRight(key, "+")]
 	return is
 }
 
-// WhyFixed returns the reason why a setting cannot change in an existing cluster, or "" if it can.
-func WhyFixed(key string) string { return shared[strings.TrimRight(key, "+")] }
+// WhyImmutable returns the reason why a setting cannot change in an existing cluster, or "" if it can.
+func WhyImmutable(key string) string { return sharedSettings[strings.TrimRight(key, "+")] }
 
 // IsPerNode reports whether a setting's value must be unique to one Node.
 func IsPerNode(key string) bool {
@@ -284,8 +284,8 @@ var kubeletLabels = map[string]bool{
 	"failure-domain.beta.kubernetes.io/region": true, "failure-domain.beta.kubernetes.io/zone": true,
 }
 
-// ServerLabel reports whether key is the label of a server's role. k3s sets those, and we read them.
-func ServerLabel(key string) bool {
+// IsServerLabel reports whether key is the label of a server's role. k3s sets those, and we read them.
+func IsServerLabel(key string) bool {
 	return key == labelControlPlane || key == labelEtcd || key == labelMaster
 }
 

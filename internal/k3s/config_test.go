@@ -172,7 +172,7 @@ func TestRewriteKubeconfigSetsServerAndName(t *testing.T) {
 }
 
 func TestNodesShareOnlyEqualSettings(t *testing.T) {
-	known := KnownSettings{}
+	known := SettingsCache{}
 	for _, text := range []string{"debug: true\nnode-name: a\n", "debug: true\nnode-name: b\n", "debug: false\nnode-name: a\n"} {
 		if got := known.Of(text); !maps.Equal(got, Settings(text)) {
 			t.Errorf("Of(%q) = %v, want %v", text, got, Settings(text))

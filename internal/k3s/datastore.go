@@ -15,8 +15,8 @@ const SQLiteLimits = "The cluster uses SQLite, so it has one server and no etcd 
 // ErrSQLite is the result of asking a server on SQLite for its etcd.
 var ErrSQLite = errors.New("the server uses SQLite, and has no etcd")
 
-// FailsToConvert lists the releases of May 2025, whose conversion from SQLite is broken or suspect (k3s issue 12478).
-var FailsToConvert = []string{"v1.30.13", "v1.31.9", "v1.32.5", "v1.33.1"}
+// BrokenConversionReleases lists the releases of May 2025, whose conversion from SQLite is broken or suspect (k3s issue 12478).
+var BrokenConversionReleases = []string{"v1.30.13", "v1.31.9", "v1.32.5", "v1.33.1"}
 
 // UsesSQLite reports whether a server or a cluster is known to use SQLite.
 func UsesSQLite(of interface{ GetDatastore() homelabv1.Datastore }) bool {
@@ -37,21 +37,21 @@ func readDatastore(found map[string]Reading[bool], in *Installation) homelabv1.D
 	return homelabv1.Datastore_DATASTORE_UNSPECIFIED
 }
 
-// CopySQLite returns a line for sh -e that stops k3s and copies the database with its -wal file. On a server without
+// CopySQLiteCommand returns a line for sh -e that stops k3s and copies the database with its -wal file. On a server without
 // that database, as after a conversion, the line fails before it changes anything.
-func CopySQLite(unit string) string {
+func CopySQLiteCommand(unit string) string {
 	return "cd /var/lib/rancher/k3s/server; ls db/state.db; systemctl stop " + unit + "; cp -a db db-$(date +%s)"
 }
 
 // PrepareConversionCommand is like CopySQLiteCommand, and also makes the next start convert the database. k3s would prefer the etcd
 // data of an earlier attempt, so only the copy keeps that data.
-func PrepareConversion(unit string) string {
-	return CopySQLite(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
+func PrepareConversionCommand(unit string) string {
+	return CopySQLiteCommand(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
 }
 
 // UndoConversionCommand is like CopySQLiteCommand, and also makes the next start use the database again.
-func UndoConversion(unit string) string {
-	return CopySQLite(unit) + "; rm -rf db/etcd " + conversionDropIn
+func UndoConversionCommand(unit string) string {
+	return CopySQLiteCommand(unit) + "; rm -rf db/etcd " + conversionDropIn
 }
 
 const conversionDropIn = ConfigPath + ".d/zz-etcd.yaml"

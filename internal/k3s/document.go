@@ -12,12 +12,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/yamlsyntax"
 )
 
-// MaxManifests is the limit of a Spec's manifests in bytes, each and together, after their aliases are
+// MaxManifestBytes is the limit of a Spec's manifests in bytes, each and together, after their aliases are
 // expanded. k3s has none.
-const MaxManifests = 16 << 20
+const MaxManifestBytes = 16 << 20
 
 // ErrManifestSize means that manifests are larger than MaxManifestBytes.
-var ErrManifestSize = fmt.Errorf("manifests are larger than the limit of %d MiB, with their aliases expanded", MaxManifests>>20)
+var ErrManifestSize = fmt.Errorf("manifests are larger than the limit of %d MiB, with their aliases expanded", MaxManifestBytes>>20)
 
 // Manifest is what k3s finds in one file.
 type Manifest struct {
@@ -25,8 +25,8 @@ type Manifest struct {
 	Bytes   int // the size of the text, and of what its aliases repeat
 	// Incomplete names the first document that lacks apiVersion or kind, or is nil.
 	Incomplete error
-	// Doubt names the first object that will not do what its author meant, or is nil.
-	Doubt error
+	// LikelyMistake names the first object that will not do what its author meant, or is nil.
+	LikelyMistake error
 }
 
 // surrogate matches the escape with which JSON writes half of a character such as an emoji.
@@ -61,16 +61,16 @@ func ReadManifest(text string) (Manifest, error) {
 		root := doc.Content[0]
 		_, repeated := sizes.sizeOf(root)
 		m.Bytes += repeated
-		if m.Bytes-len(text) > MaxManifests {
+		if m.Bytes-len(text) > MaxManifestBytes {
 			return Manifest{}, ErrManifestSize
 		}
 
-		if dropped := tags.Dropped(root); len(dropped) > 0 && m.Doubt == nil {
-			m.Doubt = fmt.Errorf("line %d: YAML drops the ! at the start of %s: put the whole value in quotes", dropped[0].Node.Line, dropped[0].Path)
+		if dropped := tags.Dropped(root); len(dropped) > 0 && m.LikelyMistake == nil {
+			m.LikelyMistake = fmt.Errorf("line %d: YAML drops the ! at the start of %s: put the whole value in quotes", dropped[0].Node.Line, dropped[0].Path)
 		}
 		for _, o := range objectsOf(root) {
-			if m.Doubt == nil {
-				m.Doubt = o.checkLikelyMistakes()
+			if m.LikelyMistake == nil {
+				m.LikelyMistake = o.checkLikelyMistakes()
 			}
 			if o.Name != "" {
 				m.Objects = append(m.Objects, o)
@@ -90,7 +90,7 @@ type expansion map[*yaml.Node]int
 
 // sizeOf returns a node's expanded size, and how much of that comes from aliases. Both stop above MaxManifestBytes.
 func (e expansion) sizeOf(n *yaml.Node) (size, repeated int) {
-	const tooLarge = MaxManifests + 1
+	const tooLarge = MaxManifestBytes + 1
 	if n.Kind == yaml.AliasNode {
 		size, known := e[n.Alias]
 		if !known { // the alias is inside its own anchor

@@ -24,7 +24,7 @@ func TestObjectsAreFoundWhereK3sFindsThem(t *testing.T) {
 		if len(m.Objects) != 1 || m.Objects[0].ID() != "namespace/db" {
 			t.Errorf("%s: objects = %v, want only namespace/db", name, m.Objects)
 		}
-		if !strings.Contains(Guarded(text), PruneLabel) {
+		if !strings.Contains(GuardDataObjects(text), PruneLabel) {
 			t.Errorf("%s: it is not guarded", name)
 		}
 	}

@@ -51,15 +51,15 @@ type Failure struct {
 	Kind   FailureKind
 	Reason string          // the cause in plain words
 	Line   string          // the log line that shows the cause; may be empty
-	Next   remediation.Way // the command to run next
+	Next   remediation.Fix // the command to run next
 }
 
-// rule recognizes one failure in the output of k3s or its install script.
-type rule struct {
+// failureRule recognizes one failure in the output of k3s or its install script.
+type failureRule struct {
 	texts  []string // any one of these matches, ignoring case
 	kind   FailureKind
 	reason string
-	next   remediation.Way // {guest}, {node} and {server} are substituted
+	next   remediation.Fix // {guest}, {node} and {server} are substituted
 }
 
 var (
@@ -69,9 +69,9 @@ var (
 	nextMember = remediation.K3sMembers.To("next")
 )
 
-// rules are ordered from specific to general, because k3s often prints the specific reason after a
+// failureRules are ordered from specific to general, because k3s often prints the specific reason after a
 // general one on the same line ("server is not ready: not authorized").
-var rules = []rule{
+var failureRules = []failureRule{
 	{
 		texts: []string{"was the raft log corrupted, truncated, or lost"}, kind: FailureLogLost,
 		reason: "the server's etcd data is older than the cluster expects, for example after its VM was restored",
@@ -194,7 +194,7 @@ var rules = []rule{
 // keeps restarting k3s, so ClassifyFailure uses the latest start that gives a reason, and the last
 // matching line in it. If no rule matches, the result is FailureOther with the last line that looks
 // like an error.
-func Classify(text string, w FailureContext) Failure {
+func ClassifyFailure(text string, w FailureContext) Failure {
 	all := splitByStart(text)
 	for _, sure := range []bool{true, false} {
 		for _, lines := range slices.Backward(all) {
@@ -249,7 +249,7 @@ func splitByStart(text string) [][]string {
 // matchFailure matches the lines of one start against the rules, most specific first. If sure is set, it
 // ignores non-fatal connection errors, which appear at every start.
 func matchFailure(lines []string, w FailureContext, sure bool) (Failure, bool) {
-	for _, r := range rules {
+	for _, r := range failureRules {
 		for _, line := range slices.Backward(lines) {
 			lower := strings.ToLower(line)
 			endsK3s := strings.Contains(lower, "level=fatal") || strings.Contains(lower, "shutdown request received")
@@ -304,14 +304,14 @@ func (f Failure) Error() string {
 }
 
 // Fixes implements remediation.Error.
-func (f Failure) WaysOut() []remediation.Way { return []remediation.Way{f.Next} }
+func (f Failure) Fixes() []remediation.Fix { return []remediation.Fix{f.Next} }
 
-func (c FailureContext) fillArgs(way remediation.Way) remediation.Way {
-	way.Args = slices.Clone(way.Args)
-	for i, arg := range way.Args {
-		way.Args[i] = c.fill(arg)
+func (c FailureContext) fillArgs(fix remediation.Fix) remediation.Fix {
+	fix.Args = slices.Clone(fix.Args)
+	for i, arg := range fix.Args {
+		fix.Args[i] = c.fill(arg)
 	}
-	return way
+	return fix
 }
 
 func (c FailureContext) fill(s string) string {

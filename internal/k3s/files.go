@@ -36,9 +36,9 @@ func (f File) Sum() string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// Is reports whether a node that got a file with the digest sum needs no update. Some releases
+// MatchesSum reports whether a node that got a file with the digest sum needs no update. Some releases
 // recorded the digest with our additions.
-func (f File) Is(sum string) bool {
+func (f File) MatchesSum(sum string) bool {
 	if sum == f.Sum() {
 		return true
 	}

@@ -60,7 +60,7 @@ func isRepeatable(key string) bool {
 }
 
 // isForWorkers reports whether a Spec can give a setting to a worker, which exits on a key that it does not know.
-func isForAgents(key string) bool {
+func isForWorkers(key string) bool {
 	flag, known := flagTable[strings.TrimSuffix(key, "+")]
 	_, owned := OwnedKey(key)
 	return known && !flag.serverOnly && !owned

@@ -36,7 +36,7 @@ func TestReportsCountOnlyFromCurrentKubelet(t *testing.T) {
 }
 
 func TestProcessStateIsReadFromSystemd(t *testing.T) {
-	g := &guest{commands: map[string]reply{
+	g := &fakeGuest{commands: map[string]reply{
 		"systemctl": {out: "ActiveState=active\nActiveEnterTimestamp=Fri 2026-12-18 02:03:49 UTC\nExecMainStartTimestamp=Fri 2026-12-18 02:03:20 UTC\n"},
 		"cat":       {out: "6c761f87-c2b2-47c8-93ba-3c32fc1ef565\n"}, "date": {out: "1797559500\n"},
 	}}
@@ -64,7 +64,7 @@ func TestCriticalSettingsAreComparedAsK3sDoes(t *testing.T) {
 		{"flannel-backend: none", "{}", "flannel-backend"},
 	} {
 		var keys []string
-		for _, s := range CriticalDiffer(Settings(tc[0]), Settings(tc[1])) {
+		for _, s := range DiffCritical(Settings(tc[0]), Settings(tc[1])) {
 			keys = append(keys, s.Key)
 		}
 		if got := strings.Join(keys, " "); got != tc[2] {

@@ -15,9 +15,9 @@ import (
 // etcd's own alert, etcdHighFsyncDurations, fires when the 99th percentile of five minutes has been above 500 ms for ten minutes.
 const (
 	// SlowFsync is the threshold of that alert.
-	SlowFsync   = 500 * time.Millisecond
-	fsyncWindow = 5 * time.Minute
-	fsyncLasts  = 10 * time.Minute
+	SlowFsync       = 500 * time.Millisecond
+	fsyncWindow     = 5 * time.Minute
+	fsyncAlertDelay = 10 * time.Minute
 	// recoveredFsync is lower, so that a disk near the threshold does not flap.
 	recoveredFsync = SlowFsync / 2
 	// fsyncExpiry is how long a verdict is kept after the last reading. It then still explains a k3s that has died.
@@ -26,8 +26,8 @@ const (
 
 const (
 	fsyncBucket = "etcd_disk_wal_fsync_duration_seconds_bucket{"
-	// mostBuckets and maxBound limit what a guest can claim. etcd has 15 buckets, up to 8.192 s.
-	mostBuckets, longestBound = 64, 3600
+	// maxBuckets and maxBound limit what a guest can claim. etcd has 15 buckets, up to 8.192 s.
+	maxBuckets, maxBound = 64, 3600
 )
 
 // Fsyncs is the histogram of how long etcd has waited for its disk when it wrote its log. The last bucket has no bound.
@@ -43,7 +43,7 @@ func ParseFsyncs(metrics io.Reader) (Fsyncs, error) {
 		last bucket // with the count of all buckets so far, as in the text
 	)
 	lines := bufio.NewScanner(metrics)
-	for lines.Scan() && len(all) < mostBuckets {
+	for lines.Scan() && len(all) < maxBuckets {
 		rest, found := strings.CutPrefix(lines.Text(), fsyncBucket)
 		if !found {
 			continue
@@ -69,7 +69,7 @@ func parseBucket(text string) (b bucket, ok bool) {
 	le, _, _ = strings.Cut(le, `"`)
 	bound, boundErr := strconv.ParseFloat(le, 64)
 	count, countErr := strconv.ParseFloat(value, 64)
-	plausible := (bound <= longestBound || math.IsInf(bound, 1)) && count <= math.MaxInt64
+	plausible := (bound <= maxBound || math.IsInf(bound, 1)) && count <= math.MaxInt64
 	return bucket{bound, count}, boundErr == nil && countErr == nil && plausible
 }
 
@@ -123,8 +123,8 @@ type EtcdDisk struct {
 	readAt  time.Time
 	last    Fsyncs
 	periods []period
-	// disputed is since when P99 has contradicted Slow; zero if it does not.
-	disputed time.Time
+	// contradictedSince is since when P99 has contradicted Slow; zero if it does not.
+	contradictedSince time.Time
 }
 
 // period holds the writes between two readings.
@@ -136,8 +136,8 @@ type period struct {
 // Known reports whether P99 and Slow are recent enough to be shown.
 func (d EtcdDisk) Known(now time.Time) bool { return d.P99 > 0 && now.Sub(d.readAt) < fsyncExpiry }
 
-// With returns the judgement after a further reading.
-func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
+// WithReading returns the judgement after a further reading.
+func (d EtcdDisk) WithReading(reading Fsyncs, now time.Time) EtcdDisk {
 	if now.Sub(d.readAt) >= fsyncExpiry || !reading.hasSameBounds(d.last) {
 		return EtcdDisk{P99: reading.p99(), readAt: now, last: reading}
 	}
@@ -162,12 +162,12 @@ func (d EtcdDisk) With(reading Fsyncs, now time.Time) EtcdDisk {
 	contradicts := (d.Slow && d.P99 < recoveredFsync) || (!d.Slow && d.P99 > SlowFsync)
 	switch {
 	case !contradicts:
-		d.disputed = time.Time{}
-	case d.disputed.IsZero() || now.Before(d.disputed):
-		d.disputed = now
-	case now.Sub(d.disputed) >= fsyncLasts:
+		d.contradictedSince = time.Time{}
+	case d.contradictedSince.IsZero() || now.Before(d.contradictedSince):
+		d.contradictedSince = now
+	case now.Sub(d.contradictedSince) >= fsyncAlertDelay:
 		d.Slow = !d.Slow
-		d.disputed = time.Time{}
+		d.contradictedSince = time.Time{}
 	}
 	return d
 }

@@ -24,7 +24,7 @@ func TestFsyncsOfARealEtcdAreSubtracted(t *testing.T) {
 		if len(reading) != 15 {
 			t.Fatalf("%s: buckets = %v, want 15", name, reading)
 		}
-		disk = disk.With(reading, time.Unix(1e9, 0))
+		disk = disk.WithReading(reading, time.Unix(1e9, 0))
 	}
 
 	var writes float64
@@ -88,7 +88,7 @@ func TestDiskIsSlowOnlyIfLatencyLasts(t *testing.T) {
 				counts[0].count, counts[3].count = 0, counts[3].count/2
 			}
 			if event != 'd' {
-				disk = disk.With(slices.Clone(counts), now)
+				disk = disk.WithReading(slices.Clone(counts), now)
 			}
 
 			switch {

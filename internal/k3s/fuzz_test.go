@@ -20,7 +20,7 @@ func FuzzGuestTexts(f *testing.F) {
 		_, _ = ParseNodes([]byte(s))
 		_, _ = ParseUnits([]byte(s), Server)
 		_, _ = PasswordMatches([]byte(s), NewSecret("a"))
-		_ = ParseStopped([]byte(s), true)
+		_ = ParseStopResult([]byte(s), true)
 		_ = ParseInstall([]byte(s))
 		_, _ = ParseEtcdFiles([]byte(s))
 		_, _ = ParseToken(NewSecret(s))

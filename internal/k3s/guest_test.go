@@ -20,7 +20,7 @@ import (
 
 // fakeGuest runs scripts with fake commands. commands has the output and the exit code of each command, by its
 // whole command line or by its name. An unknown command exits with 127.
-type guest struct {
+type fakeGuest struct {
 	commands map[string]reply
 	ran      []string
 	env      []string // INSTALL_K3S_* and K3S_* that the install script or k3s saw
@@ -33,7 +33,7 @@ type reply struct {
 	exit int
 }
 
-func (g *guest) run(t *testing.T, script string) []byte {
+func (g *fakeGuest) run(t *testing.T, script string) []byte {
 	t.Helper()
 	if _, err := syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(script), "script"); err != nil {
 		t.Fatal(err)
@@ -51,9 +51,9 @@ func (g *guest) run(t *testing.T, script string) []byte {
 		interp.ExecHandlers(func(interp.ExecHandlerFunc) interp.ExecHandlerFunc { return g.exec }),
 		interp.OpenHandler(func(_ context.Context, path string, flag int, _ os.FileMode) (io.ReadWriteCloser, error) {
 			if flag == os.O_RDONLY {
-				return opened{bytes.NewBufferString(g.files[path])}, nil
+				return fakeReadFile{bytes.NewBufferString(g.files[path])}, nil
 			}
-			return &written{g: g, path: filepath.Clean(path)}, nil
+			return &fakeWriteFile{g: g, path: filepath.Clean(path)}, nil
 		}),
 		interp.StatHandler(func(_ context.Context, path string, _ bool) (os.FileInfo, error) {
 			if _, there := g.files[path]; there {
@@ -80,17 +80,17 @@ func (g *guest) run(t *testing.T, script string) []byte {
 	return out.Bytes()
 }
 
-type opened struct{ *bytes.Buffer }
+type fakeReadFile struct{ *bytes.Buffer }
 
-func (opened) Close() error { return nil }
+func (fakeReadFile) Close() error { return nil }
 
-type written struct {
+type fakeWriteFile struct {
 	bytes.Buffer
-	g    *guest
+	g    *fakeGuest
 	path string
 }
 
-func (w *written) Close() error {
+func (w *fakeWriteFile) Close() error {
 	if w.g.files == nil {
 		w.g.files = map[string]string{}
 	}
@@ -98,7 +98,7 @@ func (w *written) Close() error {
 	return nil
 }
 
-func (g *guest) exec(ctx context.Context, args []string) error {
+func (g *fakeGuest) exec(ctx context.Context, args []string) error {
 	hc := interp.HandlerCtx(ctx)
 	if args[0] == "timeout" {
 		if args[1] != "-k" || len(args) < 5 {
@@ -154,7 +154,7 @@ func readTestdata(t *testing.T, name string) string {
 }
 
 func TestFileIsWrittenAtomicallyAndPrivately(t *testing.T) {
-	g := &guest{stdin: "K10::secret\n", commands: map[string]reply{"mkdir": {}, "chmod": {}, "mv": {}}}
+	g := &fakeGuest{stdin: "K10::secret\n", commands: map[string]reply{"mkdir": {}, "chmod": {}, "mv": {}}}
 	g.run(t, WriteFileScript(TokenPath, 0o600))
 	want := []string{"mkdir -p /etc/rancher/k3s", "umask 077", "cat", "chmod 0600 /etc/rancher/k3s/token.hl-new", "mv -f /etc/rancher/k3s/token.hl-new /etc/rancher/k3s/token"}
 	if !slices.Equal(g.ran, want) {
@@ -164,7 +164,7 @@ func TestFileIsWrittenAtomicallyAndPrivately(t *testing.T) {
 		t.Errorf("temporary file = %q, want %q", g.files[TokenPath+".hl-new"], want)
 	}
 
-	g = &guest{commands: map[string]reply{"cat": {out: "x"}}}
+	g = &fakeGuest{commands: map[string]reply{"cat": {out: "x"}}}
 	out := g.run(t, ReadFileScript("/a b/it's"))
 	if got, want := string(out), "x"; got != want {
 		t.Errorf("output = %q, want %q", got, want)
@@ -175,14 +175,14 @@ func TestFileIsWrittenAtomicallyAndPrivately(t *testing.T) {
 }
 
 func TestInstallScriptGetsOnlyTheRole(t *testing.T) {
-	g := &guest{commands: map[string]reply{
+	g := &fakeGuest{commands: map[string]reply{
 		"date +%s":                            {"1797559680\n", 0},
 		"sh -c sh /var/lib/hl/k3s-install.sh": {"[INFO]  Using v1.35.0+k3s1 as release\n", 0},
 		"systemctl is-active k3s":             {"active\n", 0},
 		"journalctl -u k3s --since @1797559680 -n 200 --no-pager -o cat": {"Node ready\n", 0},
 	}}
 	got := ParseInstall(g.run(t, InstallScript(Install{Role: Server, Version: mustParseVersion(t, "v1.35.0+k3s1"), Timeout: 9 * time.Minute})))
-	want := Installed{Active: true, Unit: "active", Output: "[INFO]  Using v1.35.0+k3s1 as release", Journal: "Node ready"}
+	want := InstallResult{Active: true, Unit: "active", Output: "[INFO]  Using v1.35.0+k3s1 as release", Journal: "Node ready"}
 	if got != want {
 		t.Errorf("installation of a server = %+v, want %+v", got, want)
 	}
@@ -190,13 +190,13 @@ func TestInstallScriptGetsOnlyTheRole(t *testing.T) {
 		t.Errorf("environment = %q, want %q", g.env, want)
 	}
 
-	g = &guest{commands: map[string]reply{
+	g = &fakeGuest{commands: map[string]reply{
 		"sh":         {"[INFO]  systemd: Starting k3s-agent", 124},
 		"systemctl":  {"activating\n", 3},
 		"journalctl": {"Waiting to retrieve agent configuration; server is not ready", 0},
 	}}
 	got = ParseInstall(g.run(t, InstallScript(Install{Role: Agent, Version: mustParseVersion(t, "v1.35.0+k3s1"), Skip: SkipAll})))
-	want = Installed{Exit: 124, TimedOut: true, Unit: "activating", Output: "[INFO]  systemd: Starting k3s-agent", Journal: "Waiting to retrieve agent configuration; server is not ready"}
+	want = InstallResult{Exit: 124, TimedOut: true, Unit: "activating", Output: "[INFO]  systemd: Starting k3s-agent", Journal: "Waiting to retrieve agent configuration; server is not ready"}
 	if got != want {
 		t.Errorf("installation that times out = %+v, want %+v", got, want)
 	}
@@ -207,7 +207,7 @@ func TestInstallScriptGetsOnlyTheRole(t *testing.T) {
 		t.Errorf("commands = %q, want %q among them", g.ran, want)
 	}
 
-	for text, want := range map[string]Installed{
+	for text, want := range map[string]InstallResult{
 		"":                                {Exit: -1, Reason: "install: was not run"},
 		"@@hl begin install\n[INFO]  Fin": {Exit: -1, Output: "[INFO]  Fin", Reason: "install: no response in time"},
 		"@@hl begin install\n\n@@hl end install 1\n": {Exit: 1, Reason: "unit: was not checked"},
@@ -219,30 +219,30 @@ func TestInstallScriptGetsOnlyTheRole(t *testing.T) {
 }
 
 func TestStopScriptConfirmsThatTheUnitStopped(t *testing.T) {
-	g := &guest{commands: map[string]reply{"systemctl": {}, "systemctl is-active k3s": {"inactive\n", 3}}}
-	got := ParseStopped(g.run(t, StopScript(Server)), false)
-	if diff := cmp.Diff(Stopped{Stopped: true, Unit: "inactive"}, got); diff != "" {
+	g := &fakeGuest{commands: map[string]reply{"systemctl": {}, "systemctl is-active k3s": {"inactive\n", 3}}}
+	got := ParseStopResult(g.run(t, StopScript(Server)), false)
+	if diff := cmp.Diff(StopResult{Stopped: true, Unit: "inactive"}, got); diff != "" {
 		t.Errorf("a unit that stops (-want +got):\n%s", diff)
 	}
 	if slices.Contains(g.ran, "systemctl kill --signal=KILL k3s") {
 		t.Errorf("commands = %q, want no kill", g.ran)
 	}
 
-	g = &guest{commands: map[string]reply{"systemctl": {}, "systemctl stop k3s": {"", 124}, "systemctl is-active k3s": {"deactivating\n", 3}}}
-	got = ParseStopped(g.run(t, StopScript(Server)), false)
-	if diff := cmp.Diff(Stopped{Unit: "deactivating", Reason: "the unit is still deactivating"}, got); diff != "" {
+	g = &fakeGuest{commands: map[string]reply{"systemctl": {}, "systemctl stop k3s": {"", 124}, "systemctl is-active k3s": {"deactivating\n", 3}}}
+	got = ParseStopResult(g.run(t, StopScript(Server)), false)
+	if diff := cmp.Diff(StopResult{Unit: "deactivating", Reason: "the unit is still deactivating"}, got); diff != "" {
 		t.Errorf("a unit that hangs (-want +got):\n%s", diff)
 	}
 	if want := []string{"systemctl stop k3s", "systemctl kill --signal=KILL k3s", "systemctl stop k3s", "systemctl disable k3s"}; !slices.Equal(g.ran[:4], want) {
 		t.Errorf("commands = %q, want them to begin with %q", g.ran, want)
 	}
 
-	if diff := cmp.Diff(Stopped{Reason: "unit: was not checked"}, ParseStopped(nil, false)); diff != "" {
+	if diff := cmp.Diff(StopResult{Reason: "unit: was not checked"}, ParseStopResult(nil, false)); diff != "" {
 		t.Errorf("no output (-want +got):\n%s", diff)
 	}
 }
 
-const gone = "ls: cannot access '/usr/local/bin/k3s': No such file or directory\n" +
+const uninstalledOutput = "ls: cannot access '/usr/local/bin/k3s': No such file or directory\n" +
 	"ls: cannot access '/var/lib/rancher/k3s/server/db/etcd/member': No such file or directory\n" +
 	"ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory\n" +
 	"ls: cannot access '/var/lib/rancher/k3s/agent/client-ca.crt': No such file or directory\n" +
@@ -252,8 +252,8 @@ const gone = "ls: cannot access '/usr/local/bin/k3s': No such file or directory\
 
 func TestCleanScriptConfirmsThatTheDataIsGone(t *testing.T) {
 	base := map[string]reply{"systemctl": {}, "systemctl is-active k3s-agent": {"inactive\n", 3}, "rm": {}, "findmnt": {"/\n", 0}}
-	with := func(more map[string]reply) *guest {
-		g := &guest{commands: map[string]reply{}}
+	with := func(more map[string]reply) *fakeGuest {
+		g := &fakeGuest{commands: map[string]reply{}}
 		for _, m := range []map[string]reply{base, more} {
 			for k, v := range m {
 				g.commands[k] = v
@@ -264,20 +264,20 @@ func TestCleanScriptConfirmsThatTheDataIsGone(t *testing.T) {
 
 	uninstall := "/usr/local/bin/k3s-agent-uninstall.sh"
 	for name, c := range map[string]struct {
-		guest   *guest
+		guest   *fakeGuest
 		cleaned bool
 		reason  string
 	}{
-		"uninstalled":     {with(map[string]reply{uninstall: {"+ rm -rf\n", 0}, "ls": {gone, 2}}), true, ""},
-		"never installed": {with(map[string]reply{"ls": {gone, 2}}), true, ""},
-		"fails":           {with(map[string]reply{uninstall: {"umount: busy\n", 1}, "ls": {gone, 2}}), false, "uninstall: exit 1: umount: busy"},
-		"leaves data":     {with(map[string]reply{uninstall: {}, "ls": {strings.Replace(gone, "ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory", SQLite, 1), 2}}), false, SQLite + " still exists"},
+		"uninstalled":     {with(map[string]reply{uninstall: {"+ rm -rf\n", 0}, "ls": {uninstalledOutput, 2}}), true, ""},
+		"never installed": {with(map[string]reply{"ls": {uninstalledOutput, 2}}), true, ""},
+		"fails":           {with(map[string]reply{uninstall: {"umount: busy\n", 1}, "ls": {uninstalledOutput, 2}}), false, "uninstall: exit 1: umount: busy"},
+		"leaves data":     {with(map[string]reply{uninstall: {}, "ls": {strings.Replace(uninstalledOutput, "ls: cannot access '/var/lib/rancher/k3s/server/db/state.db': No such file or directory", SQLite, 1), 2}}), false, SQLite + " still exists"},
 		"read-only disk":  {with(map[string]reply{"rm": {"rm: Read-only file system", 1}}), false, "data: exit 1: rm: Read-only file system"},
 		"cannot look":     {with(map[string]reply{uninstall: {}}), false, "files: ls does not list " + EtcdMember},
-		"mounts unknown":  {with(map[string]reply{uninstall: {}, "findmnt": {"", 124}, "ls": {gone, 2}}), false, "cannot determine what is mounted below the k3s folders: mounted: exit 1"},
+		"mounts unknown":  {with(map[string]reply{uninstall: {}, "findmnt": {"", 124}, "ls": {uninstalledOutput, 2}}), false, "cannot determine what is mounted below the k3s folders: mounted: exit 1"},
 		"still running":   {with(map[string]reply{"systemctl is-active k3s-agent": {"active\n", 0}}), false, "the unit is still active"},
 	} {
-		got := ParseStopped(c.guest.run(t, CleanScript(Agent)), true)
+		got := ParseStopResult(c.guest.run(t, CleanScript(Agent)), true)
 		if got.Cleaned != c.cleaned {
 			t.Errorf("%s: Cleaned = %v, want %v", name, got.Cleaned, c.cleaned)
 		}
@@ -302,12 +302,12 @@ func TestDeletionNeverCrossesAMount(t *testing.T) {
 		"where k3s-killall.sh deletes": {mounts: "/var/lib/cni/x", blocking: []string{"/var/lib/cni/x"}},
 		"disks for k3s, and beside it": {mounts: "/var/lib/rancher\n/var/lib/kubelet\n/var/lib/kubelet-old/x\n" + StorageDir, killsPods: true},
 	} {
-		g := &guest{commands: map[string]reply{"systemctl": {"inactive\n", 0}, "rm": {}, "findmnt": {"/\n" + c.mounts + "\n", 0}, "ls": {gone, 2}}}
+		g := &fakeGuest{commands: map[string]reply{"systemctl": {"inactive\n", 0}, "rm": {}, "findmnt": {"/\n" + c.mounts + "\n", 0}, "ls": {uninstalledOutput, 2}}}
 		if c.rancher != "" {
 			g.commands["readlink"] = reply{c.rancher + "/k3s", 0}
 		}
 
-		got := ParseStopped(g.run(t, CleanScript(Server)), true)
+		got := ParseStopResult(g.run(t, CleanScript(Server)), true)
 		free := c.blocking == nil
 		if !slices.Equal(got.Mounted, c.blocking) {
 			t.Errorf("%s: Mounted = %v, want %v", name, got.Mounted, c.blocking)
@@ -315,7 +315,7 @@ func TestDeletionNeverCrossesAMount(t *testing.T) {
 		if got.Cleaned != free {
 			t.Errorf("%s: Cleaned = %v, want %v", name, got.Cleaned, free)
 		}
-		if got := slices.Contains(g.ran, Server.Uninstall()); got != free {
+		if got := slices.Contains(g.ran, Server.UninstallPath()); got != free {
 			t.Errorf("%s: uninstalled = %v, want %v", name, got, free)
 		}
 		if got := slices.Contains(g.ran, "k3s-killall.sh"); got != c.killsPods {
@@ -325,7 +325,7 @@ func TestDeletionNeverCrossesAMount(t *testing.T) {
 }
 
 func TestNodeDeletionHasDeadline(t *testing.T) {
-	g := &guest{commands: map[string]reply{"k3s": {"node \"a\" deleted\n", 0}}}
+	g := &fakeGuest{commands: map[string]reply{"k3s": {"node \"a\" deleted\n", 0}}}
 	g.run(t, DeleteNodeScript("a'; rm -rf /", 30*time.Second))
 	if want := []string{"k3s kubectl delete node a'; rm -rf / --ignore-not-found --timeout=30s"}; !slices.Equal(g.ran, want) {
 		t.Errorf("commands = %q, want %q", g.ran, want)
@@ -334,7 +334,7 @@ func TestNodeDeletionHasDeadline(t *testing.T) {
 
 func TestEtcdFiles(t *testing.T) {
 	pem := func(s string) reply { return reply{"-----BEGIN X-----\n" + s + "\n-----END X-----\n", 0} }
-	g := &guest{commands: map[string]reply{"cat " + EtcdName: {"k3s-1-0a1b2c3d", 0}, "cat " + EtcdCA: pem("ca"), "cat " + EtcdCert: pem("cert"), "cat " + EtcdKey: pem("hunter2")}}
+	g := &fakeGuest{commands: map[string]reply{"cat " + EtcdName: {"k3s-1-0a1b2c3d", 0}, "cat " + EtcdCA: pem("ca"), "cat " + EtcdCert: pem("cert"), "cat " + EtcdKey: pem("hunter2")}}
 	f, err := ParseEtcdFiles(g.run(t, EtcdFilesScript))
 	if err != nil {
 		t.Fatalf("ParseEtcdFiles: %v", err)
@@ -345,7 +345,7 @@ func TestEtcdFiles(t *testing.T) {
 	}
 
 	missing := reply{"cat: No such file or directory\n", 1}
-	g = &guest{commands: map[string]reply{"cat": missing, "cat " + EtcdCA: pem("ca"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.crt": pem("cert2"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.key": pem("key2")}}
+	g = &fakeGuest{commands: map[string]reply{"cat": missing, "cat " + EtcdCA: pem("ca"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.crt": pem("cert2"), "cat /var/lib/rancher/k3s/server/tls/etcd/server-client.key": pem("key2")}}
 	f, err = ParseEtcdFiles(g.run(t, EtcdFilesScript))
 	if err != nil {
 		t.Fatalf("ParseEtcdFiles with the other certificate: %v", err)
@@ -361,7 +361,7 @@ func TestEtcdFiles(t *testing.T) {
 	}
 
 	for _, which := range []string{EtcdCA, EtcdCert, EtcdKey} {
-		g = &guest{commands: map[string]reply{"cat " + EtcdCA: pem("ca"), "cat " + EtcdCert: pem("cert"), "cat " + EtcdKey: pem("key"), "cat": missing}}
+		g = &fakeGuest{commands: map[string]reply{"cat " + EtcdCA: pem("ca"), "cat " + EtcdCert: pem("cert"), "cat " + EtcdKey: pem("key"), "cat": missing}}
 		g.commands["cat "+which] = reply{"hunter2", 0}
 		if _, err := ParseEtcdFiles(g.run(t, EtcdFilesScript)); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("ParseEtcdFiles with a broken %s = %v, want an error without its content", which, err)

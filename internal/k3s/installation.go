@@ -79,8 +79,8 @@ func readInstallation(sections map[string]Section, userFiles []string) (in *Inst
 	return in, ""
 }
 
-// Foreign reports whether there is an installation whose files homelab does not control yet. in may be nil.
-func (in *Installation) Foreign() bool {
+// IsForeign reports whether there is an installation whose files homelab does not control yet. in may be nil.
+func (in *Installation) IsForeign() bool {
 	return in != nil && in.Layout != homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
 }
 
@@ -157,7 +157,7 @@ func (in *Installation) readSettings(flags Values) {
 	delete(in.settings, "config")
 
 	for _, key := range unsupportedSettings {
-		if value := in.settings.Get(key); value != "" && !Redundant(key, value) {
+		if value := in.settings.Get(key); value != "" && !IsRedundant(key, value) {
 			in.addObstacle("%s is %s, which homelab does not support", key, value)
 		}
 	}

@@ -30,8 +30,8 @@ func (r Role) Unit() string {
 	return "k3s"
 }
 
-// Uninstall returns the path of the role's uninstall script.
-func (r Role) Uninstall() string { return "/usr/local/bin/" + r.Unit() + "-uninstall.sh" }
+// UninstallPath returns the path of the role's uninstall script.
+func (r Role) UninstallPath() string { return "/usr/local/bin/" + r.Unit() + "-uninstall.sh" }
 
 // Server ports that the other nodes must be able to reach.
 const (

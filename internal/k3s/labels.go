@@ -18,9 +18,9 @@ const (
 	ZoneLabel   = "topology.kubernetes.io/zone"
 )
 
-// StartupTaint reports whether a taint keeps pods off a new Node until another program removes it, as
+// IsStartupTaint reports whether a taint keeps pods off a new Node until another program removes it, as
 // Cilium, a CSI driver or a cloud controller does. Set again later, it would evict those pods.
-func StartupTaint(taint string) bool {
+func IsStartupTaint(taint string) bool {
 	key, _, _ := strings.Cut(withoutValue(taint), ":")
 	return strings.HasSuffix(key, "/agent-not-ready") || key == "cni.istio.io/not-ready" || key == "node.cloudprovider.kubernetes.io/uninitialized"
 }

@@ -13,7 +13,7 @@ func TestTaintIsIdentifiedByKeyAndEffect(t *testing.T) {
 		"one of two effects goes":  {have: hard + " " + soft, want: soft, had: hard + " " + soft, words: "gpu:NoSchedule-"},
 		"somebody else's stays on": {have: hard, want: soft, had: "", words: soft},
 	} {
-		script := LabelScript("taint", "k3s-1", DifferLists(strings.Fields(tc.have), strings.Fields(tc.want), strings.Fields(tc.had)))
+		script := LabelScript("taint", "k3s-1", DiffLists(strings.Fields(tc.have), strings.Fields(tc.want), strings.Fields(tc.had)))
 		if _, got, _ := strings.Cut(strings.ReplaceAll(script, "'", ""), "--overwrite"); strings.TrimSpace(got) != tc.words {
 			t.Errorf("%s: %q, and not %q", name, strings.TrimSpace(got), tc.words)
 		}

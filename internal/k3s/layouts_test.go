@@ -129,7 +129,7 @@ func TestLayoutIsManagedOnlyIfUnchangedSinceTakeover(t *testing.T) {
 		{name: "the old tool wrote its flags again", command: "server --debug", files: map[string]string{ConfigPath: header, managedPath: "k3s"}, foreign: true},
 		{name: "the old tool wrote its file again", command: "server", files: map[string]string{ConfigPath: "debug: true", managedPath: "k3s"}, foreign: true},
 	} {
-		if got := newInstallation(t, "server k3s", serverUnit+c.command, c.files).Foreign(); got != c.foreign {
+		if got := newInstallation(t, "server k3s", serverUnit+c.command, c.files).IsForeign(); got != c.foreign {
 			t.Errorf("%s: foreign is %t, want %t", c.name, got, c.foreign)
 		}
 	}

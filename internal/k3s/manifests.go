@@ -33,9 +33,9 @@ func ManifestsOf(files []File) Manifests {
 	return all
 }
 
-// AreLarge reports whether an agent without Observation.takes_large_manifests would refuse a server's
+// ManifestsAreLarge reports whether an agent without Observation.takes_large_manifests would refuse a server's
 // manifests, or read only a part of them back.
-func AreLarge(manifests map[string]string) bool {
+func ManifestsAreLarge(manifests map[string]string) bool {
 	total := 0
 	for _, text := range manifests {
 		total += len(text)
@@ -57,8 +57,8 @@ type Losses struct {
 	Files []string   // the files that lose a Gone or Moved object
 }
 
-// Against compares a server's current manifests with the wanted manifests.
-func (placed Manifests) Against(wanted Manifests) Losses {
+// Diff compares a server's current manifests with the wanted manifests.
+func (placed Manifests) Diff(wanted Manifests) Losses {
 	var l Losses
 	in := map[ObjectID][]string{}
 	for path, ids := range wanted {
@@ -104,20 +104,20 @@ var (
 //go:embed scripts/print-manifests.sh
 var printManifestsSh string
 
-// Placed maps each manifest on a server to the objects that k3s would delete if they were removed
+// DeployedManifests maps each manifest on a server to the objects that k3s would delete if they were removed
 // from it.
-type Placed map[string][]Object
+type DeployedManifests map[string][]Object
 
-// ParsePlaced reads the output of ManifestsScript.
-func ParsePlaced(out []byte) (Placed, error) {
-	all := Placed{}
+// ParseDeployedManifests reads the output of ManifestsScript.
+func ParseDeployedManifests(out []byte) (DeployedManifests, error) {
+	all := DeployedManifests{}
 	for _, file := range strings.Split(string(out), manifestMark)[1:] {
 		path, text, _ := strings.Cut(file, "\n")
 		objects, err := ObjectsIn(text)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
-		objects = slices.DeleteFunc(objects, func(o Object) bool { return o.Stays })
+		objects = slices.DeleteFunc(objects, func(o Object) bool { return o.NeverPruned })
 		if len(objects) > 0 {
 			all[path] = objects
 		}
@@ -126,7 +126,7 @@ func ParsePlaced(out []byte) (Placed, error) {
 }
 
 // Manifests returns the sorted object ids of each file.
-func (p Placed) Manifests() Manifests {
+func (p DeployedManifests) Manifests() Manifests {
 	all := Manifests{}
 	for path, objects := range p {
 		for _, o := range objects {
@@ -145,7 +145,7 @@ const (
 )
 
 // Names returns kubectl input that selects the objects in ids, with one JSON document per object.
-func (p Placed) Names(ids []ObjectID) string {
+func (p DeployedManifests) Names(ids []ObjectID) string {
 	type metadata struct {
 		Name      string `json:"name"`
 		Namespace string `json:"namespace,omitempty"`

@@ -30,7 +30,7 @@ func TestObjectsThatStoreDataAreGuarded(t *testing.T) {
 		if tc.want == "" {
 			tc.want = tc.text
 		}
-		if diff := cmp.Diff(tc.want, Guarded(tc.text)); diff != "" {
+		if diff := cmp.Diff(tc.want, GuardDataObjects(tc.text)); diff != "" {
 			t.Errorf("%s: Guarded (-want +got):\n%s", name, diff)
 		}
 	}
@@ -44,13 +44,13 @@ func TestObjectsRemovedFromManifestAreGoneOrMoved(t *testing.T) {
 		stays = "---\n{apiVersion: v1, kind: Secret, metadata: {name: mine, labels: {objectset.rio.cattle.io/prune: 'false'}}}\n"
 	)
 	a, b := ManifestsDir+"hl-a.yaml", ManifestsDir+"hl-b.yaml"
-	placed, err := ParsePlaced([]byte(manifestMark + a + "\n" + Guarded(space+claim+stays) + manifestMark + b + "\n" + app))
+	placed, err := ParseDeployedManifests([]byte(manifestMark + a + "\n" + GuardDataObjects(space+claim+stays) + manifestMark + b + "\n" + app))
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	newerAPI := strings.NewReplacer("v1beta1", "v1", "name: web", "name: web, namespace: default").Replace(app)
-	got := placed.Manifests().Against(ManifestsOf([]File{{Path: b, Text: newerAPI + space}}))
+	got := placed.Manifests().Diff(ManifestsOf([]File{{Path: b, Text: newerAPI + space}}))
 	want := Losses{Gone: []ObjectID{"persistentvolumeclaim/db/photos"}, Moved: []ObjectID{"namespace/db"}, Files: []string{a}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("losses (-want +got):\n%s", diff)
@@ -59,8 +59,8 @@ func TestObjectsRemovedFromManifestAreGoneOrMoved(t *testing.T) {
 		t.Errorf("Names = %s, want only the claim db/photos", names)
 	}
 
-	if _, err := ParsePlaced([]byte(manifestMark + a + "\npassword: {")); err == nil || strings.Contains(err.Error(), "password") {
-		t.Errorf("ParsePlaced of broken YAML = %v, want an error that does not quote it", err)
+	if _, err := ParseDeployedManifests([]byte(manifestMark + a + "\npassword: {")); err == nil || strings.Contains(err.Error(), "password") {
+		t.Errorf("ParseDeployedManifests of broken YAML = %v, want an error that does not quote it", err)
 	}
 }
 
@@ -93,8 +93,8 @@ func TestManifestThatLosesExclamationMarkGetsWarning(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: ReadManifest: %v", value, err)
 		}
-		if (m.Doubt != nil) != doubted {
-			t.Errorf("%s: Doubt = %v, want a doubt: %t", value, m.Doubt, doubted)
+		if (m.LikelyMistake != nil) != doubted {
+			t.Errorf("%s: Doubt = %v, want a doubt: %t", value, m.LikelyMistake, doubted)
 		}
 	}
 }

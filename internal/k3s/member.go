@@ -46,9 +46,9 @@ const HasFlannelScript = "test -e /run/flannel/subnet.env"
 // VersionScript prints the version of the k3s binary; see ParseVersionOutput.
 const VersionScript = scriptEnv + "timeout -k 1 3 k3s --version\n"
 
-// EtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
+// IsEtcdMemberOf reports whether an etcd member belongs to a Node. k3s names the member after the
 // Node, followed by a dash and eight hexadecimal digits. See also SQLiteMember.
-func EtcdMemberOf(member, node string) bool {
+func IsEtcdMemberOf(member, node string) bool {
 	rest, ok := strings.CutPrefix(member, node+"-")
 	isRandom := len(rest) == 8 && strings.Trim(rest, "0123456789abcdef") == ""
 	return ok && node != "" && (isRandom || rest == SQLiteMember)
@@ -66,8 +66,8 @@ type Unit struct {
 	Enabled bool   // true if the unit starts at the next boot
 }
 
-// Halted reports whether the unit is stopped and disabled.
-func (u Unit) Halted() bool {
+// IsStoppedAndDisabled reports whether the unit is stopped and disabled.
+func (u Unit) IsStoppedAndDisabled() bool {
 	return slices.Contains([]string{"inactive", "failed", "unknown"}, u.Active) && !u.Enabled
 }
 
@@ -92,10 +92,10 @@ func ParseUnits(out []byte, r Role) (Unit, error) {
 // OldServerDir holds the data of a server whose cluster was abandoned.
 const OldServerDir = "/var/lib/rancher/hl-old-server"
 
-// KeepServerScript moves a server's data to OldServerDir, before CleanScript would remove it. An
+// SaveServerDataScript moves a server's data to OldServerDir, before CleanScript would remove it. An
 // existing OldServerDir is renamed with a number: after a restore of the wrong snapshot, it is the
 // only copy of the original cluster.
-var KeepServerScript = sh.WithArgs(keepServerSh, OldServerDir, path.Clean(serverDir))
+var SaveServerDataScript = sh.WithArgs(keepServerSh, OldServerDir, path.Clean(serverDir))
 
 //go:embed scripts/keep-server.sh
 var keepServerSh string

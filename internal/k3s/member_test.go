@@ -13,11 +13,11 @@ func TestEtcdMemberNameMatchesOnlyItsOwnNode(t *testing.T) {
 		"k3s-1-0a1b2c3d": true, "k3s-1": false, "k3s-1-0a1b2c3": false, "k3s-1-0a1b2c3g": false,
 		"k3s-11-0a1b2c3d": false, "k3s-1-x-0a1b2c3d": false, "-0a1b2c3d": false, "": false,
 	} {
-		if got := EtcdMemberOf(name, "k3s-1"); got != want {
-			t.Errorf("EtcdMemberOf(%q) = %t, want %t", name, got, want)
+		if got := IsEtcdMemberOf(name, "k3s-1"); got != want {
+			t.Errorf("IsEtcdMemberOf(%q) = %t, want %t", name, got, want)
 		}
 	}
-	if EtcdMemberOf("-0a1b2c3d", "") {
+	if IsEtcdMemberOf("-0a1b2c3d", "") {
 		t.Error("a Node without a name has no member")
 	}
 }
@@ -83,7 +83,7 @@ func TestConfigSecretsStayInGuest(t *testing.T) {
 }
 
 func TestUnits(t *testing.T) {
-	g := &guest{commands: map[string]reply{
+	g := &fakeGuest{commands: map[string]reply{
 		"systemctl is-active k3s": {"inactive\n", 3}, "systemctl is-enabled k3s": {"enabled\n", 0},
 		"systemctl is-active k3s-agent": {"inactive\n", 4}, "systemctl is-enabled k3s-agent": {"Failed to get unit file state for k3s-agent.service: No such file or directory\n", 4},
 	}}
@@ -93,7 +93,7 @@ func TestUnits(t *testing.T) {
 	if err != nil {
 		t.Fatalf("ParseUnits of a server: %v", err)
 	}
-	if u.Halted() || !u.Enabled {
+	if u.IsStoppedAndDisabled() || !u.Enabled {
 		t.Errorf("server's unit = %+v, want it enabled, and so not halted", u)
 	}
 
@@ -101,14 +101,14 @@ func TestUnits(t *testing.T) {
 	if err != nil {
 		t.Fatalf("ParseUnits of a worker: %v", err)
 	}
-	if !u.Halted() {
+	if !u.IsStoppedAndDisabled() {
 		t.Errorf("worker's unit = %+v, want it halted", u)
 	}
 
 	if _, err := ParseUnits(nil, Server); err == nil {
 		t.Error("units that were not looked at are known")
 	}
-	if (Unit{Active: "activating"}).Halted() {
+	if (Unit{Active: "activating"}).IsStoppedAndDisabled() {
 		t.Error("a unit that starts is halted")
 	}
 }
@@ -118,7 +118,7 @@ func TestScriptsQuoteNodeNames(t *testing.T) {
 	for _, script := range []string{
 		SecretScript(evil), DeleteSecretScript(evil), CordonScript(evil),
 	} {
-		g := &guest{commands: map[string]reply{"k3s": {}}}
+		g := &fakeGuest{commands: map[string]reply{"k3s": {}}}
 		g.run(t, script)
 		if len(g.ran) != 1 || !strings.HasPrefix(g.ran[0], "k3s kubectl ") {
 			t.Errorf("commands = %q, want one call of kubectl", g.ran)

@@ -79,7 +79,7 @@ func TestNeedsCountAUnitAsStoppedOnlyIfSystemdSaysSo(t *testing.T) {
 		"failed":    {3, Needs{Stopped: true, Restarts: 7, Log: "it ended"}},
 		"timed out": {124, Needs{}},
 	} {
-		g := &guest{files: map[string]string{"/etc/systemd/system/k3s.service": ""}, commands: map[string]reply{
+		g := &fakeGuest{files: map[string]string{"/etc/systemd/system/k3s.service": ""}, commands: map[string]reply{
 			"systemctl is-active k3s":                 {state, tc.exit},
 			"systemctl is-active k3s-agent":           {"inactive", 3},
 			"systemctl show -p KillMode --value k3s":  {"process", 0},

@@ -27,7 +27,7 @@ type Node struct {
 	UID         string
 	Ready       Truth
 	ReadyReason string    // reason and message of the Ready condition, or why Ready is Unknown
-	Silent      bool      // the kubelet has not reported within the grace period
+	Unreachable bool      // the kubelet has not reported within the grace period
 	LacksCNI    bool      // the Node is not Ready only because no network plugin is installed
 	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Process.Reported
 	BootID      string
@@ -41,8 +41,8 @@ type Node struct {
 	CordonedBy  string   // the cordon's field manager; empty if not recorded
 	Labels      []string // key=value, sorted
 	Taints      []string // key=value:effect or key:effect, sorted
-	// LabelsByHand are the keys of the labels that were set with kubectl.
-	LabelsByHand []string
+	// ManualLabels are the keys of the labels that were set with kubectl.
+	ManualLabels []string
 	// Annotations are those that the guest's next Node gets: key=value, sorted.
 	Annotations []string
 	// Settings are those of the last start of its k3s, as YAML and without secrets; "" if they are unknown.
@@ -157,7 +157,7 @@ func (o *nodeObject) toNode() Node {
 		n.Heartbeat = c.Heartbeat
 		n.LacksCNI = n.Ready == False && strings.HasPrefix(c.Message, networkNotReady)
 		n.ReadyReason = human.Join(": ", c.Reason, c.Message)
-		n.Silent = c.Reason == "NodeStatusUnknown"
+		n.Unreachable = c.Reason == "NodeStatusUnknown"
 	}
 
 	for _, a := range o.Status.Addresses {
@@ -179,7 +179,7 @@ func (o *nodeObject) toNode() Node {
 	slices.Sort(n.Taints)
 
 	labelsByHand, annotationsByHand := o.Metadata.Managed.keysSetByKubectl()
-	n.LabelsByHand = labelsByHand
+	n.ManualLabels = labelsByHand
 	n.Annotations = returningAnnotations(annotations, annotationsByHand)
 	return n
 }

@@ -2,7 +2,7 @@ package k3s
 
 import "testing"
 
-func TestMissingCNIIsTheOnlyExcuse(t *testing.T) {
+func TestNotReadyNodeWorksOnlyIfItJustLacksCNI(t *testing.T) {
 	const noCNI = "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized"
 	for message, want := range map[string]bool{noCNI: true, "[PLEG is not healthy, " + noCNI + "]": false, "container runtime is down": false} {
 		nodes, err := ParseNodes([]byte(`{"kind":"List","items":[{"metadata":{"name":"a"},"status":{"conditions":[{"type":"Ready","status":"False","message":"` + message + `"}]}}]}`))
@@ -18,7 +18,7 @@ func TestMissingCNIIsTheOnlyExcuse(t *testing.T) {
 	}
 }
 
-func TestAddressesOfACNIAreNotTheGuests(t *testing.T) {
+func TestGuestAddressesExcludeCNIInterfaces(t *testing.T) {
 	for name, want := range map[string]bool{"cilium_host": true, "tunl0": true, "vxlan.calico": true, "kube-ipvs0": true, "eth0": false, "ens18": false} {
 		if got := isClusterInterface(name); got != want {
 			t.Errorf("ownInterface(%q) = %v, want %v", name, got, want)
@@ -27,7 +27,7 @@ func TestAddressesOfACNIAreNotTheGuests(t *testing.T) {
 }
 
 func TestExplicitDefaultChangesNothing(t *testing.T) {
-	for s, want := range map[Setting]bool{{"cluster-cidr", "", "10.42.0.0/16"}: true, {"secrets-encryption", "false", ""}: true, {"cluster-cidr", "", "10.52.0.0/16"}: false} {
+	for s, want := range map[SettingChange]bool{{"cluster-cidr", "", "10.42.0.0/16"}: true, {"secrets-encryption", "false", ""}: true, {"cluster-cidr", "", "10.52.0.0/16"}: false} {
 		if got := s.SameInEffect(); got != want {
 			t.Errorf("SameInEffect of %v = %v, want %v", s, got, want)
 		}

@@ -22,8 +22,8 @@ const (
 // Object is a Kubernetes object in a manifest.
 type Object struct {
 	APIVersion, Kind, Namespace, Name string
-	// Stays is true if the manifest's author set PruneLabel, so that k3s never deletes the object.
-	Stays bool
+	// NeverPruned is true if the manifest's author set PruneLabel, so that k3s never deletes the object.
+	NeverPruned bool
 
 	node, metadata *yaml.Node
 }
@@ -97,7 +97,7 @@ func objectOf(n *yaml.Node) Object {
 	labels := valueOf(metadata, "labels")
 	return Object{
 		APIVersion: textOf(n, "apiVersion"), Kind: textOf(n, "kind"), Namespace: textOf(metadata, "namespace"), Name: textOf(metadata, "name"),
-		Stays: textOf(labels, PruneLabel) == "false" && textOf(labels, guardLabel) == "", node: n, metadata: metadata,
+		NeverPruned: textOf(labels, PruneLabel) == "false" && textOf(labels, guardLabel) == "", node: n, metadata: metadata,
 	}
 }
 
@@ -112,7 +112,7 @@ type insertion struct {
 // deletes such an object, even if a server that was off deploys its older copy of the file. The
 // rest of the text is unchanged. The function skips objects whose labels are shared through an anchor,
 // or are neither a mapping nor empty.
-func Guarded(text string) string {
+func GuardDataObjects(text string) string {
 	if isJSON(text) {
 		text = plainSlashes(text) // the positions of the objects refer to this text
 	}
@@ -133,7 +133,7 @@ func Guarded(text string) string {
 
 	guarded := applyInsertions(text, edits)
 	after, err := ObjectsIn(guarded)
-	same := func(a, b Object) bool { return a.ID() == b.ID() && a.Stays == b.Stays }
+	same := func(a, b Object) bool { return a.ID() == b.ID() && a.NeverPruned == b.NeverPruned }
 	if err != nil || !slices.EqualFunc(objects, after, same) {
 		return text
 	}

@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// CrowdedHost returns the host that holds a majority of the servers, and those servers in order. If
+// HostWithServerMajority returns the host that holds a majority of the servers, and those servers in order. If
 // that host fails, the cluster loses its quorum. It returns "" if no host holds a majority, and for
 // a single server, which cannot be spread.
-func CrowdedHost(hostOfServer map[string]string) (host string, servers []string) {
+func HostWithServerMajority(hostOfServer map[string]string) (host string, servers []string) {
 	if len(hostOfServer) < 2 {
 		return "", nil
 	}

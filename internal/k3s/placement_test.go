@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHostIsCrowdedWithAMajorityOfTheServers(t *testing.T) {
+func TestHostWithServerMajority(t *testing.T) {
 	for hosts, want := range map[string]string{
 		"":      ":",
 		"a":     ":",
@@ -22,7 +22,7 @@ func TestHostIsCrowdedWithAMajorityOfTheServers(t *testing.T) {
 		for i, host := range hosts {
 			hostOfServer[string(rune('1'+i))] = string(host)
 		}
-		host, servers := CrowdedHost(hostOfServer)
+		host, servers := HostWithServerMajority(hostOfServer)
 		if got := host + ":" + strings.Join(servers, ","); got != want {
 			t.Errorf("servers on %q: %q, want %q", hosts, got, want)
 		}

@@ -12,11 +12,11 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-// files lists the files whose existence the probe checks. One ls checks them all: it prints a line
+// probedFiles lists the files whose existence the probe checks. One ls checks them all: it prints a line
 // for each file that exists, and an error for each missing file.
-var files = []string{BinaryPath, EtcdMember, SQLite, AgentData, Server.Uninstall(), Agent.Uninstall()}
+var probedFiles = []string{BinaryPath, EtcdMember, SQLite, AgentData, Server.UninstallPath(), Agent.UninstallPath()}
 
-var filesSection = fileCheckSection("files", files)
+var filesSection = fileCheckSection("files", probedFiles)
 
 // The health checks for a guest. Each group is also a separate script, for callers that cannot wait
 // for a slow check. ParseProbe parses the output of any of these scripts. Every command has its own
@@ -50,7 +50,7 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	// NodesCheckScript lists the Nodes, if a server is active.
 	NodesCheckScript = prologue + FindUnits + nodesCheck + "exit 0\n"
 	// ImportScript checks k3s and lists the Nodes, in a VM that may have no k3s and need not be a guest.
-	ImportScript = InAdopted + prologue + systemCheck + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
+	ImportScript = AdoptedPrologue + prologue + systemCheck + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.
@@ -161,8 +161,8 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Datastore = readDatastore(found, installation)
 	p.HasSQLiteFile = found[SQLite].Value
 	p.AgentData = found[AgentData]
-	p.ServerUninstall = found[Server.Uninstall()]
-	p.AgentUninstall = found[Agent.Uninstall()]
+	p.ServerUninstall = found[Server.UninstallPath()]
+	p.AgentUninstall = found[Agent.UninstallPath()]
 
 	p.Config = readConfig(sections)
 	sum, _ := readSection(sections, "token-sum", 0)
@@ -226,7 +226,7 @@ func readUnit(sections map[string]Section, name string) Reading[string] {
 }
 
 func readFiles(sections map[string]Section) map[string]Reading[bool] {
-	return readPaths(sections, "files", files)
+	return readPaths(sections, "files", probedFiles)
 }
 
 // readPaths reports which files exist. A file counts as missing only if ls says so. After any other

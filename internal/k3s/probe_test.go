@@ -21,8 +21,8 @@ func missingFileOutput(file string) string {
 }
 
 // healthyServer returns a fake guest that runs a healthy k3s server.
-func healthyServer(t *testing.T) *guest {
-	return &guest{commands: map[string]reply{
+func healthyServer(t *testing.T) *fakeGuest {
+	return &fakeGuest{commands: map[string]reply{
 		"cat /proc/sys/kernel/hostname":   {"k3s-2\n", 0},
 		"cat /etc/machine-id":             {"0123456789abcdef0123456789abcdef\n", 0},
 		"cat /run/cloud-init/status.json": {readTestdata(t, "cloud-init.json"), 0},
@@ -44,7 +44,7 @@ func healthyServer(t *testing.T) *guest {
 	}}
 }
 
-func runProbe(t *testing.T, g *guest) Probe {
+func runProbe(t *testing.T, g *fakeGuest) Probe {
 	t.Helper()
 	p, err := ParseProbe(g.run(t, ProbeScript))
 	if err != nil {
@@ -89,7 +89,7 @@ func TestProbeFindsNoK3sDataInAFreshGuest(t *testing.T) {
 	delete(g.commands, "k3s --version")
 	delete(g.commands, "k3s kubectl get nodes,persistentvolumes -o json --show-managed-fields --request-timeout=8s")
 	g.commands["systemctl is-active k3s"] = reply{"inactive\n", 4}
-	g.commands["ls"] = reply{gone, 2}
+	g.commands["ls"] = reply{uninstalledOutput, 2}
 
 	got := runProbe(t, g)
 	if diff := cmp.Diff([]Reading[bool]{known(false), known(false), known(false), known(false)},
@@ -108,7 +108,7 @@ func TestProbeFindsNoK3sDataInAFreshGuest(t *testing.T) {
 }
 
 func TestGuestWithoutK3sStartsNoProgram(t *testing.T) {
-	g := &guest{}
+	g := &fakeGuest{}
 	p, err := ParseProbe(ExplainMissing(K3sIfAnyScript, g.run(t, K3sIfAnyScript), ""))
 	if err != nil {
 		t.Fatalf("ParseProbe: %v", err)
@@ -155,7 +155,7 @@ func TestCheckSaysWhySectionsAreMissing(t *testing.T) {
 
 // Only the value whose check is missing or has failed is unknown, and it has a reason.
 func TestUnobservableValuesAreUnknown(t *testing.T) {
-	ioError := strings.Replace(gone, "member': No such file or directory", "member': Input/output error", 1)
+	ioError := strings.Replace(uninstalledOutput, "member': No such file or directory", "member': Input/output error", 1)
 	for name, c := range map[string]struct {
 		command string
 		reply   reply
@@ -410,7 +410,7 @@ func TestNodes(t *testing.T) {
 	want := []Node{
 		{Name: "k3s-1", UID: "1a", Ready: True, ReadyReason: "KubeletReady: kubelet is posting ready status", Version: "v1.33.1+k3s1", Server: true,
 			Labels: []string{"node-role.kubernetes.io/master=true"}},
-		{Name: "k3s-2", UID: "2b", Ready: Unknown, ReadyReason: "NodeStatusUnknown: Kubelet stopped posting node status.", Silent: true, Version: "v1.35.0+k3s1", Server: true,
+		{Name: "k3s-2", UID: "2b", Ready: Unknown, ReadyReason: "NodeStatusUnknown: Kubelet stopped posting node status.", Unreachable: true, Version: "v1.35.0+k3s1", Server: true,
 			EtcdName: "k3s-2-0a1b2c3d", InternalIP: "192.168.4.212", Hostname: "k3s-2", Cordoned: true,
 			Labels: []string{"node-role.kubernetes.io/control-plane=true", "node-role.kubernetes.io/etcd=true"}},
 		{Name: "k3s-3", Ready: False, ReadyReason: "KubeletNotReady"},
@@ -433,7 +433,7 @@ func TestNodes(t *testing.T) {
 }
 
 func FuzzParseProbe(f *testing.F) {
-	for _, s := range []string{"@@hl begin hostname\nk3s-1\n\n@@hl end hostname 0\n", "@@hl skip nodes x", "@@hl begin files\n" + gone + "@@hl end files 2\n",
+	for _, s := range []string{"@@hl begin hostname\nk3s-1\n\n@@hl end hostname 0\n", "@@hl skip nodes x", "@@hl begin files\n" + uninstalledOutput + "@@hl end files 2\n",
 		"@@hl begin version\n\n@@hl end version 127\n", "@@hl begin nodes\n{\"kind\":\"List\",\"items\":[]}\n@@hl end nodes 0"} {
 		f.Add([]byte(s))
 	}
@@ -465,7 +465,7 @@ func FuzzParseProbe(f *testing.F) {
 		}
 
 		ParseInstall(out)
-		ParseStopped(out, true)
+		ParseStopResult(out, true)
 		_, _ = ParseEtcdFiles(out)
 	})
 }

@@ -25,9 +25,9 @@ func (x Extras) fullEnv() map[string]string {
 	if x.envInAnyCase("HTTP_PROXY")+x.envInAnyCase("HTTPS_PROXY") == "" {
 		return x.Env
 	}
-	stated := strings.FieldsFunc(x.Env[noProxy]+","+x.Env["no_proxy"], func(r rune) bool { return r == ',' || r == ' ' })
+	explicit := strings.FieldsFunc(x.Env[noProxy]+","+x.Env["no_proxy"], func(r rune) bool { return r == ',' || r == ' ' })
 	var all []string
-	for _, host := range slices.Concat(stated, []string{"localhost", "127.0.0.0/8"}, x.Direct) {
+	for _, host := range slices.Concat(explicit, []string{"localhost", "127.0.0.0/8"}, x.Direct) {
 		if !slices.Contains(all, host) {
 			all = append(all, host)
 		}

@@ -26,18 +26,18 @@ func TestProxyIsBypassedForSpecAddresses(t *testing.T) {
 	}
 
 	earlier := File{Text: "NO_PROXY=\".lan, nas\"\nhttps_proxy=\"proxy.lan:3128\"\nno_proxy=\"nas,192.0.2.0/24\"\n"}.Sum()
-	if !file.Is(earlier) {
+	if !file.MatchesSum(earlier) {
 		t.Error("a node of an earlier release would restart")
 	}
-	if file.Is("") {
+	if file.MatchesSum("") {
 		t.Error("a node without the file would not restart")
 	}
 
 	more := Extras{Env: x.Env, Direct: []string{"198.51.100.0/24"}}.Files(Agent)[0]
-	if !more.Is(file.Sum()) || !file.Is(File{Text: file.Text}.Sum()) {
+	if !more.MatchesSum(file.Sum()) || !file.MatchesSum(File{Text: file.Text}.Sum()) {
 		t.Error("our own additions restart k3s")
 	}
-	if (Extras{Env: map[string]string{"https_proxy": "other.lan:3128"}}).Files(Agent)[0].Is(file.Sum()) {
+	if (Extras{Env: map[string]string{"https_proxy": "other.lan:3128"}}).Files(Agent)[0].MatchesSum(file.Sum()) {
 		t.Error("another proxy does not restart k3s")
 	}
 

@@ -31,7 +31,7 @@ func TestClassifyExplainsRecordedJoinFailures(t *testing.T) {
 			text = in.Output + "\n" + in.Journal
 		}
 
-		f := Classify(text, w)
+		f := ClassifyFailure(text, w)
 		if f.Kind != c.kind {
 			t.Errorf("%s: kind = %v, want %v", name, f.Kind, c.kind)
 		}
@@ -52,7 +52,7 @@ func TestClassifyExplainsRecordedJoinFailures(t *testing.T) {
 }
 
 func TestClosedConnectionIsNotReportedAsCause(t *testing.T) {
-	f := Classify("level=error msg=\"disk is full\"\nlevel=error msg=\"accept tcp 127.0.0.1:2381: use of closed network connection\"\nk3s.service: Failed with result 'exit-code'.", FailureContext{})
+	f := ClassifyFailure("level=error msg=\"disk is full\"\nlevel=error msg=\"accept tcp 127.0.0.1:2381: use of closed network connection\"\nk3s.service: Failed with result 'exit-code'.", FailureContext{})
 	if f.Line != `level=error msg="disk is full"` {
 		t.Errorf("line = %q, want the one about the full disk", f.Line)
 	}
@@ -114,10 +114,10 @@ func TestProbeOfRealServerIsParsed(t *testing.T) {
 
 func TestLeftoversOfRealUninstallScriptsAreParsed(t *testing.T) {
 	agent := []byte(readTestdata(t, "records/clean-agent.txt"))
-	if s := ParseStopped(agent, true); !s.Cleaned {
+	if s := ParseStopResult(agent, true); !s.Cleaned {
 		t.Errorf("the agent: %+v", s)
 	}
-	if s := ParseStopped([]byte(readTestdata(t, "records/wipe-server.txt")), true); !s.Cleaned {
+	if s := ParseStopResult([]byte(readTestdata(t, "records/wipe-server.txt")), true); !s.Cleaned {
 		t.Errorf("the server: %+v", s)
 	}
 }

@@ -15,7 +15,7 @@ import (
 // SpecConfig returns the settings that belong in a key config of the Spec. Labels, taints, certificate names and the
 // settings that homelab writes by itself do not.
 func (v Values) SpecConfig(r Role) map[string]any {
-	config := OfRole(r, v.Config())
+	config := SettingsForRole(r, v.Config())
 	maps.DeleteFunc(config, func(key string, _ any) bool {
 		_, owned := OwnedKey(key)
 		return owned || perNodeKeys[key]
@@ -56,9 +56,9 @@ func FlowYAML(value any) string {
 	return strings.TrimSpace(string(text))
 }
 
-// InEffect returns the digests of a Spec's files as if homelab had written the installation's own. Other registries than
+// EffectiveSums returns the digests of a Spec's files as if homelab had written the installation's own. Other registries than
 // those of the Spec get a digest that no file has.
-func InEffect(in *homelabv1.K3SInstallation, files []File) map[string]string {
+func EffectiveSums(in *homelabv1.K3SInstallation, files []File) map[string]string {
 	sums := map[string]string{}
 	for _, f := range files {
 		switch {

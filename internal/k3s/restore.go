@@ -31,9 +31,9 @@ func RestoreScript(id string) string {
 //go:embed scripts/restore.sh
 var restoreSh string
 
-// ForgetPasswordsScript deletes the password Secrets of all Nodes except node. Only an older controller
+// DeleteNodePasswordsScript deletes the password Secrets of all Nodes except node. Only an older controller
 // needs that, because it does not check a guest's password before its join.
-func ForgetPasswordsScript(node string) string {
+func DeleteNodePasswordsScript(node string) string {
 	return scriptEnv + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
 }
 

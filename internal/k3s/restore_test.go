@@ -17,7 +17,7 @@ func TestResetCountsAsRestoreOnlyIfItSucceeds(t *testing.T) {
 		{k3s: reply{out: done, exit: 1}},
 		{k3s: reply{out: "level=error msg=Shutdown request received"}},
 	} {
-		g := &guest{stdin: EndOfInput,
+		g := &fakeGuest{stdin: EndOfInput,
 			files:    map[string]string{flag: ""}, // of an attempt that failed
 			commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "sync": {}, "k3s": c.k3s},
 		}
@@ -36,7 +36,7 @@ func TestResetCountsAsRestoreOnlyIfItSucceeds(t *testing.T) {
 func TestShutdownRequestIsCauseOfLatestStart(t *testing.T) {
 	const start = "Starting k3s.service - Lightweight Kubernetes...\n"
 	journal := start + "level=fatal msg=\"not authorized\"\n" + start + "level=error msg=\"Shutdown request received: connection refused\"\n"
-	if got := Classify(journal, FailureContext{}).Kind; got != FailureUnreachable {
+	if got := ClassifyFailure(journal, FailureContext{}).Kind; got != FailureUnreachable {
 		t.Errorf("the cause is %s, want %s", got, FailureUnreachable)
 	}
 }

@@ -39,12 +39,12 @@ var (
 		"kubernetes.io/hostname", "kubernetes.io/os", "kubernetes.io/arch", ".beta.kubernetes.io/", ".alpha.kubernetes.io/", "node.kubernetes.io/instance-type",
 		"kubectl.kubernetes.io/", labelControlPlane, labelEtcd, labelMaster, ".k3s.io/", etcdAnnotation, "p2p.k3s.cattle.io/",
 	}
-	// discovered are set by programs that examine the machine, which may differ now.
-	discovered = []string{
+	// discoveredLabels are set by programs that examine the machine, which may differ now.
+	discoveredLabels = []string{
 		".feature.node.kubernetes.io/", "nvidia.com/", ".amd.com/", ".intel.com/", ".kubevirt.io/", "cpumanager", "topology.", "plan.upgrade.cattle.io/", "kube-vip.io/has-ip",
 	}
-	// aboutFailure are the taints of a Node that is down, short of resources, or being repaired.
-	aboutFailure = []string{".node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", ".medik8s.io/", "drbd.linbit.com/", "weave.works/kured", ReturningKey, RollingKey}
+	// failureTaints are the taints of a Node that is down, short of resources, or being repaired.
+	failureTaints = []string{".node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", ".medik8s.io/", "drbd.linbit.com/", "weave.works/kured", ReturningKey, RollingKey}
 )
 
 func matchesAny(setting string, patterns []string) bool {
@@ -62,11 +62,13 @@ func LabelReturns(label string, byHand []string) bool {
 	if matchesAny(label, ownedByKubernetes) {
 		return false
 	}
-	return slices.Contains(byHand, withoutValue(label)) || !matchesAny(label, discovered)
+	return slices.Contains(byHand, withoutValue(label)) || !matchesAny(label, discoveredLabels)
 }
 
 // TaintReturns reports whether a new Node gets a taint of the old one.
-func TaintReturns(taint string) bool { return !StartupTaint(taint) && !matchesAny(taint, aboutFailure) }
+func TaintReturns(taint string) bool {
+	return !IsStartupTaint(taint) && !matchesAny(taint, failureTaints)
+}
 
 // returningAnnotations returns the annotations that a new Node gets from the old one. Most annotations are a program's state,
 // such as the MAC of flannel's tunnel, and an old value would do harm. Longhorn reads its own when it first sees a Node.
@@ -96,7 +98,7 @@ func Except(all, others []string) []string {
 	})
 }
 
-// OthersCordonScript cordons a Node as a person would, so that homelab does not lift that cordon.
-func OthersCordonScript(node string) string {
+// ManualCordonScript cordons a Node as a person would, so that homelab does not lift that cordon.
+func ManualCordonScript(node string) string {
 	return scriptEnv + "timeout -k 1 10 k3s kubectl cordon " + quote(node) + "\n"
 }

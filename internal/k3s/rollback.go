@@ -25,7 +25,7 @@ const (
 	// HasRollbackScript succeeds if rollback copies exist, which means that an update was interrupted.
 	HasRollbackScript = "test -d " + savedDir
 	// SavedVersionScript prints the version of the saved binary; see ParseVersionOutput.
-	KeptVersionScript = scriptEnv + "timeout -k 1 10 " + savedDir + "/k3s --version\n"
+	SavedVersionScript = scriptEnv + "timeout -k 1 10 " + savedDir + "/k3s --version\n"
 	// DropRollbackScript removes the rollback copies. It renames the folder first, so that a half-removed
 	// set is never used.
 	DropRollbackScript = "[ ! -d " + savedDir + " ] || mv -T " + savedDir + " " + savedDir + ".new || exit 1\nrm -rf " + savedDir + ".new " + savedImages + " " + releasedSavedImages + "\n"
@@ -63,9 +63,9 @@ func SaveRollbackScript(r Role) string {
 //go:embed scripts/keep.sh
 var keepSh string
 
-// RevertScript restores the files that SaveRollbackScript copied, removes the copies, and restarts k3s. It
+// RollBackScript restores the files that SaveRollbackScript copied, removes the copies, and restarts k3s. It
 // restores the binary and the images only if release is true.
-func RevertScript(r Role, release bool) string {
+func RollBackScript(r Role, release bool) string {
 	files := savedSettingsFiles(r)
 	if release {
 		files = append(files, savedBinary)

@@ -12,13 +12,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// folder stands for a guest's root. Scripts run in it with this machine's shell, and without systemd.
-type folder struct {
+// guestRoot stands for a guest's root. Scripts run in it with this machine's shell, and without systemd.
+type guestRoot struct {
 	*testing.T
 	root string
 }
 
-func (f folder) run(script string) {
+func (f guestRoot) run(script string) {
 	f.Helper()
 	script = strings.NewReplacer("/etc/", f.root+"/etc/", "/var/", f.root+"/var/", "/usr/local/", f.root+"/usr/local/", "systemctl", "true").Replace(script)
 	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
@@ -26,8 +26,8 @@ func (f folder) run(script string) {
 	}
 }
 
-// put replaces files, as WriteFileScript does. An empty text removes one.
-func (f folder) put(files map[string]string) {
+// writeFiles replaces files, as WriteFileScript does. An empty text removes one.
+func (f guestRoot) writeFiles(files map[string]string) {
 	f.Helper()
 	for path, text := range files {
 		err := os.RemoveAll(f.root + path)
@@ -41,7 +41,7 @@ func (f folder) put(files map[string]string) {
 	}
 }
 
-func (f folder) wantFiles(want map[string]string) {
+func (f guestRoot) wantFiles(want map[string]string) {
 	f.Helper()
 	got := map[string]string{}
 	_ = fs.WalkDir(os.DirFS(f.root), ".", func(path string, _ fs.DirEntry, _ error) error {
@@ -66,11 +66,11 @@ func TestRollbackRestoresEveryFile(t *testing.T) {
 	}
 
 	for _, release := range []bool{true, false} {
-		f := folder{t, t.TempDir()}
-		f.put(before)
+		f := guestRoot{t, t.TempDir()}
+		f.writeFiles(before)
 		f.run(SaveRollbackScript(Server))
-		f.put(update)
-		f.run(RevertScript(Server, release))
+		f.writeFiles(update)
+		f.run(RollBackScript(Server, release))
 
 		want := maps.Clone(before)
 		if !release {
@@ -85,10 +85,10 @@ func TestRollbackRestoresEveryFile(t *testing.T) {
 
 // An earlier release saved fewer files. A file that it did not check must not count as absent.
 func TestRollbackRestoresFilesSavedByAnEarlierRelease(t *testing.T) {
-	f := folder{t, t.TempDir()}
-	f.put(map[string]string{
+	f := guestRoot{t, t.TempDir()}
+	f.writeFiles(map[string]string{
 		savedDir + "/config.yaml": "old", savedDir + "/k3s": "old", ConfigPath: "new", BinaryPath: "new", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same",
 	})
-	f.run(RevertScript(Server, true))
+	f.run(RollBackScript(Server, true))
 	f.wantFiles(map[string]string{ConfigPath: "old", BinaryPath: "old", "/etc/default/k3s": "same", ImagesDir + "/a.tar": "same"})
 }

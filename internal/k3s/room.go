@@ -23,9 +23,9 @@ func DiskSpaceScript(url string) string {
 
 // DiskSpace is the output of DiskSpaceScript.
 type DiskSpace struct {
-	Free    int64  // free bytes on the file system with the least space
-	At      string // that file system's mount point
-	Missing bool   // the version cannot be downloaded
+	Free       int64  // free bytes on the file system with the least space
+	MountPoint string // that file system's mount point
+	Missing    bool   // the version cannot be downloaded
 }
 
 // ParseDiskSpace reads the output of DiskSpaceScript.
@@ -39,12 +39,12 @@ func ParseDiskSpace(out []byte) (DiskSpace, error) {
 		if len(f) < 6 {
 			continue
 		}
-		if free, err := strconv.ParseInt(f[3], 10, 64); err == nil && (r.At == "" || free<<10 < r.Free) {
+		if free, err := strconv.ParseInt(f[3], 10, 64); err == nil && (r.MountPoint == "" || free<<10 < r.Free) {
 			r.Free = free << 10
-			r.At = f[5]
+			r.MountPoint = f[5]
 		}
 	}
-	if r.At == "" {
+	if r.MountPoint == "" {
 		return r, errors.New("unexpected output of df: " + reason + lastLine(text))
 	}
 

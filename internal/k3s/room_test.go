@@ -12,7 +12,7 @@ func TestLeastFreeSpaceCounts(t *testing.T) {
 		if err != nil {
 			t.Fatalf("exit %s: ParseDiskSpace: %v", exit, err)
 		}
-		if want := (DiskSpace{Free: 1000000 << 10, At: "/var/lib/rancher", Missing: missing}); r != want {
+		if want := (DiskSpace{Free: 1000000 << 10, MountPoint: "/var/lib/rancher", Missing: missing}); r != want {
 			t.Errorf("exit %s: space = %+v, want %+v", exit, r, want)
 		}
 	}

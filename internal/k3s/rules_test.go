@@ -286,7 +286,7 @@ func TestFailuresAreNamed(t *testing.T) {
 		{"quiet", FailureOther, "hlctl k3s logs k3s-2"},
 		{"", FailureOther, "hlctl k3s logs k3s-2"},
 	} {
-		f := Classify(c.text, w)
+		f := ClassifyFailure(c.text, w)
 		if f.Kind != c.kind {
 			t.Errorf("%q: kind = %v, want %v", c.text, f.Kind, c.kind)
 		}
@@ -304,10 +304,10 @@ func TestFailuresAreNamed(t *testing.T) {
 		}
 	}
 
-	if f := Classify("all well\nlevel=error msg=new\nwell again", w); f.Line != "level=error msg=new" {
+	if f := ClassifyFailure("all well\nlevel=error msg=new\nwell again", w); f.Line != "level=error msg=new" {
 		t.Errorf("line = %q, want the one with the error", f.Line)
 	}
-	f := Classify("node password rejected", FailureContext{})
+	f := ClassifyFailure("node password rejected", FailureContext{})
 	if got, want := f.Next.Line(), "SERVER"; !strings.Contains(got, want) {
 		t.Errorf("next step without a context = %q, want %q in it", got, want)
 	}
@@ -317,12 +317,12 @@ func TestFailuresAreNamed(t *testing.T) {
 }
 
 func TestEveryRuleIsReached(t *testing.T) {
-	for i, r := range rules {
+	for i, r := range failureRules {
 		for _, text := range r.texts {
 			if text != strings.ToLower(text) {
 				t.Errorf("%q is never found: texts are lower case", text)
 			}
-			if f := Classify(text, FailureContext{}); f.Kind != r.kind {
+			if f := ClassifyFailure(text, FailureContext{}); f.Kind != r.kind {
 				t.Errorf("rule %d, %q: %s, want %s", i, text, f.Kind, r.kind)
 			}
 		}
@@ -333,16 +333,16 @@ func TestFailureLineContainsNoToken(t *testing.T) {
 	for _, line := range []string{
 		"error: token 'K10aa::server:hunter2' K10 refused", "error K10aa::hunter2", "K10 K10aa::server:hunter2, error",
 	} {
-		if f := Classify(line, FailureContext{}); strings.Contains(f.Line, "hunter2") || !strings.Contains(f.Line, "***") {
+		if f := ClassifyFailure(line, FailureContext{}); strings.Contains(f.Line, "hunter2") || !strings.Contains(f.Line, "***") {
 			t.Errorf("line = %q, want *** in place of the token", f.Line)
 		}
 	}
-	if f := Classify("error "+strings.Repeat("ä", 500), FailureContext{}); len([]rune(f.Line)) != 301 {
+	if f := ClassifyFailure("error "+strings.Repeat("ä", 500), FailureContext{}); len([]rune(f.Line)) != 301 {
 		t.Errorf("line = %q, want it clipped to 301 characters", f.Line)
 	}
 }
 
-func TestLabelsThatAKubeletMayNotGiveItself(t *testing.T) {
+func TestKubeletRefusesLabel(t *testing.T) {
 	var refused []string
 	for _, key := range []string{"gpu", "node-role.homelab/quorum-only", "node-role.kubernetes.io/worker", "kubernetes.io/hostname", "kubernetes.io/x",
 		"node.kubernetes.io/instance-type", "foo.node.kubernetes.io/a", "k8s.io/a", "a.k8s.io/b", "topology.kubernetes.io/zone", "notkubernetes.io/a", "kubelet.kubernetes.io/x"} {

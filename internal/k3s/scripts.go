@@ -83,9 +83,9 @@ const (
 	StartNever       Start = "never"
 )
 
-// LeavesRules reports whether a change of this key of config.yaml can switch off a part of k3s that writes iptables
+// LeavesIptablesRules reports whether a change of this key of config.yaml can switch off a part of k3s that writes iptables
 // rules. k3s does not remove the rules of such a part.
-func LeavesRules(key string) bool {
+func LeavesIptablesRules(key string) bool {
 	return key == "flannel-backend" || key == "disable-network-policy" || key == "disable-kube-proxy"
 }
 
@@ -126,8 +126,8 @@ func JournalScript(r Role) string {
 	return scriptEnv + FindUnits + "timeout -k 1 10 journalctl -u " + r.unitVariable() + " -n 100 --no-pager -o cat\n"
 }
 
-// Installed is the output of InstallScript.
-type Installed struct {
+// InstallResult is the output of InstallScript.
+type InstallResult struct {
 	Exit     int    // the install script's exit code; -1 if unknown
 	TimedOut bool   // the deadline killed the install script
 	Active   bool   // the unit is active
@@ -139,9 +139,9 @@ type Installed struct {
 
 // ParseInstall reads the output of InstallScript. A truncated output is no error: the result
 // contains what is known, and why the rest is missing.
-func ParseInstall(out []byte) Installed {
+func ParseInstall(out []byte) InstallResult {
 	sections := ParseSections(out)
-	in := Installed{Exit: -1}
+	in := InstallResult{Exit: -1}
 
 	s, there := sections["install"]
 	in.Output = strings.TrimSpace(s.Text)
@@ -183,7 +183,7 @@ var stopSh string
 // The pods' volumes, the container images, their archives and the Node password stay where they are. Nothing is removed while
 // something is mounted below a folder that goes. Pods that still run are killed.
 func CleanScript(r Role) string {
-	return prologue + stopUnitScript(r) + killPods + sh.WithArgs(uninstallSh, r.Uninstall()) + filesSection + "exit 0\n"
+	return prologue + stopUnitScript(r) + killPods + sh.WithArgs(uninstallSh, r.UninstallPath()) + filesSection + "exit 0\n"
 }
 
 //go:embed scripts/uninstall.sh
@@ -194,8 +194,8 @@ var killPods = sh.WithArgs(killPodsSh, RuntimeUnit)
 //go:embed scripts/kill-pods.sh
 var killPodsSh string
 
-// Stopped is the output of StopScript and CleanScript.
-type Stopped struct {
+// StopResult is the output of StopScript and CleanScript.
+type StopResult struct {
 	Stopped bool   // the unit is confirmed not to run
 	Unit    string // state from systemctl; "" if unknown
 	Cleaned bool   // CleanScript only: k3s is uninstalled, and its data is confirmed gone
@@ -204,10 +204,10 @@ type Stopped struct {
 	Mounted []string
 }
 
-// ParseStopped reads the output of StopScript or, with clean, of CleanScript.
-func ParseStopped(out []byte, clean bool) Stopped {
+// ParseStopResult reads the output of StopScript or, with clean, of CleanScript.
+func ParseStopResult(out []byte, clean bool) StopResult {
 	sections := ParseSections(out)
-	var s Stopped
+	var s StopResult
 	s.Unit, s.Reason = readSection(sections, "unit")
 	switch s.Unit {
 	case "inactive", "failed", "unknown": // unknown: there is no such unit

@@ -24,12 +24,12 @@ func Settings(text string) map[string]string {
 	return Comparable(raw)
 }
 
-// KnownSettings caches the results of Settings, because most nodes differ only in name and
+// SettingsCache caches the results of Settings, because most nodes differ only in name and
 // address.
-type KnownSettings map[string]map[string]string
+type SettingsCache map[string]map[string]string
 
 // Of is like Settings, but cached. The result is shared, and must not be modified.
-func (k KnownSettings) Of(text string) map[string]string {
+func (k SettingsCache) Of(text string) map[string]string {
 	shared := make([]byte, 0, 1024)
 	for line := range strings.Lines(text) {
 		if key, _, _ := strings.Cut(line, ":"); perNodeKeys[key] {
@@ -54,8 +54,8 @@ func Comparable(values map[string]any) map[string]string {
 	return all
 }
 
-// Setting is one changed setting. From is empty for an added setting, and To for a removed setting.
-type Setting struct{ Key, From, To string }
+// SettingChange is one changed setting. From is empty for an added setting, and To for a removed setting.
+type SettingChange struct{ Key, From, To string }
 
 // SameValue reports whether two values from Comparable mean the same. A list can be written in several ways.
 func SameValue(key, a, b string) bool {
@@ -74,25 +74,25 @@ func ListItems(key, value string) []string {
 	return items
 }
 
-// Differ lists the changes that turn a node's settings from have into want. It removes a setting
+// DiffSettings lists the changes that turn a node's settings from have into want. It removes a setting
 // only if it is in written, the settings that we wrote earlier. Settings that a user added by hand
 // stay.
-func Differ(have, want, written map[string]string) []Setting {
+func DiffSettings(have, want, written map[string]string) []SettingChange {
 	if maps.Equal(have, want) {
 		return nil
 	}
 
-	var all []Setting
+	var all []SettingChange
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		if !SameValue(key, have[key], want[key]) {
-			all = append(all, Setting{key, have[key], want[key]})
+			all = append(all, SettingChange{key, have[key], want[key]})
 		}
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(have)) {
 		_, wanted := want[key]
 		if _, ours := written[key]; ours && !wanted {
-			all = append(all, Setting{key, have[key], ""})
+			all = append(all, SettingChange{key, have[key], ""})
 		}
 	}
 	return all
@@ -114,7 +114,7 @@ func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]
 			delete(all, key)
 		}
 	}
-	for key, value := range OfRole(r, user) {
+	for key, value := range SettingsForRole(r, user) {
 		if reason, owned := OwnedKey(key); owned {
 			return nil, fmt.Errorf("k3s.config.%s %s", key, reason)
 		}
@@ -132,17 +132,17 @@ func AmendConfig(present []byte, r Role, user map[string]any, drop []string) ([]
 	return append([]byte(header), text...), nil
 }
 
-// DifferLists lists the changes to a Node's labels (key=value) or taints (key=value:effect). It
+// DiffLists lists the changes to a Node's labels (key=value) or taints (key=value:effect). It
 // removes an entry only if it is in had, the entries that we set earlier. Entries that others set
 // stay.
-func DifferLists(have, want, had []string) []Setting {
-	var all []Setting
+func DiffLists(have, want, had []string) []SettingChange {
+	var all []SettingChange
 	key := withoutValue
 	for _, w := range want {
 		if slices.Contains(have, w) {
 			continue
 		}
-		s := Setting{Key: key(w), To: w}
+		s := SettingChange{Key: key(w), To: w}
 		for _, h := range have {
 			if key(h) == s.Key {
 				s.From = h
@@ -154,14 +154,14 @@ func DifferLists(have, want, had []string) []Setting {
 	for _, h := range have {
 		wanted := slices.ContainsFunc(want, func(w string) bool { return key(w) == key(h) })
 		if slices.Contains(had, h) && !wanted {
-			all = append(all, Setting{Key: key(h), From: h})
+			all = append(all, SettingChange{Key: key(h), From: h})
 		}
 	}
 	return all
 }
 
 // LabelScript sets and removes labels or taints of a Node through its server. verb is label or taint.
-func LabelScript(verb, node string, changes []Setting) string {
+func LabelScript(verb, node string, changes []SettingChange) string {
 	var b strings.Builder
 	b.WriteString(scriptEnv + "timeout -k 1 20 k3s kubectl " + verb + " node " + quote(node) + " --overwrite")
 	for _, c := range changes {

@@ -25,7 +25,7 @@ const (
 )
 
 // MaxGracePeriod limits the grace period of a pod that a host agent stops without a drain.
-const LongestGrace = 5 * time.Minute
+const MaxGracePeriod = 5 * time.Minute
 
 // RuntimeUnit runs containerd while a host agent stops pods without k3s.
 const RuntimeUnit = "hl-containerd"
@@ -34,7 +34,7 @@ const RuntimeUnit = "hl-containerd"
 // leaves the units enabled.
 //
 // It leaves k3s running if the kubelet waits for the shutdown, because other Nodes then take its pods at once; see
-// KubeletEndsPods. systemd then stops k3s after the pods and before the network, so etcd leaves just as cleanly.
+// KubeletStopsPods. systemd then stops k3s after the pods and before the network, so etcd leaves just as cleanly.
 var GracefulStopScript = scriptEnv + FindUnits + sh.WithArgs(gracefulStopSh, "unless-kubelet")
 
 // StopUnitsScript is GracefulStopScript without that exception.
@@ -43,7 +43,7 @@ var StopUnitsScript = scriptEnv + FindUnits + sh.WithArgs(gracefulStopSh, "alway
 //go:embed scripts/graceful-stop.sh
 var gracefulStopSh string
 
-// KubeletEndsPods reports whether the output of GracefulStopScript says that it has left k3s running.
-func KubeletEndsPods(out []byte) bool {
+// KubeletStopsPods reports whether the output of GracefulStopScript says that it has left k3s running.
+func KubeletStopsPods(out []byte) bool {
 	return strings.HasSuffix(strings.TrimSpace(string(out)), "kubelet")
 }

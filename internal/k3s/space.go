@@ -28,8 +28,8 @@ func AlarmIn(text string) string {
 	return ""
 }
 
-// MemberHealth returns whether an etcd member is healthy. A full database is a fault of the cluster, not of its members.
-func MemberHealth(e *homelabv1.EtcdMember) *homelabv1.Fact {
+// EtcdMemberHealth returns whether an etcd member is healthy. A full database is a fault of the cluster, not of its members.
+func EtcdMemberHealth(e *homelabv1.EtcdMember) *homelabv1.Fact {
 	if e.GetHealthy().GetCause() == homelabv1.Cause_CAUSE_ETCD_FULL {
 		return fact.Yes("")
 	}
@@ -68,13 +68,13 @@ func QuotaIn(config string) int64 {
 // NearQuota reports whether a database has reached four fifths of its quota.
 func NearQuota(bytes, quota int64) bool { return quota > 0 && bytes >= quota/5*4 }
 
-// Fuller reports whether database a has used more of its quota than b.
-func Fuller(a, b *homelabv1.EtcdSpace) bool {
+// IsFuller reports whether database a has used more of its quota than b.
+func IsFuller(a, b *homelabv1.EtcdSpace) bool {
 	return float64(a.GetBytes())/float64(a.GetQuotaBytes()) > float64(b.GetBytes())/float64(b.GetQuotaBytes())
 }
 
 // RaiseQuotaAdvice says how to double a quota.
-func RaiseQuotaAdvice(quota int64) remediation.Way {
+func RaiseQuotaAdvice(quota int64) remediation.Fix {
 	return remediation.Manual("to raise the quota, write " + DoubledQuota(quota) + " in the Spec").Then(remediation.Apply)
 }
 

@@ -18,11 +18,11 @@ func TestStateIsNotRemovedThroughAMount(t *testing.T) {
 		serverDir + "db/snapshots":               false,
 		"/var/lib/kubelet":                       false,
 	} {
-		g := &guest{commands: map[string]reply{
-			"systemctl": {"inactive\n", 0}, "rm": {}, "mkdir": {}, "sync": {}, "grep": {}, "ls": {gone, 2}, "findmnt": {"/\n" + mount + "\n", 0},
+		g := &fakeGuest{commands: map[string]reply{
+			"systemctl": {"inactive\n", 0}, "rm": {}, "mkdir": {}, "sync": {}, "grep": {}, "ls": {uninstalledOutput, 2}, "findmnt": {"/\n" + mount + "\n", 0},
 			"readlink": {strings.Join(stateFiles, "\n"), 0}, "readlink -m /var/lib/rancher/k3s": {"/var/lib/rancher/k3s", 0},
 		}}
-		got := ParseStopped(g.run(t, RemoveStateScript(Server)), true)
+		got := ParseStopResult(g.run(t, RemoveStateScript(Server)), true)
 
 		removed := slices.ContainsFunc(g.ran, func(line string) bool { return strings.HasPrefix(line, "rm -rf") })
 		if removed == blocks || got.Cleaned == blocks {
@@ -99,7 +99,7 @@ func TestRegistryLoginOutlivesASpecWithoutOne(t *testing.T) {
 
 func TestResetGetsTheVariablesOfTheUnit(t *testing.T) {
 	in := newInstallation(t, "server k3s", serverUnit+"server", map[string]string{"/etc/default/k3s": `K3S_NODE_NAME="it's $mine"`})
-	g := &guest{stdin: in.ExportedEnv().Reveal() + EndOfInput, commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "k3s": {}}}
+	g := &fakeGuest{stdin: in.ExportedEnv().Reveal() + EndOfInput, commands: map[string]reply{"cat": {out: "token"}, "rm": {}, "k3s": {}}}
 	g.run(t, "(\n"+RestoreScript("r1")+") || true\n")
 	if want := "K3S_NODE_NAME=it's $mine"; !slices.Contains(g.env, want) {
 		t.Errorf("environment = %q, want %q in it", g.env, want)

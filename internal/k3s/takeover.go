@@ -27,9 +27,9 @@ const (
 	unitDir        = "/etc/systemd/system/"
 )
 
-// InAdopted precedes a probe of an adopted guest. The probe then reads the installation even if an earlier release of
+// AdoptedPrologue precedes a probe of an adopted guest. The probe then reads the installation even if an earlier release of
 // homelab has made it, because nobody has confirmed its takeover.
-const InAdopted = "adopted=true\n"
+const AdoptedPrologue = "adopted=true\n"
 
 // MarkManagedScript makes a takeover needless, after a join has installed k3s in an adopted guest.
 const MarkManagedScript = "mkdir -p " + OriginalDir + " && echo k3s >" + managedPath
@@ -39,11 +39,11 @@ type TakeoverStage string
 
 // The stages. The install script runs between PlaceFiles and SwitchUnits.
 const (
-	PlaceFiles     TakeoverStage = "place"  // put the staged files in place
-	SwitchUnits    TakeoverStage = "switch" // stop and remove the old unit, and start the new one
-	RetireUnit     TakeoverStage = "retire" // the same, but leave the new unit stopped and disabled
-	FinishTakeover TakeoverStage = "finish"
-	UndoTakeover   TakeoverStage = "revert" // put the old files back, and start the old unit
+	PlaceFiles       TakeoverStage = "place"  // put the staged files in place
+	SwitchUnits      TakeoverStage = "switch" // stop and remove the old unit, and start the new one
+	RetireUnit       TakeoverStage = "retire" // the same, but leave the new unit stopped and disabled
+	FinishTakeover   TakeoverStage = "finish"
+	RollBackTakeover TakeoverStage = "revert" // put the old files back, and start the old unit
 )
 
 //go:embed scripts/takeover.sh
@@ -62,7 +62,7 @@ func (in *Installation) SaveScript() string {
 	retired := slices.Concat(in.unit.paths, []string{unitDir + in.Unit + ".service.env", "/usr/local/bin/" + in.Unit + "-uninstall.sh", "/etc/sysconfig/" + unit})
 	written := []string{
 		ConfigPath, ConfigPath + ".d", TokenPath, "/etc/default/" + unit, carriedEnvPath, carriedUnitPath(in.Role), ScriptPath, filesList,
-		unitDir + unit + ".service", unitDir + unit + ".service.env", in.Role.Uninstall(), "/usr/local/bin/k3s-killall.sh",
+		unitDir + unit + ".service", unitDir + unit + ".service.env", in.Role.UninstallPath(), "/usr/local/bin/k3s-killall.sh",
 	}
 	retired = slices.DeleteFunc(retired, func(file string) bool { return slices.Contains(written, file) })
 	return scriptEnv + sh.WithArgs(takeoverSh, "save", unit, in.Unit, tokenFile, strings.Join(written, " "), strings.Join(retired, " "))

@@ -99,8 +99,8 @@ func tokenIDOfSum(sum string) string {
 
 // TokenOutdated reports whether a node's token id differs from the cluster's. It returns false if
 // either id is unknown.
-func TokenOutdated(member, cluster string) bool {
-	return member != "" && cluster != "" && member != cluster
+func TokenOutdated(node, cluster string) bool {
+	return node != "" && cluster != "" && node != cluster
 }
 
 // tokenSection prints the SHA-256 of the password in the node's token file. It skips an agent token, which

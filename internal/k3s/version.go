@@ -71,9 +71,11 @@ func (v Version) Compare(o Version) int {
 // SameMinor reports whether v and o have the same major and minor version.
 func (v Version) SameMinor(o Version) bool { return v.Major == o.Major && v.Minor == o.Minor }
 
-// SameData reports whether both releases use the same data format, so that k3s can be rolled back
+// SameDataFormat reports whether both releases use the same data format, so that k3s can be rolled back
 // from one to the other.
-func (v Version) SameData(o Version) bool { return v.SameMinor(o) && v.HasEtcd36() == o.HasEtcd36() }
+func (v Version) SameDataFormat(o Version) bool {
+	return v.SameMinor(o) && v.HasEtcd36() == o.HasEtcd36()
+}
 
 // EtcdBridge is the first v1.33 release with etcd 3.5.26, and LastEtcd35 is the last. Only that
 // etcd version repairs the member list that etcd 3.6 reads. After an upgrade from an older etcd,

@@ -77,8 +77,8 @@ var handOverVIPSh string
 // HandOverVIPScript lets another server take the virtual IP over, while this server still answers there.
 func HandOverVIPScript(vip string) string { return scriptEnv + sh.WithArgs(handOverVIPSh, vip) }
 
-// EndVIPScript kills kube-vip on a server whose k3s is stopped.
-const EndVIPScript = scriptEnv + "pkill -x kube-vip || :\n"
+// KillKubeVIPScript kills kube-vip on a server whose k3s is stopped.
+const KillKubeVIPScript = scriptEnv + "pkill -x kube-vip || :\n"
 
 // DropAddressScript removes an address from its interface. It succeeds if the address is already
 // gone.

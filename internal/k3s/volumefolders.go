@@ -68,12 +68,12 @@ func InStorageDir(folder string) bool {
 	return path.Dir(folder) == StorageDir && !strings.HasPrefix(path.Base(folder), ".")
 }
 
-// longestPath is Linux's PATH_MAX.
-const longestPath = 4096
+// maxPathLength is Linux's PATH_MAX.
+const maxPathLength = 4096
 
 // CanCheckFolder reports whether VolumeFolders would have the folder under that same name.
 func CanCheckFolder(folder string) bool {
-	return path.IsAbs(folder) && len(folder) < longestPath && strings.TrimSpace(strings.Map(printableOrMark, folder)) == folder
+	return path.IsAbs(folder) && len(folder) < maxPathLength && strings.TrimSpace(strings.Map(printableOrMark, folder)) == folder
 }
 
 var provisionedFolder = regexp.MustCompile(`^(pvc-[a-z0-9-]+)_([a-z0-9-]+)_([a-z0-9.-]+)$`)

@@ -22,11 +22,11 @@ type WebhookConfiguration struct {
 	Webhooks []struct{ Name string }
 }
 
-var unreachableWebhook = regexp.MustCompile(`failed calling webhook "?([a-z0-9.-]+)`)
+var webhookErrorPattern = regexp.MustCompile(`failed calling webhook "?([a-z0-9.-]+)`)
 
-// SilentWebhook returns the webhook that kubectl's error names as unreachable, or "".
-func SilentWebhook(message string) string {
-	if match := unreachableWebhook.FindStringSubmatch(message); match != nil {
+// UnreachableWebhook returns the webhook that kubectl's error names as unreachable, or "".
+func UnreachableWebhook(message string) string {
+	if match := webhookErrorPattern.FindStringSubmatch(message); match != nil {
 		return match[1]
 	}
 	return ""

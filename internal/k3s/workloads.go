@@ -72,8 +72,8 @@ func OwnerScript(group, kind, namespace, name string) string {
 	return scriptEnv + "timeout -k 1 15 k3s kubectl get " + quote(resource) + " " + quote(name) + " -n " + quote(namespace) + " -o json --ignore-not-found\n"
 }
 
-// UnknownKind reports whether kubectl has failed because the cluster has no such kind, as after the removal of an operator.
-func UnknownKind(stderr []byte) bool {
+// IsUnknownKind reports whether kubectl has failed because the cluster has no such kind, as after the removal of an operator.
+func IsUnknownKind(stderr []byte) bool {
 	return strings.Contains(string(stderr), "the server doesn't have a resource type")
 }
 

@@ -10,31 +10,31 @@ type Command string
 
 // The commands that run a plan. Only the planner advises them, because only it knows whether it would refuse.
 const (
-	Apply        Command = "apply"
-	Destroy      Command = "destroy"
-	Start        Command = "guests start"
-	Stop         Command = "guests stop"
-	Restart      Command = "guests restart"
-	Recreate     Command = "guests recreate"
-	Delete       Command = "guests delete"
-	Undo         Command = "guests undo"
-	Adopt        Command = "guests adopt"
-	Join         Command = "k3s join"
-	Remove       Command = "k3s remove"
-	Rejoin       Command = "k3s rejoin"
-	Upgrade      Command = "k3s upgrade"
-	Snapshot     Command = "k3s snapshot"
-	Restore      Command = "k3s restore"
-	Defrag       Command = "k3s defrag"
-	Drain        Command = "hosts drain"
-	Undrain      Command = "hosts undrain"
-	Update       Command = "update"
-	RebootHost   Command = "hosts reboot"
-	FetchImages  Command = "images fetch"
-	PruneImages  Command = "images prune"
-	NewCluster   Command = "apply --new-cluster"
-	Renew        Command = "guests recreate --outdated"
-	ClearOrphans Command = "orphans --delete"
+	Apply            Command = "apply"
+	Destroy          Command = "destroy"
+	Start            Command = "guests start"
+	Stop             Command = "guests stop"
+	Restart          Command = "guests restart"
+	Recreate         Command = "guests recreate"
+	Delete           Command = "guests delete"
+	Undo             Command = "guests undo"
+	Adopt            Command = "guests adopt"
+	Join             Command = "k3s join"
+	Remove           Command = "k3s remove"
+	Rejoin           Command = "k3s rejoin"
+	Upgrade          Command = "k3s upgrade"
+	Snapshot         Command = "k3s snapshot"
+	Restore          Command = "k3s restore"
+	Defrag           Command = "k3s defrag"
+	Drain            Command = "hosts drain"
+	Undrain          Command = "hosts undrain"
+	Update           Command = "update"
+	RebootHost       Command = "hosts reboot"
+	FetchImages      Command = "images fetch"
+	PruneImages      Command = "images prune"
+	NewCluster       Command = "apply --new-cluster"
+	RecreateOutdated Command = "guests recreate --outdated"
+	ClearOrphans     Command = "orphans --delete"
 )
 
 // The read-only commands.
@@ -76,34 +76,34 @@ const (
 	Dashboard    Command = "dashboard"
 	NotifyTest   Command = "notify test"
 	CreateToken  Command = "token create"
-	AddPerson    Command = "trust add"
+	AddUser      Command = "trust add"
 	RenewTrust   Command = "trust renew"
 	Revoke       Command = "trust revoke"
 	RotateCA     Command = "trust rotate-ca"
 )
 
-// OnlyShows reports whether the command changes nothing.
-func (c Command) OnlyShows() bool {
+// IsReadOnly reports whether the command changes nothing.
+func (c Command) IsReadOnly() bool {
 	return slices.Contains([]Command{
 		Plan, Status, Why, Guests, GuestLogs, Hosts, Orphans, K3sStatus, K3sMembers, K3sLogs, Snapshots, Kubeconfig, FollowRun,
 		Runs, ShowRun, ShowSpec, Validate, Version, Backups, Trust, Tokens, Sessions,
 	}, c)
 }
 
-// ofOneSpec are the commands that mean the default Spec unless they are told another. All others name a guest, or are about
+// perSpecCommands are the commands that mean the default Spec unless they are told another. All others name a guest, or are about
 // the whole fleet.
-var ofOneSpec = []Command{
-	Apply, Plan, Destroy, Update, FetchImages, PruneImages, Renew, ClearOrphans, K3sStatus, K3sMembers, Upgrade, Snapshot, Restore, Kubeconfig, Defrag, K3sLogs,
+var perSpecCommands = []Command{
+	Apply, Plan, Destroy, Update, FetchImages, PruneImages, RecreateOutdated, ClearOrphans, K3sStatus, K3sMembers, Upgrade, Snapshot, Restore, Kubeconfig, Defrag, K3sLogs,
 	ShowSpec, "kubeconfig", Import,
 }
 
 // isAboutOneSpec reports whether the command is one of perSpecCommands, a subcommand or variant of one, or is for all guests.
-func (w Way) isAboutOneSpec() bool {
-	return slices.Contains(w.Args, "--all") || slices.ContainsFunc(ofOneSpec, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
+func (w Fix) isAboutOneSpec() bool {
+	return slices.Contains(w.Args, "--all") || slices.ContainsFunc(perSpecCommands, func(c Command) bool { return strings.HasPrefix(string(w.Command)+" ", string(c)+" ") })
 }
 
 // Names returns the arguments before the first flag: the guests, the host or the snapshot that a command is about.
-func (w Way) Names() []string {
+func (w Fix) Names() []string {
 	if i := slices.IndexFunc(w.Args, func(arg string) bool { return strings.HasPrefix(arg, "-") }); i >= 0 {
 		return w.Args[:i]
 	}
@@ -111,10 +111,10 @@ func (w Way) Names() []string {
 }
 
 // IsPlain reports whether the first step is that command, without a flag.
-func (w Way) IsPlain(c Command) bool { return w.Command == c && len(w.Names()) == len(w.Args) }
+func (w Fix) IsPlain(c Command) bool { return w.Command == c && len(w.Names()) == len(w.Args) }
 
 // Flag returns the arguments that follow each use of a flag.
-func (w Way) Flag(name string) (values []string) {
+func (w Fix) Flag(name string) (values []string) {
 	for i, arg := range w.Args {
 		if arg == name && i+1 < len(w.Args) {
 			values = append(values, w.Args[i+1])

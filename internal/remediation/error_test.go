@@ -21,7 +21,7 @@ func TestSpecIsAddedOnlyToFixesOfError(t *testing.T) {
 	if !errors.Is(err, io.EOF) {
 		t.Errorf("%v no longer wraps EOF", err)
 	}
-	if got, want := remediation.TextOf(err).Fact(), "join: EOF\nlog: hlctl apply\ntwice: no"; got != want {
+	if got, want := remediation.TextOf(err).WithoutFixes(), "join: EOF\nlog: hlctl apply\ntwice: no"; got != want {
 		t.Errorf("Fact = %q, want %q", got, want)
 	}
 }

@@ -9,10 +9,12 @@ var (
 	InstallAgent = AddHost.To("to install one", "root@ADDRESS")
 )
 
-// ForParked returns the fixes for a guest whose repair is suspended.
-func ForParked(guest string) []Way {
-	return []Way{Why.To("to see why", guest), Resume.To("to allow another attempt", guest), Recreate.To("to recreate it", guest)}
+// ForRepairSuspended returns the fixes for a guest whose repair is suspended.
+func ForRepairSuspended(guest string) []Fix {
+	return []Fix{Why.To("to see why", guest), Resume.To("to allow another attempt", guest), Recreate.To("to recreate it", guest)}
 }
 
 // Without returns a text without those of the given fixes that it contains.
-func Without(words string, ways ...Way) string { return Text{Words: words, Ways: ways}.Fact() }
+func Without(words string, fixes ...Fix) string {
+	return Text{Words: words, Fixes: fixes}.WithoutFixes()
+}

@@ -26,7 +26,7 @@ const (
 )
 
 // Fix is one fix or next step. The protocol's message WayOut explains its fields. The zero value means that there is no fix.
-type Way struct {
+type Fix struct {
 	Kind             homelabv1.WayKind
 	Purpose, Because string
 	Command          Command
@@ -35,54 +35,54 @@ type Way struct {
 	Host, Shell      string
 	Key, Value       string
 	Until            time.Time
-	Next             *Way
+	Next             *Fix
 }
 
 // To returns a fix that runs a command of hlctl. purpose introduces it: "to start it".
-func (c Command) To(purpose string, args ...string) Way {
-	return Way{Kind: KindCommand, Purpose: purpose, Command: c, Args: args}
+func (c Command) To(purpose string, args ...string) Fix {
+	return Fix{Kind: KindCommand, Purpose: purpose, Command: c, Args: args}
 }
 
 // See returns a next step that runs a command that shows more.
-func (c Command) See(args ...string) Way { return c.To("see", args...) }
+func (c Command) See(args ...string) Fix { return c.To("see", args...) }
 
 // OnHost returns a fix that runs a line in a host's root shell. An empty host is the person's own machine.
-func OnHost(host, purpose, format string, args ...any) Way {
-	return Way{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
+func OnHost(host, purpose, format string, args ...any) Fix {
+	return Fix{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
 }
 
 // InGuest returns a fix that runs a command in a guest. Its words have no quotes.
-func InGuest(guest, purpose, command string) Way {
+func InGuest(guest, purpose, command string) Fix {
 	return Exec.To(purpose, append([]string{guest, "--"}, strings.Fields(command)...)...)
 }
 
-// RestoreSome returns a fix that restores a snapshot that the person chooses.
-func RestoreSome(purpose string) Way {
+// RestoreSnapshot returns a fix that restores a snapshot that the person chooses.
+func RestoreSnapshot(purpose string) Fix {
 	return Snapshots.To(purpose+", choose a snapshot").Then(Restore, "SNAPSHOT")
 }
 
 // Edit returns a fix that changes a key of the Spec. text says how. value is empty if the person chooses it.
-func Edit(key, value, text string) Way {
-	return Way{Kind: KindEdit, Purpose: text, Key: key, Value: value}
+func Edit(key, value, text string) Fix {
+	return Fix{Kind: KindEdit, Purpose: text, Key: key, Value: value}
 }
 
 // Wait returns a next step that is to wait. until is zero if the end is unknown.
-func Wait(until time.Time, text string) Way { return Way{Kind: KindWait, Purpose: text, Until: until} }
+func Wait(until time.Time, text string) Fix { return Fix{Kind: KindWait, Purpose: text, Until: until} }
 
 // WaitUntil is Wait with a text that names the time.
-func WaitUntil(until time.Time) Way { return Wait(until, "wait until "+until.Format(time.TimeOnly)) }
+func WaitUntil(until time.Time) Fix { return Wait(until, "wait until "+until.Format(time.TimeOnly)) }
 
 // Manual returns a fix that has no command.
-func Manual(text string) Way { return Way{Kind: KindManual, Purpose: text} }
+func Manual(text string) Fix { return Fix{Kind: KindManual, Purpose: text} }
 
 // Exists reports whether the fix is not the zero value.
-func (w Way) Exists() bool { return w.Kind != homelabv1.WayKind_WAY_KIND_UNSPECIFIED }
+func (w Fix) Exists() bool { return w.Kind != homelabv1.WayKind_WAY_KIND_UNSPECIFIED }
 
 // Then returns w, followed by a command of hlctl.
-func (w Way) Then(c Command, args ...string) Way { return w.FollowedBy(c.To("then", args...)) }
+func (w Fix) Then(c Command, args ...string) Fix { return w.FollowedBy(c.To("then", args...)) }
 
 // FollowedBy returns w with a further step at its end.
-func (w Way) FollowedBy(next Way) Way {
+func (w Fix) FollowedBy(next Fix) Fix {
 	if w.Next != nil {
 		next = w.Next.FollowedBy(next)
 	}
@@ -91,7 +91,7 @@ func (w Way) FollowedBy(next Way) Way {
 }
 
 // Line returns what to type for the first step, or "" if that has no command.
-func (w Way) Line() string {
+func (w Fix) Line() string {
 	if w.Kind != KindCommand {
 		return w.Shell
 	}
@@ -99,7 +99,7 @@ func (w Way) Line() string {
 }
 
 // Argv returns the arguments of hlctl for the first step.
-func (w Way) Argv() []string {
+func (w Fix) Argv() []string {
 	var argv []string
 	if w.Spec != "" && w.Spec != AllSpecs && w.isAboutOneSpec() {
 		argv = []string{"--spec", w.Spec}
@@ -108,18 +108,18 @@ func (w Way) Argv() []string {
 }
 
 // FirstCommand returns the first step that has something to type, or the zero Fix.
-func (w Way) FirstCommand() Way {
+func (w Fix) FirstCommand() Fix {
 	switch {
 	case w.Line() != "":
 		return w
 	case w.Next != nil:
 		return w.Next.FirstCommand()
 	}
-	return Way{}
+	return Fix{}
 }
 
 // String formats all steps. A command always ends its line, so that users can copy it.
-func (w Way) String() string {
+func (w Fix) String() string {
 	text := w.Purpose
 	separator := ", "
 	if w.Host != "" {
@@ -136,7 +136,7 @@ func (w Way) String() string {
 }
 
 // Explained returns the fix with its obstacle in its purpose, for a screen that does not show the obstacle itself.
-func (w Way) Explained() Way {
+func (w Fix) Explained() Fix {
 	if w.Because != "" {
 		w.Purpose = w.Because + "; " + w.Purpose
 		w.Because = ""
@@ -148,7 +148,7 @@ func (w Way) Explained() Way {
 const AllSpecs = "*"
 
 // ForSpec returns the fix with each of its steps meant for one of several Specs.
-func (w Way) ForSpec(name string) Way {
+func (w Fix) ForSpec(name string) Fix {
 	if w.Next != nil {
 		w.Next = new(w.Next.ForSpec(name))
 	}
@@ -157,14 +157,14 @@ func (w Way) ForSpec(name string) Way {
 }
 
 // ToProtos converts fixes to messages of the protocol.
-func Messages(ways []Way) (all []*homelabv1.WayOut) {
-	for _, w := range ways {
+func ToProtos(fixes []Fix) (all []*homelabv1.WayOut) {
+	for _, w := range fixes {
 		all = append(all, w.toProto())
 	}
 	return all
 }
 
-func (w Way) toProto() *homelabv1.WayOut {
+func (w Fix) toProto() *homelabv1.WayOut {
 	m := &homelabv1.WayOut{
 		Kind: w.Kind, Purpose: w.Purpose, Because: w.Because, Command: string(w.Command), Args: slices.Clone(w.Args), Spec: w.Spec,
 		Host: w.Host, Shell: w.Shell, Key: w.Key, Value: w.Value,
@@ -179,15 +179,15 @@ func (w Way) toProto() *homelabv1.WayOut {
 }
 
 // FromProtos is the inverse of ToProtos.
-func Of(messages []*homelabv1.WayOut) (all []Way) {
+func FromProtos(messages []*homelabv1.WayOut) (all []Fix) {
 	for _, m := range messages {
 		all = append(all, fromProto(m))
 	}
 	return all
 }
 
-func fromProto(m *homelabv1.WayOut) Way {
-	w := Way{
+func fromProto(m *homelabv1.WayOut) Fix {
+	w := Fix{
 		Kind: m.GetKind(), Purpose: m.GetPurpose(), Because: m.GetBecause(), Command: Command(m.GetCommand()), Args: m.GetArgs(), Spec: m.GetSpec(),
 		Host: m.GetHost(), Shell: m.GetShell(), Key: m.GetKey(), Value: m.GetValue(),
 	}

@@ -12,26 +12,26 @@ import (
 // the advice uses Fixes. A command that is only in the words, such as in a guest's log, is not advice.
 type Text struct {
 	Words string
-	Ways  []Way
+	Fixes []Fix
 }
 
 // Textf is like fmt.Sprintf, and keeps the fixes of each argument that is a Fix, a Text or an error.
 func Textf(format string, args ...any) Text {
-	return Text{Words: fmt.Sprintf(format, args...), Ways: fixesAmong(args)}
+	return Text{Words: fmt.Sprintf(format, args...), Fixes: fixesAmong(args)}
 }
 
-func fixesAmong(args []any) (ways []Way) {
+func fixesAmong(args []any) (fixes []Fix) {
 	for _, arg := range args {
 		switch arg := arg.(type) {
-		case Way:
-			ways = append(ways, arg)
+		case Fix:
+			fixes = append(fixes, arg)
 		case Text:
-			ways = append(ways, arg.Ways...)
+			fixes = append(fixes, arg.Fixes...)
 		case error:
-			ways = append(ways, In(arg)...)
+			fixes = append(fixes, FixesIn(arg)...)
 		}
 	}
-	return slices.DeleteFunc(ways, func(w Way) bool { return !w.Exists() })
+	return slices.DeleteFunc(fixes, func(w Fix) bool { return !w.Exists() })
 }
 
 // Message is a note or an event.
@@ -41,10 +41,10 @@ type Message interface {
 }
 
 // TextIn returns the text of a note or an event.
-func TextIn(m Message) Text { return Text{Words: m.GetText(), Ways: Of(m.GetWaysOut())} }
+func TextIn(m Message) Text { return Text{Words: m.GetText(), Fixes: FromProtos(m.GetWaysOut())} }
 
 // Fields returns the text as the fields text and ways_out of a note or an event.
-func (t Text) Fields() (string, []*homelabv1.WayOut) { return t.Words, Messages(t.Ways) }
+func (t Text) Fields() (string, []*homelabv1.WayOut) { return t.Words, ToProtos(t.Fixes) }
 
 // Exists reports whether the text has words.
 func (t Text) Exists() bool { return t.Words != "" }
@@ -55,8 +55,8 @@ func (t Text) String() string { return t.Words }
 // ForSpec returns the text with its fixes meant for one of several Specs. An empty name changes nothing.
 func (t Text) ForSpec(name string) Text {
 	named := Text{Words: t.Words}
-	for _, w := range t.Ways {
-		named.Ways = append(named.Ways, w.ForSpec(name))
+	for _, w := range t.Fixes {
+		named.Fixes = append(named.Fixes, w.ForSpec(name))
 		for step := &w; step != nil; step = step.Next {
 			named.Words = strings.ReplaceAll(named.Words, step.firstStep().String(), step.firstStep().ForSpec(name).String())
 		}
@@ -64,10 +64,10 @@ func (t Text) ForSpec(name string) Text {
 	return named
 }
 
-// Fact returns the words without the fixes, for a screen that gives its own advice.
-func (t Text) Fact() string {
+// WithoutFixes returns the words without the fixes, for a screen that gives its own advice.
+func (t Text) WithoutFixes() string {
 	words := t.Words
-	for _, w := range t.Ways {
+	for _, w := range t.Fixes {
 		if before, after, worded := strings.Cut(words, w.String()); worded {
 			words = strings.TrimRight(before, ";, \n") + after
 		}
@@ -76,7 +76,7 @@ func (t Text) Fact() string {
 }
 
 // firstStep returns the first step alone.
-func (w Way) firstStep() Way {
+func (w Fix) firstStep() Fix {
 	w.Next = nil
 	return w
 }

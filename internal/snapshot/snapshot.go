@@ -20,7 +20,7 @@ func ClusterID(record *homelabv1.ClusterRecord) string {
 
 // BelongsToCluster reports whether a snapshot is known to belong to the recorded cluster of a Spec. A snapshot from an older release
 // may name no cluster, or only a CA that was rotated since. Such a snapshot counts if a guest of this cluster took it.
-func IsOf(snap *homelabv1.Snapshot, sp *spec.Spec, record *homelabv1.ClusterRecord) bool {
+func BelongsToCluster(snap *homelabv1.Snapshot, sp *spec.Spec, record *homelabv1.ClusterRecord) bool {
 	id := ClusterID(record)
 	if id == "" {
 		return false

@@ -33,8 +33,8 @@ func TestSnapshotBelongsToClusterOnlyWithProof(t *testing.T) {
 		"by an older agent, at no known age": {&homelabv1.Snapshot{Guest: "server-1", At: after}, &homelabv1.ClusterRecord{CaHash: "ca"}, false},
 		"without a cluster":                  {&homelabv1.Snapshot{}, nil, false},
 	} {
-		if got := IsOf(tc.snap, sp, tc.record); got != tc.want {
-			t.Errorf("%s: IsOf = %t, want %t", name, got, tc.want)
+		if got := BelongsToCluster(tc.snap, sp, tc.record); got != tc.want {
+			t.Errorf("%s: BelongsToCluster = %t, want %t", name, got, tc.want)
 		}
 	}
 }

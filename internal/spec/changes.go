@@ -36,8 +36,8 @@ func Changes(last, next *Spec) []Change {
 	return d.changes
 }
 
-// HasChosen reports whether a complete Spec has an automatically assigned value for a key that was removed from the written one.
-func (s *Spec) HasChosen(written *Spec, c Change) bool {
+// HasAssigned reports whether a complete Spec has an automatically assigned value for a key that was removed from the written one.
+func (s *Spec) HasAssigned(written *Spec, c Change) bool {
 	if key, ok := strings.CutPrefix(c.Path, "defaults."); ok {
 		return slices.ContainsFunc(s.GuestNames(), func(name string) bool { return s.choices[name].has(key) })
 	}
@@ -129,14 +129,14 @@ func (d *differ) add(path, item string, was, is *yaml.Node) {
 
 // publicForms are the texts that the parser checks so strictly that they hold no secret.
 var publicForms = []string{
-	sizeForm("").Is, durationForm("").Is, ipAddress.Is, vmidRange.Is, GuestKey("memory").Form.Is, GuestKey("host").Form.Is,
-	byPath["k3s.version"].Form.Is, byPath["networks.*.range"].Form.Is, byPath["networks.*.subnet"].Form.Is,
+	sizeForm("").Description, durationForm("").Description, ipAddress.Description, vmidRange.Description, GuestKey("memory").Form.Description, GuestKey("host").Form.Description,
+	byPath["k3s.version"].Form.Description, byPath["networks.*.range"].Form.Description, byPath["networks.*.subnet"].Form.Description,
 }
 
 // publicValue returns a value of the form as viewers may see it, or "".
 func (f Form) publicValue(n *yaml.Node) string {
-	isNumberOrSwitch := f.Most > 0 || f.Pattern == yesNo.Pattern
-	switch public := isNumberOrSwitch || len(f.Words) > 0 || slices.Contains(publicForms, f.Is); {
+	isNumberOrSwitch := f.Max > 0 || f.Pattern == yesNo.Pattern
+	switch public := isNumberOrSwitch || len(f.Words) > 0 || slices.Contains(publicForms, f.Description); {
 	case !public:
 		return ""
 	case n == nil:

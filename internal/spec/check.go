@@ -41,7 +41,7 @@ func checkGuests(r *reader, d *draft, guests []guestEntry) {
 			unnamed++
 		}
 	}
-	c.checkFree(unnamed)
+	c.checkFreeVMIDs(unnamed)
 }
 
 func (c *guestChecker) check(e guestEntry) {
@@ -56,7 +56,7 @@ func (c *guestChecker) check(e guestEntry) {
 	for i, nic := range g.NICs {
 		c.checkNIC(e.origin("networks"), i, nic)
 	}
-	c.checkPlace(e)
+	c.checkHost(e)
 	c.checkDevices(e)
 	c.checkRoute(e)
 	c.checkBalloon(e)
@@ -69,7 +69,7 @@ func (c *guestChecker) check(e guestEntry) {
 		at := e.nodeAt("k3s.name", "k3s")
 		claimUniqueValue(c.reader, c.nodeNames, g.NodeName(), e, at, "k3s", "the node name %s is already used by %s"+LineReference+": choose another", g.NodeName())
 	}
-	if g.Standby() && g.OnBoot {
+	if g.IsStandby() && g.OnBoot {
 		c.warn(e.nodeAt("onboot", "state"), e.path, "has state: stopped, but would start with its host: set onboot: false")
 	}
 }
@@ -129,8 +129,8 @@ func (c *guestChecker) checkVMID(e guestEntry) {
 	claimUniqueValue(c.reader, c.vmids, g.VMID, e, at, "", "VMID %d is already used by %s"+LineReference+": choose another", g.VMID)
 }
 
-// checkFree checks that the vmids range has enough free VMIDs for the guests without a vmid.
-func (c *guestChecker) checkFree(unnamed int) {
+// checkFreeVMIDs checks that the vmids range has enough free VMIDs for the guests without a vmid.
+func (c *guestChecker) checkFreeVMIDs(unnamed int) {
 	if unnamed == 0 {
 		return
 	}
@@ -245,9 +245,9 @@ func (c *guestChecker) checkNIC(e guestEntry, i int, nic NIC) {
 	}
 }
 
-// checkPlace checks that the guest's host exists and provides its CPUs, bridges and storages. A
+// checkHost checks that the guest's host exists and provides its CPUs, bridges and storages. A
 // disabled host is skipped, so it needs no bridges or storages.
-func (c *guestChecker) checkPlace(e guestEntry) {
+func (c *guestChecker) checkHost(e guestEntry) {
 	g := e.guest
 	if g.Host == "" {
 		return
@@ -343,7 +343,7 @@ func (c *guestChecker) checkDevices(e guestEntry) {
 		c.addFault(e.nodeAt("pci"), joinPath(e.path, "pci"), "pcie=1 needs machine: q35")
 	}
 
-	if g.Standby() || g.Host == "" {
+	if g.IsStandby() || g.Host == "" {
 		return
 	}
 	for _, list := range []struct {

@@ -61,7 +61,7 @@ func readCloudInit(m *mapping, e *guestEntry) {
 	if c == nil {
 		return
 	}
-	merged, err := c.Over(e.cloudInit.config)
+	merged, err := c.MergeOver(e.cloudInit.config)
 	if err != nil {
 		m.r.addFault(n, at, "%s", err)
 		return
@@ -77,7 +77,7 @@ func reportCloudInit(r *reader, f cloudinit.Fault, n *yaml.Node, path, message s
 		r.addFault(n, path, "%s", message)
 	case cloudinit.Warning:
 		r.warn(n, path, "%s", message)
-	case cloudinit.NewerAgent:
+	case cloudinit.NeedsNewerAgent:
 	}
 }
 
@@ -98,12 +98,12 @@ func (r *guestReader) fitCloudInit(e guestEntry) {
 		g.Packages = first.Packages
 		g.CloudInitNeedsNewerAgent = first.CloudInitNeedsNewerAgent
 	} else {
-		c, more := data.config.For(g.User)
+		c, more := data.config.ForLoginUser(g.User)
 		if c != nil {
 			g.CloudInit = c.Text()
 			g.CloudInitDigest = c.Digest()
 			g.Packages = c.Packages()
-			g.CloudInitNeedsNewerAgent = len(more.Of(cloudinit.NewerAgent)) > 0
+			g.CloudInitNeedsNewerAgent = len(more.WithSeverity(cloudinit.NeedsNewerAgent)) > 0
 		}
 		r.fitted[data] = g
 		faults = append(faults, more...)
@@ -144,7 +144,7 @@ func (in *inliner) inlineCloudInit(n *yaml.Node, path string) {
 	}
 
 	c, faults := cloudinit.ReadText(string(data), cloudschema.Check)
-	for _, fault := range faults.Of(cloudinit.Error) {
+	for _, fault := range faults.WithSeverity(cloudinit.Error) {
 		f.Message = maskCredentials(v.Value + ": " + lineOf(fault))
 		in.faults = append(in.faults, f)
 	}

@@ -111,9 +111,9 @@ func readK3sSource(m *mapping, c *K3s) {
 	m.reportUnknownKeys()
 }
 
-// minSnapshots is the shortest interval between etcd snapshots, because each snapshot is a separate
+// minSnapshotInterval is the shortest interval between etcd snapshots, because each snapshot is a separate
 // run.
-const minSnapshots = 10 * time.Minute
+const minSnapshotInterval = 10 * time.Minute
 
 func readSnapshots(r *reader, n *yaml.Node, path string, s *Snapshots) {
 	m := r.readMapping(n, path)
@@ -123,7 +123,7 @@ func readSnapshots(r *reader, n *yaml.Node, path string, s *Snapshots) {
 			switch {
 			case err != nil:
 				r.addFault(n, m.pathOf("every"), "%s is not a duration (try 12h or 1d, or 0 for no snapshots)", showValue(text))
-			case every > 0 && every < minSnapshots:
+			case every > 0 && every < minSnapshotInterval:
 				r.addFault(n, m.pathOf("every"), "%s is too short: use at least 10m, or 0 for no snapshots", showValue(text))
 			}
 			s.Every = every
@@ -148,7 +148,7 @@ func inheritRoles(k *K3s, guests []guestEntry) {
 		}
 
 		role := k.Servers
-		if e.guest.IsAgent() {
+		if e.guest.IsWorker() {
 			role = k.Agents
 		}
 		inherited := mergeMaps(labelsOf(k.Config[k3s.NodeLabel]), role.allLabels())
@@ -260,14 +260,14 @@ func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, on
 	for _, key := range m.order {
 		value := m.by[key].value
 		at := m.pathOf(key)
-		if k3s.Redundant(key, value.Value) {
+		if k3s.IsRedundant(key, value.Value) {
 			continue
 		}
 		if reason, owned := k3s.OwnedKey(key); owned && key != k3s.NodeLabel {
 			r.addFault(m.by[key].key, at, "%s", reason)
 			continue
 		}
-		if one && k3s.Shared(key) {
+		if one && k3s.IsSharedSetting(key) {
 			r.addFault(m.by[key].key, at, "must be the same on all servers; move it to k3s.config")
 			continue
 		}

@@ -21,21 +21,21 @@ func checkCluster(r *reader, s *Spec, guests []guestEntry) {
 	c.warnOfOverlap()
 	c.warnOfSecrets()
 	c.warnOfMistakes()
-	c.checkNeighbours()
+	c.checkIntegrations()
 }
 
 func (c *clusterChecker) checkNodes() {
-	var servers, agents []guestEntry // only the first worker matters
+	var servers, workers []guestEntry // only the first worker matters
 	for _, e := range c.guests {
 		switch {
-		case e.guest.IsServer() && !e.guest.Standby() && c.isHostEnabled(e.guest.Host):
+		case e.guest.IsServer() && !e.guest.IsStandby() && c.isHostEnabled(e.guest.Host):
 			servers = append(servers, e)
-		case e.guest.IsAgent() && len(agents) == 0:
-			agents = append(agents, e)
+		case e.guest.IsWorker() && len(workers) == 0:
+			workers = append(workers, e)
 		}
 	}
 
-	if c.spec.K3s == nil || !slices.ContainsFunc(c.guests, guestEntry.isMember) {
+	if c.spec.K3s == nil || !slices.ContainsFunc(c.guests, guestEntry.isK3sNode) {
 		return
 	}
 	c.checkPerNodeSettings()
@@ -44,8 +44,8 @@ func (c *clusterChecker) checkNodes() {
 		return // an existing cluster may have servers outside the Spec
 	}
 
-	if len(servers) == 0 && len(agents) > 0 && !c.hasServer() && !c.hasInvalidRole() {
-		c.addFault(agents[0].nodeAt("k3s"), joinPath(agents[0].path, "k3s"), "no running guest has role: server, so the workers have no cluster to join")
+	if len(servers) == 0 && len(workers) > 0 && !c.hasServer() && !c.hasInvalidRole() {
+		c.addFault(workers[0].nodeAt("k3s"), joinPath(workers[0].path, "k3s"), "no running guest has role: server, so the workers have no cluster to join")
 	}
 	if n := len(servers); n > 0 && n%2 == 0 {
 		last := servers[n-1]
@@ -61,7 +61,7 @@ func (c *clusterChecker) checkPlacement(servers []guestEntry) {
 	for _, e := range servers {
 		hostOfServer[e.guest.Name] = e.guest.Host
 	}
-	host, crowd := k3s.CrowdedHost(hostOfServer)
+	host, crowd := k3s.HostWithServerMajority(hostOfServer)
 	hosts := slices.DeleteFunc(c.spec.HostNames(), func(name string) bool { return !c.isHostEnabled(name) })
 	if len(hosts) < 2 || !slices.Contains(hosts, host) {
 		return
@@ -80,7 +80,7 @@ func (c *clusterChecker) checkPlacement(servers []guestEntry) {
 // hasServer reports whether any guest that is meant to run is a server. Disabled hosts count,
 // because the cluster may have been created while they were enabled.
 func (c *clusterChecker) hasServer() bool {
-	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.Standby() })
+	return slices.ContainsFunc(c.guests, func(e guestEntry) bool { return e.guest.IsServer() && !e.guest.IsStandby() })
 }
 
 // hasInvalidRole reports whether any node has a missing or invalid role, which has been reported
@@ -115,7 +115,7 @@ func (c *clusterChecker) checkPerNodeSettings() {
 					return true
 				}
 				otherRole := section.role != "" && section.role != m.Role
-				return otherRole || k3s.OfRole(m.Role, section.config)[key] == nil
+				return otherRole || k3s.SettingsForRole(m.Role, section.config)[key] == nil
 			})
 			if n := c.nodes[joinPath(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
 				c.addFault(n, joinPath(path, key), "applies to a single node; move it to guests.NAME.k3s.config")

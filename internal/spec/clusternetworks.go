@@ -10,11 +10,11 @@ import (
 )
 
 func (s *Spec) serverSettings() map[string]string {
-	return k3s.Comparable(s.K3s.ConfigOf(&Member{NodeSettings: s.K3s.Servers}))
+	return k3s.Comparable(s.K3s.ConfigOf(&K3sNode{NodeSettings: s.K3s.Servers}))
 }
 
-// PromisedAddresses returns the addresses that the cluster's settings give to load balancers. They are not sorted.
-func (s *Spec) PromisedAddresses() (all AddressRange) {
+// LoadBalancerAddresses returns the addresses that the cluster's settings give to load balancers. They are not sorted.
+func (s *Spec) LoadBalancerAddresses() (all AddressRange) {
 	if s.K3s == nil {
 		return nil
 	}

@@ -14,11 +14,11 @@ import (
 
 // This file warns of settings that are valid, but seldom meant.
 
-// packaged are the components that k3s's setting disable takes.
-var packaged = []string{"coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes", "gateway-api-crd"}
+// packagedComponents are the components that k3s's setting disable takes.
+var packagedComponents = []string{"coredns", "servicelb", "traefik", "local-storage", "metrics-server", "runtimes", "gateway-api-crd"}
 
-// rivals has the packaged component that an object of a manifest conflicts with, by KIND/NAME or by KIND.
-var rivals = map[string]string{
+// conflictingAddons has the packaged component that an object of a manifest conflicts with, by KIND/NAME or by KIND.
+var conflictingAddons = map[string]string{
 	"IPAddressPool": "servicelb", "CiliumLoadBalancerIPPool": "servicelb", "HelmChart/metallb": "servicelb",
 	"HelmChart/traefik": "traefik", "Deployment/traefik": "traefik",
 	"HelmChart/coredns": "coredns", "Deployment/coredns": "coredns",
@@ -52,14 +52,14 @@ func (c *clusterChecker) warnOfCluster(path, format string, args ...any) {
 // warnOfDisabled warns of the names under disable that k3s does not know.
 func (c *clusterChecker) warnOfDisabled(disabled []string) {
 	for _, name := range disabled {
-		if slices.Contains(packaged, name) {
+		if slices.Contains(packagedComponents, name) {
 			continue
 		}
-		meant := nearestWord(name, packaged)
+		meant := nearestWord(name, packagedComponents)
 		if strings.HasPrefix(name, "local-path") {
 			meant = "local-storage"
 		}
-		advice := "its components are " + strings.Join(packaged, ", ")
+		advice := "its components are " + strings.Join(packagedComponents, ", ")
 		if meant != "" {
 			advice = "write disable: [" + meant + "]"
 		}
@@ -69,7 +69,7 @@ func (c *clusterChecker) warnOfDisabled(disabled []string) {
 
 // warnOfConflictingAddons warns of add-ons that conflict with a component of k3s.
 func (c *clusterChecker) warnOfConflictingAddons(disabled []string) {
-	for _, component := range sortedKeys(c.rivals) {
+	for _, component := range sortedKeys(c.conflictingAddons) {
 		if slices.Contains(disabled, component) {
 			continue
 		}
@@ -80,15 +80,15 @@ func (c *clusterChecker) warnOfConflictingAddons(disabled []string) {
 		}
 		disabled = append(disabled, component)
 		c.warnOfCluster("k3s.manifests", "%s conflicts with %s, which k3s installs; write k3s: {config: {disable: [%s]}}%s",
-			c.rivals[component], component, strings.Join(disabled, ", "), risk)
+			c.conflictingAddons[component], component, strings.Join(disabled, ", "), risk)
 	}
 }
 
 // noteConflictingAddons remembers the objects of a manifest that conflict with a component of k3s.
 func (r *reader) noteConflictingAddons(m k3s.Manifest) {
 	for _, o := range m.Objects {
-		if component := cmp.Or(rivals[o.Kind+"/"+o.Name], rivals[o.Kind]); component != "" {
-			r.rivals = mergeMaps(map[string]string{component: o.Kind + " " + o.Name}, r.rivals)
+		if component := cmp.Or(conflictingAddons[o.Kind+"/"+o.Name], conflictingAddons[o.Kind]); component != "" {
+			r.conflictingAddons = mergeMaps(map[string]string{component: o.Kind + " " + o.Name}, r.conflictingAddons)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (c *clusterChecker) warnOfTaints() {
 
 // warnOfPools warns of the address pools of load balancers that include an address which the Spec uses.
 func (c *clusterChecker) warnOfPools() {
-	pools := c.spec.PromisedAddresses()
+	pools := c.spec.LoadBalancerAddresses()
 	if addressesAreOpen := c.spec.Open != nil && len(c.spec.Open.Ranges) > 0; len(pools) == 0 || addressesAreOpen { // the complete Spec is checked then
 		return
 	}

@@ -150,15 +150,15 @@ func completeSection[C any](root *yaml.Node, key string, choices map[string]C, c
 	}
 
 	section := ensureOwnMapping(root, key)
-	stated := map[string]bool{}
+	explicit := map[string]bool{}
 	for i := 0; i < len(section.Content); i += 2 {
 		name := section.Content[i].Value
-		stated[name] = true
+		explicit[name] = true
 		section.Content[i+1] = complete(section.Content[i+1], choices[name])
 	}
 
 	for _, name := range sortedKeys(choices) {
-		if !stated[name] {
+		if !explicit[name] {
 			section.Content = append(section.Content, scalarAt(section, name), complete(mappingAt(section), choices[name]))
 		}
 	}

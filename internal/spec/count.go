@@ -13,9 +13,9 @@ import (
 // maxCount is the highest count of one entry.
 const maxCount = 10000
 
-// Numbered splits a name such as worker-3 into the name of its entry and its number. ok is false for a name that no
+// SplitNumberedName splits a name such as worker-3 into the name of its entry and its number. ok is false for a name that no
 // count gives.
-func Numbered(name string) (entry string, number int, ok bool) {
+func SplitNumberedName(name string) (entry string, number int, ok bool) {
 	i := strings.LastIndexByte(name, '-')
 	if i < 1 || i == len(name)-1 || name[i+1] < '1' || name[i+1] > '9' {
 		return name, 0, false
@@ -39,7 +39,7 @@ func (s *Spec) Pool(name string) (guests []string) {
 
 // PoolOf returns the name of the pool that a guest belongs to, or "".
 func (s *Spec) PoolOf(guest string) string {
-	if pool, number, ok := Numbered(guest); ok && number <= s.counts()[pool] {
+	if pool, number, ok := SplitNumberedName(guest); ok && number <= s.counts()[pool] {
 		return pool
 	}
 	return ""
@@ -55,7 +55,7 @@ func (s *Spec) EntriesWithout(guest string) ([]byte, error) {
 
 	guests := mappingAt(s.root)
 	for _, name := range slices.DeleteFunc(pool, func(name string) bool { return name == guest }) {
-		entry := s.Written("guests", name)
+		entry := s.WrittenValue("guests", name)
 		if valueAtPath(entry, "cloudInit") != nil {
 			putText(entry, "cloudInit", "COPY IT FROM THE POOL")
 		}
@@ -99,7 +99,7 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	out := mappingAt(guests)
 	for _, e := range all {
 		if _, counted := x.counts[e.key.Value]; counted {
-			x.addMembers(out, e, overrides)
+			x.addGuests(out, e, overrides)
 		} else if _, is := overrides[e.key.Value]; !is {
 			out.Content = append(out.Content, e.key, e.value)
 		}
@@ -112,7 +112,7 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 	found := map[string]entry{}
 	for _, e := range all {
 		name := e.key.Value
-		of, number, ok := Numbered(name)
+		of, number, ok := SplitNumberedName(name)
 		count, counted := x.counts[of]
 		if !ok || !counted {
 			continue
@@ -128,8 +128,8 @@ func (x countExpander) overrides(all []entry) map[string]entry {
 	return found
 }
 
-// addMembers appends the guests of a count to a guests section.
-func (x countExpander) addMembers(guests *yaml.Node, e entry, overrides map[string]entry) {
+// addGuests appends the guests of a count to a guests section.
+func (x countExpander) addGuests(guests *yaml.Node, e entry, overrides map[string]entry) {
 	name := e.key.Value
 	path := joinPath("guests", e.key.Value)
 	count := x.counts[name]
@@ -216,7 +216,7 @@ func onceForEachCount(faults Faults, counts map[string]int) Faults {
 	for _, f := range faults {
 		rest, ofGuest := strings.CutPrefix(f.Path, "guests.")
 		name, key, _ := strings.Cut(rest, ".")
-		of, _, ok := Numbered(name)
+		of, _, ok := SplitNumberedName(name)
 		if _, counted := counts[of]; !ofGuest || !ok || !counted {
 			out = append(out, f)
 			continue

@@ -58,7 +58,7 @@ func TestCountEqualsGuestsWrittenOut(t *testing.T) {
 	expect.DeepEqual(t, "guests", counted.Guests, mustParse(t, text).Guests)
 }
 
-func TestAResolvedPoolStillPassesChangesToItsMembers(t *testing.T) {
+func TestResolvedPoolStillPassesChangesToItsGuests(t *testing.T) {
 	counted, faults := completeCounted(t, func(map[string]GuestChoice) {})
 	if err := faults.Err(); err != nil {
 		t.Fatal(err)

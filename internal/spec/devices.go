@@ -71,22 +71,22 @@ var (
 	labelPrefix = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
 )
 
-func readMember(r *reader, n *yaml.Node, path string) *Member {
+func readK3sNode(r *reader, n *yaml.Node, path string) *K3sNode {
 	m := r.readMapping(n, path)
-	member := &Member{}
+	k3sNode := &K3sNode{}
 	if v, ok := readEnum[Role](m, "role"); ok {
-		member.Role = v
+		k3sNode.Role = v
 	} else if !m.has("role") {
 		m.reportMissing(n, "role", " (server or agent)")
 	}
 	if n := m.value("name"); n != nil {
 		if s, ok := r.readText(n, m.pathOf("name")); ok && (isNodeName(s) || checkName(r, n, m.pathOf("name"), s)) {
-			member.Name = s
+			k3sNode.Name = s
 		}
 	}
-	member.NodeSettings = readNodeSettings(m, true)
+	k3sNode.NodeSettings = readNodeSettings(m, true)
 	m.reportUnknownKeys()
-	return member
+	return k3sNode
 }
 
 // readNodeSettings reads labels, taints and config. one is true for a single Node, and false for all
@@ -155,7 +155,7 @@ func whyBadLabelKey(key string) string {
 	if !isLabelKey(key) {
 		return "is not a valid label key (e.g. gpu or example.org/gpu)"
 	}
-	if k3s.ServerLabel(key) {
+	if k3s.IsServerLabel(key) {
 		return "is set by k3s on its servers"
 	}
 	return ""

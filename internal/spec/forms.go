@@ -12,11 +12,11 @@ import (
 // A Form describes the values that a key accepts. The parser checks enums and number ranges against
 // it. docs/reference/spec.md and the JSON Schema are generated from it.
 type Form struct {
-	Is          string   // describes a string value for the docs
+	Description string   // describes a string value for the docs
 	Types       []string // JSON types of a single value; nil if the key only has subkeys
 	Pattern     string   // pattern of a string; the parser may be stricter
 	Words       []string // the allowed strings of an enum
-	Least, Most int      // range of an integer
+	Min, Max    int      // range of an integer
 	Each        string   // as in Key.Path: [] for a list of values, .* for a map of values
 	Required    bool
 	Instead     string // a key that can stand in place of this required one
@@ -28,16 +28,16 @@ type Form struct {
 var (
 	section   = Form{} // has only subkeys
 	yesNo     = Form{Types: []string{"boolean", "string", "integer"}, Pattern: anySpelling(slices.Concat(trueWords, falseWords)...)}
-	anyKeys   = Form{Is: "mapping", Types: []string{"object"}}
-	vmidRange = Form{Is: "VMID or range", Types: []string{"string", "integer"}, Pattern: `^\d[-–., \d]*$`, Example: "200-299"}
+	anyKeys   = Form{Description: "mapping", Types: []string{"object"}}
+	vmidRange = Form{Description: "VMID or range", Types: []string{"string", "integer"}, Pattern: `^\d[-–., \d]*$`, Example: "200-299"}
 	ipAddress = textForm("address", "192.0.2.1", regexp.MustCompile(`^[0-9a-fA-F.:, ;]+$`))
 	anyURL    = textForm("https, http or file address", "https://example.org/noble.img", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
 	source    = textForm("address, or path on the hosts", "/srv/k3s", regexp.MustCompile(`^(/|[A-Za-z]+:/)`))
 	archive   = textForm("`release`, address, or path on the hosts", "release", regexp.MustCompile(`^(/|[A-Za-z]+:/|release$)`))
 	httpsURL  = textForm("https address", "https://example.org/k3s/releases", regexp.MustCompile(`^https://`))
 	taint     = orKeys(textForm("taint", "gpu=yes:NoSchedule", regexp.MustCompile(":"+anySpelling(taintEffects...)[1:])))
-	nodeLabel = Form{Is: "text", Types: []string{"string", "number", "boolean", "null"}, Example: "ssd"}
-	setting   = Form{Is: "setting", Types: []string{"string", "number", "boolean", "array"}, Example: "disable: [servicelb]"}
+	nodeLabel = Form{Description: "text", Types: []string{"string", "number", "boolean", "null"}, Example: "ssd"}
+	setting   = Form{Description: "setting", Types: []string{"string", "number", "boolean", "array"}, Example: "disable: [servicelb]"}
 )
 
 // Patterns for the JSON Schema only. The parser reads these values without a pattern.
@@ -52,7 +52,7 @@ var (
 
 // textForm returns the form of a string. It allows numbers, which the parser reads as they are written.
 func textForm(is, example string, pattern *regexp.Regexp) Form {
-	f := Form{Is: is, Types: []string{"string", "number"}, Example: example}
+	f := Form{Description: is, Types: []string{"string", "number"}, Example: example}
 	if pattern != nil {
 		f.Pattern = pattern.String()
 	}
@@ -76,11 +76,11 @@ func oneOf[T ~string](words ...T) Form {
 }
 
 func numberForm(least, most int) Form {
-	return Form{Types: []string{"integer", "string"}, Pattern: wholeNumber.String(), Least: least, Most: most}
+	return Form{Types: []string{"integer", "string"}, Pattern: wholeNumber.String(), Min: least, Max: most}
 }
 
 func anyValue(example string) Form {
-	return Form{Is: "setting", Types: []string{"string", "number", "boolean"}, Example: example}
+	return Form{Description: "setting", Types: []string{"string", "number", "boolean"}, Example: example}
 }
 
 // orNothing extends a form to accept a key without a value.
@@ -92,10 +92,10 @@ func orKeys(f Form) Form { f.Types = append(f.Types, "object"); return f }
 // orList extends a form to accept a list.
 func orList(f Form) Form { f.Types = append(f.Types, "array"); return f }
 
-func (f Form) list() Form                     { f.Each = "[]"; return f }
-func (f Form) byName() Form                   { f.Each = ".*"; return f }
-func (f Form) required() Form                 { f.Required = true; return f }
-func (f Form) withDefault(stated string) Form { f.Default = stated; return f }
+func (f Form) list() Form                    { f.Each = "[]"; return f }
+func (f Form) byName() Form                  { f.Each = ".*"; return f }
+func (f Form) required() Form                { f.Required = true; return f }
+func (f Form) withDefault(value string) Form { f.Default = value; return f }
 
 // String describes the accepted values for the docs.
 func (f Form) String() string {
@@ -103,14 +103,14 @@ func (f Form) String() string {
 	switch {
 	case len(f.Words) > 0:
 		one = "`" + strings.Join(f.Words, "`, `") + "`"
-	case f.Most > 0:
-		one = fmt.Sprintf("%d to %d", f.Least, f.Most)
-	case f.Is == "" && f.Types != nil:
+	case f.Max > 0:
+		one = fmt.Sprintf("%d to %d", f.Min, f.Max)
+	case f.Description == "" && f.Types != nil:
 		one = "`true`, `false`"
 	case f.Example != "":
-		one = f.Is + ", e.g. `" + f.Example + "`"
+		one = f.Description + ", e.g. `" + f.Example + "`"
 	default:
-		one = f.Is
+		one = f.Description
 	}
 
 	switch f.Each {

@@ -65,7 +65,7 @@ type Guest struct {
 	// Keep is how long the old system disk is retained after the guest is recreated or deleted. 0
 	// deletes the disk at once.
 	Keep time.Duration
-	K3s  *Member // nil if the guest is not a cluster node
+	K3s  *K3sNode // nil if the guest is not a cluster node
 
 	// Own holds the keys that the guest sets itself, directly or through a merge key, rather than
 	// inheriting them from defaults. Example: Own["onUnhealthy"].
@@ -113,7 +113,7 @@ type Startup struct {
 }
 
 // A K3sNode holds a guest's k3s settings.
-type Member struct {
+type K3sNode struct {
 	Role Role
 	Name string // node name; "" means the guest's name, see Guest.NodeName
 	// Zoned is true if the Node gets its host as its zone; see LabelsOn.
@@ -182,8 +182,8 @@ const (
 	PolicyReport   Policy = "report"
 )
 
-// Renamed reports whether name is the previous name (was) of a guest in the Spec.
-func (s *Spec) Renamed(name string) bool {
+// IsPreviousName reports whether name is the previous name (was) of a guest in the Spec.
+func (s *Spec) IsPreviousName(name string) bool {
 	for _, g := range s.Guests {
 		if g.Was == name {
 			return true
@@ -201,19 +201,19 @@ func (g *Guest) NodeName() string {
 }
 
 // IsK3sNode reports whether the guest should be in the cluster. A standby should not.
-func (g *Guest) IsK3sNode() bool { return g.K3s != nil && !g.Standby() }
+func (g *Guest) IsK3sNode() bool { return g.K3s != nil && !g.IsStandby() }
 
 // IsServer reports whether the guest's role is server, even if it is a standby.
 func (g *Guest) IsServer() bool { return g.K3s != nil && g.K3s.Role == RoleServer }
 
 // IsWorker reports whether the guest has k3s's role agent, even if it is a standby.
-func (g *Guest) IsAgent() bool { return g.K3s != nil && g.K3s.Role == RoleAgent }
+func (g *Guest) IsWorker() bool { return g.K3s != nil && g.K3s.Role == RoleAgent }
 
-// Standby reports whether the guest is a cold standby (state: stopped).
-func (g *Guest) Standby() bool { return g.State == StateStopped }
+// IsStandby reports whether the guest is a cold standby (state: stopped).
+func (g *Guest) IsStandby() bool { return g.State == StateStopped }
 
 // LabelList returns the node's labels as key=value, sorted.
-func (m *Member) LabelList() []string {
+func (m *K3sNode) LabelList() []string {
 	list := make([]string, 0, len(m.Labels))
 	if len(m.Labels) == 0 {
 		return list

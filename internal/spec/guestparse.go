@@ -37,7 +37,7 @@ func (e guestEntry) has(key string) bool {
 	return e.guest.Own[key] || valueAtPath(e.defaults, key) != nil
 }
 
-func (e guestEntry) isMember() bool { return e.guest.K3s != nil }
+func (e guestEntry) isK3sNode() bool { return e.guest.K3s != nil }
 
 // nodeAt returns the YAML node of the first of keys that the guest sets itself, or else the node of the
 // guest's name.
@@ -57,15 +57,15 @@ type guestReader struct {
 	fitted map[userData]*Guest // the first guest with each cloudInit and login user
 }
 
-// ownOnly lists the keys that are not allowed in defaults.
-var ownOnly = []string{"host", "count", "vmid", "dataDisks", "pci", "usb", "k3s", "was"}
+// perGuestKeys lists the keys that are not allowed in defaults.
+var perGuestKeys = []string{"host", "count", "vmid", "dataDisks", "pci", "usb", "k3s", "was"}
 
 // readDefaults reads the defaults section, which every guest inherits.
 func (r *guestReader) readDefaults(top *mapping) guestEntry {
 	base := guestEntry{path: "defaults", guest: &Guest{
 		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
 		Timeouts: Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute,
-			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute, Verify: DefaultVerify},
+			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute, Verify: DefaultVerifyTimeout},
 	}}
 
 	n := top.value("defaults")
@@ -74,7 +74,7 @@ func (r *guestReader) readDefaults(top *mapping) guestEntry {
 	}
 
 	m := r.readMapping(n, "defaults")
-	for _, key := range ownOnly {
+	for _, key := range perGuestKeys {
 		if m.has(key) {
 			r.addFault(m.by[key].key, m.pathOf(key), "belongs under a guest, not under defaults")
 		}
@@ -121,7 +121,7 @@ func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntr
 	g.PCI = readDevices(m, pciBus)
 	g.USB = readDevices(m, usbBus)
 	if n := m.value("k3s"); n != nil {
-		g.K3s = readMember(r.reader, n, m.pathOf("k3s"))
+		g.K3s = readK3sNode(r.reader, n, m.pathOf("k3s"))
 	}
 
 	r.noteOpenGuest(one)

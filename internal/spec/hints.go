@@ -38,7 +38,7 @@ var (
 	storageKeys     = wordsPattern("storages?|storagepool|datastore|datastoreid")
 	vipKeys         = wordsPattern("vip|kubevip|virtualip|apivip")
 	serverCounts    = wordsPattern("servers|masters|controlplanes?")
-	agentCounts     = wordsPattern("agents|workers|nodes")
+	workerCounts    = wordsPattern("agents|workers|nodes")
 	clusterSettings = wordsPattern(foldWord(strings.Join(clusterSettingNames, "|")))
 	nodeSettings    = wordsPattern(foldWord(strings.Join(nodeSettingNames, "|")))
 )
@@ -61,7 +61,7 @@ const (
 	bridgeHint  = "hosts.HOST.bridges.NETWORK: <value>" + forEachHost
 	storageHint = "hosts.HOST.storage.disks: <value>" + forEachHost
 	serversHint = "guests: {server: {count: <value>, k3s: {role: server}}}"
-	agentsHint  = "guests: {worker: {count: <value>, k3s: {role: agent}}}"
+	workersHint = "guests: {worker: {count: <value>, k3s: {role: agent}}}"
 )
 
 // keyHints lists the hints. The first that matches applies.
@@ -187,13 +187,13 @@ var keyHints = []keyHint{
 	{beside: "endpoint", keys: wordsPattern("traefik|servicelb"), values: aNo, write: "config: {disable: [<key>]}"},
 	{beside: "endpoint", keys: wordsPattern("channel|release"), values: anything, write: "version: <value>"},
 	{beside: "endpoint", keys: serverCounts, values: aNumber, write: serversHint + atTheTop},
-	{beside: "endpoint", keys: agentCounts, values: aNumber, write: agentsHint + atTheTop},
+	{beside: "endpoint", keys: workerCounts, values: aNumber, write: workersHint + atTheTop},
 	{beside: "guests", keys: wordsPattern("bridges?"), values: anything, write: bridgeHint},
 	{beside: "guests", keys: storageKeys, values: anything, write: storageHint},
 	{beside: "guests", keys: vipKeys, values: anAddress, write: "k3s: {endpoint: {vip: <value>}}"},
 	{beside: "guests", keys: vipKeys, values: anything, write: "k3s: {endpoint: {vip: ADDRESS}}"},
 	{beside: "guests", keys: serverCounts, values: aNumber, write: serversHint},
-	{beside: "guests", keys: agentCounts, values: aNumber, write: agentsHint},
+	{beside: "guests", keys: workerCounts, values: aNumber, write: workersHint},
 	{
 		beside: "guests", keys: wordsPattern("vms|nodes|machines|servers|workers|agents"), values: anything,
 		write: "guests: {NAME: {count: NUMBER, k3s: {role: ROLE}}}",
@@ -306,9 +306,9 @@ func exampleAt(path string) string {
 	switch {
 	case len(form.Words) > 0:
 		value = form.Words[0]
-	case form.Most > 0:
-		value = strconv.Itoa(max(form.Least, 2))
-	case value == "" || form.Each == ".*" || form.Is == "setting":
+	case form.Max > 0:
+		value = strconv.Itoa(max(form.Min, 2))
+	case value == "" || form.Each == ".*" || form.Description == "setting":
 		return ""
 	}
 

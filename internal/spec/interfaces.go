@@ -20,11 +20,11 @@ var (
 // NeedsEthNames reports whether the Spec relies on names like eth0 in a guest, and its image can give them. The keys
 // that take an interface decide. Without them, any mention in the guest's texts counts.
 func (s *Spec) NeedsEthNames(g *Guest) bool {
-	if s.CannotRename(g) {
+	if s.CannotRenameInterfaces(g) {
 		return false
 	}
-	if stated := s.explicitInterfaces(g); ethName.MatchString(stated) || imageName.MatchString(stated) {
-		return ethName.MatchString(stated)
+	if explicit := s.explicitInterfaces(g); ethName.MatchString(explicit) || imageName.MatchString(explicit) {
+		return ethName.MatchString(explicit)
 	}
 	texts := append([]string{g.CloudInit}, g.Verify...)
 	if g.K3s != nil && s.K3s != nil {
@@ -33,8 +33,8 @@ func (s *Spec) NeedsEthNames(g *Guest) bool {
 	return slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "eth") && ethName.MatchString(text) })
 }
 
-// CannotRename reports whether a guest's image misses its fixed address with the network data of Proxmox.
-func (s *Spec) CannotRename(g *Guest) bool {
+// CannotRenameInterfaces reports whether a guest's image misses its fixed address with the network data of Proxmox.
+func (s *Spec) CannotRenameInterfaces(g *Guest) bool {
 	image := s.Images[g.Image]
 	return image != nil && failsToRename.MatchString(image.URL)
 }
@@ -44,7 +44,7 @@ func (s *Spec) explicitInterfaces(g *Guest) (names string) {
 	if g.K3s == nil || s.K3s == nil {
 		return ""
 	}
-	if name, stated := s.K3s.ConfigOf(g.K3s)["flannel-iface"]; stated {
+	if name, explicit := s.K3s.ConfigOf(g.K3s)["flannel-iface"]; explicit {
 		names = fmt.Sprint(name, " ")
 	}
 	if g.IsServer() {
@@ -55,7 +55,7 @@ func (s *Spec) explicitInterfaces(g *Guest) (names string) {
 
 // warnOfInterfaceName warns of an interface that a guest will not have.
 func (c *guestChecker) warnOfInterfaceName(e guestEntry) {
-	if name := ethName.FindString(c.spec.explicitInterfaces(e.guest)); name != "" && c.spec.CannotRename(e.guest) {
+	if name := ethName.FindString(c.spec.explicitInterfaces(e.guest)); name != "" && c.spec.CannotRenameInterfaces(e.guest) {
 		c.warn(e.nodeAt("image", "k3s"), "guests."+e.guest.Name,
 			"image %s has no interface %s; remove flannel-iface and k3s.endpoint.interface, or use the image's interface name, such as ens18", e.guest.Image, name)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // FilesOf returns the files other than config.yaml that k3s reads on a node.
-func (k *K3s) FilesOf(m *Member) []k3s.File {
+func (k *K3s) FilesOf(m *K3sNode) []k3s.File {
 	x := k.Extras
 	x.Config = k.ConfigOf(m)
 	return x.Files(m.Role)
@@ -170,7 +170,7 @@ func readRegistries(r *reader, n *yaml.Node, at string, c *K3s) {
 	m := r.readMapping(n, at)
 	m.value("mirrors")
 	if configs := m.value("configs"); configs != nil {
-		refuseSecrets(r, configs, m.pathOf("configs"))
+		checkRegistrySecrets(r, configs, m.pathOf("configs"))
 	}
 	m.reportUnknownKeys()
 
@@ -181,8 +181,8 @@ func readRegistries(r *reader, n *yaml.Node, at string, c *K3s) {
 	c.Registries = string(text)
 }
 
-// refuseSecrets refuses passwords for registries.
-func refuseSecrets(r *reader, n *yaml.Node, at string) {
+// checkRegistrySecrets refuses passwords for registries.
+func checkRegistrySecrets(r *reader, n *yaml.Node, at string) {
 	if n.Kind != yaml.MappingNode {
 		return
 	}
@@ -191,7 +191,7 @@ func refuseSecrets(r *reader, n *yaml.Node, at string) {
 		case "password", "token", "identity_token", "auth_token":
 			r.addFault(e.key, joinPath(at, e.key.Value), "is a secret, which others could read in the stored Spec; put registries.yaml on each host, and set k3s.registries to its path")
 		default:
-			refuseSecrets(r, e.value, joinPath(at, e.key.Value))
+			checkRegistrySecrets(r, e.value, joinPath(at, e.key.Value))
 		}
 	}
 }

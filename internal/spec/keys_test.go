@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// everything has each key that a Spec can have at least once.
-const everything = `
+// specWithAllKeys has each key that a Spec can have at least once.
+const specWithAllKeys = `
 apiVersion: homelab/v1
 name: home
 protect: [100]
@@ -50,7 +50,7 @@ updates: {}
 
 // A key without a row would be missing from the reference, and the cost of changing it would be unknown.
 func TestEveryKeyHasItsRow(t *testing.T) {
-	root, _, faults := parseDocument("x", []byte(everything))
+	root, _, faults := parseDocument("x", []byte(specWithAllKeys))
 	mustBeNone(t, "faults", faults)
 
 	asked := map[string]bool{}
@@ -65,7 +65,7 @@ func TestEveryKeyHasItsRow(t *testing.T) {
 	var rows []string
 	for _, k := range Keys {
 		rows = append(rows, k.Path)
-		if k.What == "" {
+		if k.Description == "" {
 			t.Errorf("%s is not explained", k.Path)
 		}
 	}
@@ -177,7 +177,7 @@ func valueCell(f Form) string {
 		return f.String() + "; required"
 	case f.Default == "":
 		return f.String()
-	case f.Is == "time", f.Is == "size", f.Example == f.Default:
+	case f.Description == "time", f.Description == "size", f.Example == f.Default:
 		f.Example = ""
 	}
 	return f.String() + "; default `" + f.Default + "`"
@@ -188,11 +188,11 @@ func TestReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/spec.md"
 	var b strings.Builder
 	markdown := strings.NewReplacer("'", "`", "’", "'")
-	b.WriteString(markdown.Replace(fmt.Sprintf(beforeTheKeys, strings.Join(ownOnly, "', '"))))
+	b.WriteString(markdown.Replace(fmt.Sprintf(beforeTheKeys, strings.Join(perGuestKeys, "', '"))))
 	for _, k := range Keys {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.Path, k.What, valueCell(k.Form), k.OnChange())
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.Path, k.Description, valueCell(k.Form), k.OnChange())
 	}
-	b.WriteString(markdown.Replace(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifests/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB)))
+	b.WriteString(markdown.Replace(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifestBytes/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB)))
 
 	if *update {
 		if err := os.WriteFile(file, []byte(b.String()), 0o644); err != nil {

@@ -25,7 +25,7 @@ func warnOfFlag(r *reader, e entry, at string) {
 	name = strings.ReplaceAll(strings.TrimLeft(name, "-"), "_", "-")
 	longFlags := slices.DeleteFunc(slices.Clone(k3sFlags), func(flag string) bool { return len(flag) == 1 })
 	advice := didYouMean(name, longFlags)
-	if component := strings.TrimPrefix(name, "disable-"); slices.Contains(packaged, component) {
+	if component := strings.TrimPrefix(name, "disable-"); slices.Contains(packagedComponents, component) {
 		advice = " (did you mean disable: [" + component + "]?)"
 		if aNo.MatchString(e.value.Value) {
 			advice = " (remove this key: " + component + " runs unless disable lists it)"
@@ -37,8 +37,8 @@ func warnOfFlag(r *reader, e entry, at string) {
 }
 
 func warnOfPlaceholder(r *reader, value *yaml.Node, at string) {
-	if n := yamlnode.Placeholder(value); n != nil {
-		r.warn(n, at, yamlnode.Unfilled)
+	if n := yamlnode.FindPlaceholder(value); n != nil {
+		r.warn(n, at, yamlnode.PlaceholderWarning)
 	}
 }
 

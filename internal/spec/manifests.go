@@ -46,7 +46,7 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 
 			switch {
 			case !ok:
-			case total > k3s.MaxManifests || errors.Is(err, k3s.ErrManifestSize):
+			case total > k3s.MaxManifestBytes || errors.Is(err, k3s.ErrManifestSize):
 				r.addFault(m.by[name].key, m.pathOf(name), "%s", k3s.ErrManifestSize)
 				return
 			case twice:
@@ -58,7 +58,7 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 			case err != nil || manifest.Incomplete != nil:
 				m.addFault(name, "%s", cmp.Or(err, manifest.Incomplete))
 			default:
-				if doubt := cmp.Or(manifest.Doubt, recordObjects(objects, name, manifest)); doubt != nil {
+				if doubt := cmp.Or(manifest.LikelyMistake, recordObjects(objects, name, manifest)); doubt != nil {
 					r.warn(&yaml.Node{Line: m.by[name].key.Line, Column: n.Column}, m.pathOf(name), "%s", doubt) // inlining moves the key's column
 				}
 			}
@@ -230,8 +230,8 @@ func (in *inliner) readEntry(e *manifestEntry) error {
 	return in.readFolder(e, names, nil)
 }
 
-// deepestFolder limits the recursion depth, to stop a symlink loop.
-const deepestFolder = 16
+// maxFolderDepth limits the recursion depth, to stop a symlink loop.
+const maxFolderDepth = 16
 
 func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 	for _, name := range names {
@@ -240,8 +240,8 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 		case strings.HasPrefix(path.Base(name), "."):
 			e.skipped = append(e.skipped, name)
 			err = nil
-		case err == nil && len(folders) == deepestFolder:
-			err = fmt.Errorf("%s: folders are nested more than %d levels deep; check for a symlink loop", name, deepestFolder)
+		case err == nil && len(folders) == maxFolderDepth:
+			err = fmt.Errorf("%s: folders are nested more than %d levels deep; check for a symlink loop", name, maxFolderDepth)
 		case err == nil:
 			err = in.readFolder(e, inner, append(slices.Clone(folders), path.Base(name)))
 		case errors.Is(err, fs.ErrPermission): // may be an unreadable folder, so report the error

@@ -43,7 +43,7 @@ func TestManifestsAreReadWithTheSpec(t *testing.T) {
 	expect.DeepEqual(t, "unread files before inlining", len(s.K3s.ManifestFiles), 4)
 }
 
-func TestEveryManifestArrivesOrIsNamed(t *testing.T) {
+func TestManifestIsInlinedOrReported(t *testing.T) {
 	inline := func(entries string, paths ...string) (names, said string) {
 		files := fstest.MapFS{}
 		for _, p := range paths {

@@ -40,13 +40,13 @@ func readMount(d *mapping, disk DataDisk, g *Guest, userData *cloudinit.Config) 
 func whyBadFolder(folder, user string) string {
 	switch {
 	case folder == "", systemFolders.MatchString(folder), folder == "/home/"+user:
-		return cloudinit.SystemFolder
+		return cloudinit.SystemFolderReason
 	case !diskslot.MountPath.MatchString(folder):
 		return "use an absolute path with only letters, digits, - and _ (e.g. /srv/data)"
 	case k3sFolders.MatchString(folder) && folder != k3s.StorageDir:
 		return "a data disk here could be erased with k3s, or carry old k3s state into a recreated VM; mount " + k3s.StorageDir + " to keep the volumes of pods"
 	}
-	return cloudinit.MountRefusal(folder)
+	return cloudinit.WhyNotMountable(folder)
 }
 
 // whyMountClashes returns why a disk's folder does not go with its options or with the other disks, or "".

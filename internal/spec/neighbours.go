@@ -12,7 +12,7 @@ import (
 
 // OwnCNI reports whether k3s runs without flannel, so that people install a CNI themselves.
 func (s *Spec) OwnCNI() bool {
-	return s.K3s != nil && s.K3s.ConfigOf(&Member{NodeSettings: s.K3s.Servers})["flannel-backend"] == "none"
+	return s.K3s != nil && s.K3s.ConfigOf(&K3sNode{NodeSettings: s.K3s.Servers})["flannel-backend"] == "none"
 }
 
 // ProxyOf returns the proxy for the downloads in a guest. Only nodes of the cluster have one.
@@ -25,15 +25,15 @@ func (s *Spec) ProxyOf(g *Guest) k3s.Proxy {
 
 // LabelsOn is LabelList with the guest's zone, if it gets one. node is the name that Proxmox has for
 // the host on which the guest runs.
-func (m *Member) LabelsOn(node string) []string {
+func (m *K3sNode) LabelsOn(node string) []string {
 	if !m.Zoned {
 		return m.LabelList()
 	}
 	return slices.Sorted(slices.Values(append(m.LabelList(), k3s.ZoneLabel+"="+node)))
 }
 
-// checkNeighbours completes the cluster's settings, after all networks and guests are read.
-func (c *clusterChecker) checkNeighbours() {
+// checkIntegrations completes the cluster's settings, after all networks and guests are read.
+func (c *clusterChecker) checkIntegrations() {
 	k := c.spec.K3s
 	if k == nil {
 		return
@@ -45,8 +45,8 @@ func (c *clusterChecker) checkNeighbours() {
 	for _, e := range c.guests {
 		if m := e.guest.K3s; m != nil && k.Region != "" {
 			m.Labels = mergeMaps(map[string]string{k3s.RegionLabel: k.Region}, m.Labels)
-			_, stated := m.Labels[k3s.ZoneLabel]
-			m.Zoned = !stated
+			_, explicit := m.Labels[k3s.ZoneLabel]
+			m.Zoned = !explicit
 		}
 	}
 

@@ -27,7 +27,7 @@ func withK3s(t *testing.T, lines string) *Spec {
 	return mustParse(t, []byte(oneServer+"k3s:\n  version: v1.35.0+k3s1\n"+lines))
 }
 
-func TestExamplesOfNeighboursAreValid(t *testing.T) {
+func TestIntegrationExamplesAreValid(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/add-ons.md")
 	blocks := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) == 0 {

@@ -57,8 +57,8 @@ type OpenGuest struct {
 	IPs uint64
 }
 
-// StatesIP reports whether an interface has the key ip.
-func (g OpenGuest) StatesIP(nic int) bool { return g.IPs>>nic&1 == 1 }
+// HasExplicitIP reports whether an interface has the key ip.
+func (g OpenGuest) HasExplicitIP(nic int) bool { return g.IPs>>nic&1 == 1 }
 
 // FromHosts reports whether a network gets its gateway and its DNS servers from the hosts, unless the Spec sets them. A
 // network that has a subnet and no range gets nothing from the hosts.
@@ -67,8 +67,8 @@ func (o *Open) FromHosts(n *Network) bool {
 	return ranged || !n.Subnet.IsValid()
 }
 
-// Usable reports whether a machine in a subnet can have an address.
-func Usable(subnet netip.Prefix, a netip.Addr) bool { return whyUnusable(subnet, a) == "" }
+// IsUsableAddress reports whether a machine in a subnet can have an address.
+func IsUsableAddress(subnet netip.Prefix, a netip.Addr) bool { return whyUnusable(subnet, a) == "" }
 
 // draft is a Spec while it is read and checked, with what it leaves open so far.
 type draft struct {

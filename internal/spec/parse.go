@@ -175,7 +175,7 @@ func (p *parser) readGuests(top *mapping) {
 
 // implyCluster gives a Spec with k3s nodes, but without the section k3s, an empty one.
 func (p *parser) implyCluster() {
-	if first := slices.IndexFunc(p.guests, guestEntry.isMember); first >= 0 && !p.hasTopLevelKey("k3s") {
+	if first := slices.IndexFunc(p.guests, guestEntry.isK3sNode); first >= 0 && !p.hasTopLevelKey("k3s") {
 		readK3s(p.reader, p.draft, p.guests[first].key, mappingAt(p.guests[first].key))
 	}
 }
@@ -416,7 +416,7 @@ func readHost(r *reader, e entry, path string) *Host {
 
 	if n := m.value("reserve"); n != nil {
 		reserve := r.readMapping(n, m.pathOf("reserve"))
-		h.Reserve.Memory, h.Reserve.StatesMemory = reserve.readSize("memory", parseMemorySize, 0)
+		h.Reserve.Memory, h.Reserve.HasExplicitMemory = reserve.readSize("memory", parseMemorySize, 0)
 		h.Reserve.CPUs, _ = reserve.readInt("cpus")
 		reserve.reportUnknownKeys()
 	}

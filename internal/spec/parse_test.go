@@ -50,7 +50,7 @@ func TestExampleIsParsedCompletely(t *testing.T) {
 		USB: []string{"18d1:9302,usb3=1"}, HookScript: "local:snippets/gpu-reset.sh",
 		Startup: Startup{Order: &order, Up: &up}, Tags: []string{"gpu"}, Verify: []string{"test -e /dev/dri/renderD128"},
 		OnBoot: true, Backup: true, State: StateRunning, OnUnhealthy: PolicyRecreate, Timeouts: timeouts, Keep: 7 * 24 * time.Hour,
-		K3s: &Member{Role: RoleServer},
+		K3s: &K3sNode{Role: RoleServer},
 		Own: map[string]bool{"host": true, "vmid": true, "cpus": true, "memory": true, "disk": true, "networks": true,
 			"usb": true, "hookscript": true, "startup": true, "tags": true, "verify": true, "k3s": true},
 	}
@@ -64,7 +64,7 @@ func TestExampleIsParsedCompletely(t *testing.T) {
 	expect.DeepEqual(t, "DataDisks", piglet.DataDisks, []DataDisk{{Slot: "scsi1", Storage: "bulk", Size: 200 * GiB, Mount: "/srv/bulk"}})
 
 	pve := s.Guests["k3s-vm-pve"]
-	expect.DeepEqual(t, "Standby", pve.Standby(), true)
+	expect.DeepEqual(t, "Standby", pve.IsStandby(), true)
 	expect.DeepEqual(t, "IsServer", pve.IsServer(), true)
 	expect.DeepEqual(t, "IsK3sNode", pve.IsK3sNode(), false)
 	expect.DeepEqual(t, "OnBoot", pve.OnBoot, false)

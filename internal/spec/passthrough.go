@@ -16,8 +16,8 @@ type propertyFormat struct {
 // A bus is a kind of passthrough device.
 type bus struct {
 	propertyFormat
-	key, what string
-	most      int // devices of one VM
+	key, what  string
+	maxDevices int // devices of one VM
 }
 
 const pciAddress = `([0-9a-f]{4,}:)?[0-9a-f]{2}:[01][0-9a-f](\.[0-7])?`
@@ -26,13 +26,13 @@ var (
 	mappingName = wholeMatchPattern(`[A-Za-z][A-Za-z0-9_-]*`)
 	pciID       = wholeMatchPattern(`0x[0-9a-fA-F]{4}`)
 
-	pciBus = bus{key: "pci", what: "a PCI device (e.g. 0000:b3:00.0,pcie=1)", most: 16, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
+	pciBus = bus{key: "pci", what: "a PCI device (e.g. 0000:b3:00.0,pcie=1)", maxDevices: 16, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
 		"host": wholeMatchPattern(pciAddress + "(;" + pciAddress + ")*"), "mapping": mappingName,
 		"pcie": nil, "x-vga": nil, "rombar": nil, "legacy-igd": nil,
 		"mdev": wholeMatchPattern(`[A-Za-z0-9_-]+`), "romfile": wholeMatchPattern(`[A-Za-z0-9_.-]+`), "driver": wholeMatchPattern(`vfio|keep`),
 		"vendor-id": pciID, "device-id": pciID, "sub-vendor-id": pciID, "sub-device-id": pciID,
 	}}}
-	usbBus = bus{key: "usb", what: "a USB device (e.g. 18d1:9302,usb3=1)", most: 14, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
+	usbBus = bus{key: "usb", what: "a USB device (e.g. 18d1:9302,usb3=1)", maxDevices: 14, propertyFormat: propertyFormat{"host", map[string]*regexp.Regexp{
 		"host": wholeMatchPattern(`[0-9a-f]{4}:[0-9a-f]{4}|\d{1,3}-\d{1,3}(\.\d{1,3})*|spice`), "mapping": mappingName, "usb3": nil,
 	}}}
 	machineFormat = propertyFormat{"type", map[string]*regexp.Regexp{
@@ -116,8 +116,8 @@ func readDevices(m *mapping, b bus) []string {
 			m.r.addFault(nodes[i], m.pathOf(b.key), "%s is not %s", showValue(raw), b.what)
 		case slices.ContainsFunc(devices, same):
 			m.r.addFault(nodes[i], m.pathOf(b.key), "%s is listed twice", showValue(raw))
-		case len(devices) == b.most:
-			m.r.addFault(nodes[i], m.pathOf(b.key), "has too many devices: Proxmox allows %d", b.most)
+		case len(devices) == b.maxDevices:
+			m.r.addFault(nodes[i], m.pathOf(b.key), "has too many devices: Proxmox allows %d", b.maxDevices)
 		default:
 			devices = append(devices, device)
 		}
@@ -156,9 +156,9 @@ func hasPCIeFlag(device string) bool { return slices.Contains(strings.Split(devi
 // isQ35 reports whether a machine type has PCI Express.
 func isQ35(machine string) bool { return strings.Contains(machine, "q35") }
 
-// Exclusive returns the devices that no other running guest on the guest's host can have.
-func (g *Guest) Exclusive() (all []string) {
-	if g.Standby() {
+// ExclusiveDevices returns the devices that no other running guest on the guest's host can have.
+func (g *Guest) ExclusiveDevices() (all []string) {
+	if g.IsStandby() {
 		return nil
 	}
 	for _, device := range slices.Concat(g.PCI, g.USB) {

@@ -31,7 +31,7 @@ func readPool(m *mapping, g *Guest, options Options) {
 	g.Options = mergeMaps(g.Options, Options{PoolOption: pool}).withValues()
 }
 
-// States reports whether the guest's own entry has a key, in either spelling.
-func (g *Guest) States(key string) bool {
+// SetsKey reports whether the guest's own entry has a key, in either spelling.
+func (g *Guest) SetsKey(key string) bool {
 	return g.Own[key] || (key == PoolOption && g.Own["options"])
 }

@@ -139,7 +139,7 @@ func checkRanges(r *reader, d *draft, guests []guestEntry) {
 	need := map[string]int{}
 	for _, e := range guests {
 		for i, nic := range e.guest.NICs {
-			if !d.open.Guests[e.guest.Name].StatesIP(i) {
+			if !d.open.Guests[e.guest.Name].HasExplicitIP(i) {
 				need[nic.Network]++
 			}
 		}

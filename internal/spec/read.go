@@ -17,15 +17,15 @@ import (
 
 // reader collects faults while it reads the YAML tree. It never stops at a fault.
 type reader struct {
-	rivals   map[string]string // by packaged component: an object of the manifests that conflicts with it
-	file     string
-	faults   Faults
-	warnings Faults
-	misread  Faults                // faults, except in a stored Spec
-	nodes    map[string]*yaml.Node // YAML node by path, for the checks across items
-	absent   map[string]Fault      // missing required keys, by path
-	misspelt []string              // the paths that unknown keys were probably meant to be
-	asked    func(path string)     // test hook, called for each key that is looked up
+	conflictingAddons map[string]string // by packaged component: an object of the manifests that conflicts with it
+	file              string
+	faults            Faults
+	warnings          Faults
+	misread           Faults                // faults, except in a stored Spec
+	nodes             map[string]*yaml.Node // YAML node by path, for the checks across items
+	absent            map[string]Fault      // missing required keys, by path
+	misspelt          []string              // the paths that unknown keys were probably meant to be
+	asked             func(path string)     // test hook, called for each key that is looked up
 }
 
 // allFaults returns the faults, sorted by position. A misspelt key is one mistake, so the intended
@@ -273,8 +273,8 @@ func (m *mapping) readInt(key string) (int, bool) {
 	switch {
 	case digits[2] != "" && v > 7: // YAML reads 010 as 8
 		r.addFault(n, path, "%s could be read as octal; remove the leading zero", s)
-	case err != nil || v < form.Least || v > form.Most:
-		r.addFault(n, path, "%s is not between %d and %d", s, form.Least, form.Most)
+	case err != nil || v < form.Min || v > form.Max:
+		r.addFault(n, path, "%s is not between %d and %d", s, form.Min, form.Max)
 	default:
 		return v, true
 	}
@@ -333,7 +333,7 @@ func (m *mapping) readDuration(key string, into *time.Duration, zero bool) {
 		return
 	}
 	if s, ok := m.r.readScalar(n, m.pathOf(key)); ok {
-		d, err := parseWait(s, zero)
+		d, err := parseTimeout(s, zero)
 		if err != nil {
 			m.r.addFault(n, m.pathOf(key), "%s", err)
 			return

@@ -35,7 +35,7 @@ func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, e
 	for i := 0; i < len(guests.Content); i += 2 {
 		name := guests.Content[i].Value
 		entry := s.resolvedGuest(name, guests.Content[i+1], assigned[name])
-		if pool, _, ok := Numbered(name); ok && valueAtPath(root, "guests."+pool+".count") != nil {
+		if pool, _, ok := SplitNumberedName(name); ok && valueAtPath(root, "guests."+pool+".count") != nil {
 			// Each guest derives its "was" from the pool's.
 			entry = dropInherited(withoutKeys(entry, "was"), valueAtPath(root, "guests."+pool))
 		}
@@ -64,13 +64,13 @@ func (s *Spec) resolvedGuest(name string, entry *yaml.Node, a Assigned) *yaml.No
 
 // dropInherited returns a guest's entry without the values that it inherits from its pool. A copy would override later
 // changes of the pool. A list that differs stays whole, because lists are not merged.
-func dropInherited(member, pool *yaml.Node) *yaml.Node {
-	if member.Kind != yaml.MappingNode || pool.Kind != yaml.MappingNode {
-		return member
+func dropInherited(guest, pool *yaml.Node) *yaml.Node {
+	if guest.Kind != yaml.MappingNode || pool.Kind != yaml.MappingNode {
+		return guest
 	}
 
-	own := mappingAt(member)
-	for _, e := range entries(member) {
+	own := mappingAt(guest)
+	for _, e := range entries(guest) {
 		_, inherited := child(pool, e.key.Value)
 		switch {
 		case inherited == nil:

@@ -30,7 +30,7 @@ func JSONSchema() []byte {
 
 // isPerGuestKey reports whether a key is not allowed in defaults.
 func isPerGuestKey(path string) bool {
-	return slices.Contains(ownOnly, strings.TrimPrefix(path, "guests.*.")) || path == "guests.*.networks[].ip" || path == "guests.*.networks[].mac"
+	return slices.Contains(perGuestKeys, strings.TrimPrefix(path, "guests.*.")) || path == "guests.*.networks[].ip" || path == "guests.*.networks[].mac"
 }
 
 // objectSchema returns the schema of the keys below a path, or nil if there are none. With defaults
@@ -53,7 +53,7 @@ func objectSchema(above string, defaults bool) schema {
 		}
 
 		keys[key] = k.schema(defaults)
-		names = append(append(names, key), otherKeys[k.Path]...)
+		names = append(append(names, key), keyAliases[k.Path]...)
 		if other := k.Form.Instead; other != "" {
 			required = append(required, schema{"anyOf": []schema{requiredKeySchema(k.Path, key), requiredKeySchema(joinPath(above, other), other)}})
 		} else if k.Form.Required {
@@ -73,7 +73,7 @@ func objectSchema(above string, defaults bool) schema {
 
 // requiredKeySchema returns the schema of a mapping that has a key in any of its spellings.
 func requiredKeySchema(path, key string) schema {
-	spelled := schema{"pattern": anySpelling(append([]string{key}, otherKeys[path]...)...)}
+	spelled := schema{"pattern": anySpelling(append([]string{key}, keyAliases[path]...)...)}
 	return schema{"anyOf": []schema{{"required": []string{key}}, {"not": schema{"propertyNames": schema{"not": spelled}}}}}
 }
 
@@ -111,7 +111,7 @@ func (k Key) schema(defaults bool) schema {
 		s = all
 	}
 
-	about := k.What
+	about := k.Description
 	if form := k.Form.String(); form != "" {
 		about += "\n" + form
 	}
@@ -140,9 +140,9 @@ func (f Form) schema() schema {
 	if f.Pattern != "" {
 		s["pattern"] = f.Pattern
 	}
-	if f.Most > 0 {
-		s["minimum"] = f.Least
-		s["maximum"] = f.Most
+	if f.Max > 0 {
+		s["minimum"] = f.Min
+		s["maximum"] = f.Max
 	}
 	return s
 }
@@ -152,7 +152,7 @@ func enumSchema(words []string) schema {
 	all := slices.Clone(words)
 	types := []string{"string"}
 	for _, w := range words {
-		all = append(all, otherValues[w]...)
+		all = append(all, valueAliases[w]...)
 	}
 	if slices.Contains(all, "true") {
 		types = yesNo.Types

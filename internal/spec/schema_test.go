@@ -144,8 +144,8 @@ func TestSchemaRefusesBrokenSpecs(t *testing.T) {
 var hasNo = regexp.MustCompile(`^has no (\w+)`)
 
 // The required keys are those that the parser reports as missing in empty mappings.
-func TestRequiredKeysAreThoseThatTheParserMisses(t *testing.T) {
-	text := strings.Replace(everything, "images:\n  noble: {url: file:///x.img}\n", "images: {noble: {}}\n", 1)
+func TestRequiredKeysMatchTheParser(t *testing.T) {
+	text := strings.Replace(specWithAllKeys, "images:\n  noble: {url: file:///x.img}\n", "images: {noble: {}}\n", 1)
 	text = strings.Replace(text, "protect: [100]", "vmids: 200-299", 1)
 	text = strings.Replace(text, "lan: {subnet: 192.0.2.0/24}", "lan: {}", 1)
 	text = strings.Replace(text, "    disk: {size: 8GiB}\n", "    disk: {}\n", 1)

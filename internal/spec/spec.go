@@ -103,9 +103,9 @@ type Host struct {
 // Reserve is the memory and CPUs that a host keeps for itself.
 type Reserve struct {
 	Memory int64 // bytes
-	// StatesMemory is false if the host keeps the default, which depends on its hardware.
-	StatesMemory bool `json:"-"`
-	CPUs         int
+	// HasExplicitMemory is false if the host keeps the default, which depends on its hardware.
+	HasExplicitMemory bool `json:"-"`
+	CPUs              int
 }
 
 // Limits restrict the guests and image transfers on a host.
@@ -179,8 +179,8 @@ const (
 	OverrideAlways         Override = "always"
 )
 
-// KeepsBudgets reports whether pods that stay on a Node prevent the restart of its guest. k may be nil.
-func (k *K3s) KeepsBudgets(inWindow bool) bool {
+// RespectsBudgets reports whether pods that stay on a Node prevent the restart of its guest. k may be nil.
+func (k *K3s) RespectsBudgets(inWindow bool) bool {
 	if k == nil || k.OverrideBudgets == "" {
 		return inWindow
 	}
@@ -195,7 +195,7 @@ func (k *K3s) ChecksUpdates() bool {
 
 // ConfigOf returns a node's k3s config: the cluster's config, overridden by the role's and the
 // node's own. The result is read-only.
-func (k *K3s) ConfigOf(m *Member) map[string]any {
+func (k *K3s) ConfigOf(m *K3sNode) map[string]any {
 	if len(m.Config) == 0 && k.Config != nil {
 		return k.Config
 	}
@@ -242,8 +242,8 @@ func (s Source) ReleaseBinary() bool {
 	return s.Binary == "" && (s.Releases != "" || strings.TrimSuffix(s.Script, "/") == DefaultScript)
 }
 
-// DefaultVerify is the default of timeouts.verify.
-const DefaultVerify = 2 * time.Minute
+// DefaultVerifyTimeout is the default of timeouts.verify.
+const DefaultVerifyTimeout = 2 * time.Minute
 
 // Timeouts holds a guest's timeouts. Soak and Verify may be zero; the others are positive.
 type Timeouts struct {

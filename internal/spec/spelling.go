@@ -12,7 +12,7 @@ import (
 // Spec. Those with several readings get a hint instead: see hints.go.
 
 // keyAliases lists further names of keys, as foldWord returns them.
-var otherKeys = map[string][]string{
+var keyAliases = map[string][]string{
 	"networks.*.subnet":       {"cidr"},
 	"networks.*.range":        {"iprange", "addressrange"},
 	"guests.*.count":          {"replicas"},
@@ -56,7 +56,7 @@ var (
 )
 
 // valueAliases lists further names of the values of enums, as foldWord returns them.
-var otherValues = map[string][]string{
+var valueAliases = map[string][]string{
 	"server": {"master", "controlplane", "manager"}, "agent": {"worker", "node", "minion"},
 	"ovmf": {"uefi", "efi"}, "seabios": {"bios", "legacy"},
 	"running": {"started", "on"}, "stopped": {"off"},
@@ -79,7 +79,7 @@ func parseBool(s string) (value, ok bool) {
 // wordOf returns the word of an enum that s stands for, or "".
 func wordOf(s string, words []string) string {
 	for _, w := range words {
-		if foldWord(s) == foldWord(w) || slices.Contains(otherValues[w], foldWord(s)) {
+		if foldWord(s) == foldWord(w) || slices.Contains(valueAliases[w], foldWord(s)) {
 			return w
 		}
 	}
@@ -98,7 +98,7 @@ var keysBelow = func() map[string]map[string]string {
 		if all[above] == nil {
 			all[above] = map[string]string{}
 		}
-		for _, name := range append([]string{foldWord(key)}, otherKeys[k.Path]...) {
+		for _, name := range append([]string{foldWord(key)}, keyAliases[k.Path]...) {
 			all[above][name] = key
 		}
 	}

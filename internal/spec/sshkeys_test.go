@@ -28,7 +28,7 @@ func fakeFiles(files map[string]string) func(string) ([]byte, error) {
 
 func noFolder(string) ([]string, error) { return nil, fs.ErrInvalid }
 
-func TestKeyFilesArePutInTheirPlacesAndNoLineMoves(t *testing.T) {
+func TestKeyFilesAreInlinedWithoutMovingLines(t *testing.T) {
 	text := `# ñandú: a line with letters of several bytes
 x-keys: &keys ["~/.ssh/me.pub", '/keys/it''s.pub'] # ~/.ssh/me.pub
 defaults:
@@ -101,7 +101,7 @@ func TestInlineFilesRefusesAFoldedFileName(t *testing.T) {
 	expect.DeepEqual(t, "line of the fault", onlyFault(t, faults).Line, 3)
 }
 
-func TestTextThatIsNoYAMLIsLeftToParse(t *testing.T) {
+func TestInlineFilesLeavesInvalidYAMLToParse(t *testing.T) {
 	read := func(string) ([]byte, error) { return nil, errors.New("nothing is to be read") }
 	for _, text := range []string{"", "{", "- a", "a: [", "guests: 3", "guests: {a: 3}", "defaults: {sshKeys: {a: ~/x}}", "guests: {a: {sshKeys: [{~/x: 1}, [~/x], 3, null]}}"} {
 		got, missing, _, faults := InlineFiles("homelab.yaml", []byte(text), read, noFolder)

@@ -136,14 +136,14 @@ func parseMemory(s string) (Memory, error) {
 
 // Sanity limits that every real guest meets.
 const (
-	minMemory = 128 * MiB
-	maxWait   = 24 * time.Hour
+	minMemory  = 128 * MiB
+	maxTimeout = 24 * time.Hour
 	// MinDisk is the minimum size of a system disk, in bytes.
 	MinDisk = 1 * GiB
 )
 
-// parseWait parses a timeout. A bare number is seconds, as in Proxmox and Ansible.
-func parseWait(s string, zero bool) (time.Duration, error) {
+// parseTimeout parses a timeout. A bare number is seconds, as in Proxmox and Ansible.
+func parseTimeout(s string, zero bool) (time.Duration, error) {
 	d, err := parseDuration(s)
 	if err != nil && strings.Trim(s, "0123456789") == "" {
 		d, err = parseDuration(s + "s")
@@ -156,7 +156,7 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 		return 0, fmt.Errorf("%s is negative", showValue(s))
 	case d == 0 && !zero:
 		return 0, fmt.Errorf("%s is too short", showValue(s))
-	case d > maxWait:
+	case d > maxTimeout:
 		return 0, fmt.Errorf("%s is longer than a day", showValue(s))
 	}
 	return d, nil
@@ -166,8 +166,8 @@ func parseWait(s string, zero bool) (time.Duration, error) {
 const DefaultKeep = 7 * day
 
 const (
-	day      = 24 * time.Hour
-	mostDays = 365
+	day     = 24 * time.Hour
+	maxDays = 365
 )
 
 var (
@@ -194,8 +194,8 @@ func parseDaysOrDuration(s string) (time.Duration, error) {
 		return 0, fmt.Errorf("%s is not a duration (try 7d or 12h, or 0 to keep nothing)", showValue(s))
 	case d < 0:
 		return 0, fmt.Errorf("%s is negative", showValue(s))
-	case d > mostDays*day:
-		return 0, fmt.Errorf("%s is longer than %d days", showValue(s), mostDays)
+	case d > maxDays*day:
+		return 0, fmt.Errorf("%s is longer than %d days", showValue(s), maxDays)
 	}
 	return d, nil
 }

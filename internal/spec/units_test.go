@@ -64,7 +64,7 @@ func TestSizeRoundTrip(t *testing.T) {
 	})
 }
 
-func TestNearestIsWhatWasMeant(t *testing.T) {
+func TestNearestWord(t *testing.T) {
 	known := []string{"memory", "disk", "dataDisks", "k3s", "pci", "usb", "onUnhealthy"}
 	for word, want := range map[string]string{
 		"memmory": "memory", "Memory": "memory", "mermoy": "memory", "memroy": "memory", "datadisk": "dataDisks", "usd": "usb",

@@ -59,7 +59,7 @@ func ChainDrop(volume, name string) error {
 func ChainRemove(volume, newest string) error {
 	for name := newest; name != ""; {
 		file := filepath.Join(filepath.Dir(volume), name)
-		name = Chained(file)
+		name = NewestInChain(file)
 		if err := errors.Join(os.Remove(file), removeTree(Tree(file))); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func ChainRemove(volume, newest string) error {
 }
 
 // NewestInChain returns the file of the snapshot that backs a volume, or "".
-func Chained(volume string) string {
+func NewestInChain(volume string) string {
 	if b := Backing(volume); b != "" && b == filepath.Base(b) {
 		return b
 	}

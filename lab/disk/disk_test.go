@@ -85,7 +85,7 @@ func TestFillStopsAtItsBudget(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var full *Full
+	var full *NoSpaceError
 	if err := Fill(context.Background(), dst, src, 2<<20, func(int64) {}); !errors.As(err, &full) || full.At != 2<<20 {
 		t.Errorf("Fill = %v, want Full at 2 MiB", err)
 	}

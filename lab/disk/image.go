@@ -138,10 +138,10 @@ func Resize(path string, size int64) error {
 	return errors.Join(err, f.Close())
 }
 
-// Full is returned by Fill when the budget of bytes is used up.
-type Full struct{ At int64 }
+// NoSpaceError is returned by Fill when the budget of bytes is used up.
+type NoSpaceError struct{ At int64 }
 
-func (e *Full) Error() string { return fmt.Sprintf("no space left on device at byte %d", e.At) }
+func (e *NoSpaceError) Error() string { return fmt.Sprintf("no space left on device at byte %d", e.At) }
 
 // Fill copies the contents of the image from, or of its backing file, into the volume to, which Create made. It writes at most
 // budget bytes of data, not counting holes, and reports the bytes done to progress. The volume keeps its format and size.
@@ -212,7 +212,7 @@ func fill(ctx context.Context, dst, src *os.File, format string, budget int64, p
 
 			written += int64(n)
 			if written > budget {
-				return &Full{At: off + int64(n) - (written - budget)}
+				return &NoSpaceError{At: off + int64(n) - (written - budget)}
 			}
 			if err := writeAt(dst, buf[:n], off, format); err != nil {
 				return err

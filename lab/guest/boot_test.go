@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestCloudInitMakesTheGuestOnce(t *testing.T) {
+func TestCloudInitRunsOncePerInstance(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	g := l.newGuest(1, "web-1")
@@ -93,7 +93,7 @@ func TestUnknownPackageIsAnError(t *testing.T) {
 	})
 }
 
-func TestSSHLetsInOnlyWhoIsAuthorized(t *testing.T) {
+func TestSSHAcceptsOnlyAuthorizedLogins(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	g := l.newGuest(1, "k3s-1").start().waitForBoot()
@@ -337,7 +337,7 @@ func TestServicesFollowTheirUnits(t *testing.T) {
 }
 
 // As on Debian and Ubuntu, cloud-init's final stage runs after multi-user.target.
-func TestCloudInitsLastStageWaitsForTheServicesOfTheBoot(t *testing.T) {
+func TestCloudInitFinalStageWaitsForBootServices(t *testing.T) {
 	g := newLab(t).newGuest(1, "k3s-1").start().waitForBoot()
 	const unit = "[Unit]\nDescription=never ready\n[Service]\nType=notify\nExecStart=/usr/bin/sleep 1000\n[Install]\nWantedBy=multi-user.target\n"
 	if out, code := g.runIn("sudo install -D -m 644 /dev/stdin /etc/systemd/system/slow.service && sudo systemctl enable slow", unit); code != 0 {

@@ -67,6 +67,6 @@ systemctl start k3s-main`)
 	g.asRoot(k3s.SwitchUnits.Script(k3s.Server))
 	runsAs("k3s")
 
-	g.asRoot(k3s.UndoTakeover.Script(k3s.Server))
+	g.asRoot(k3s.RollBackTakeover.Script(k3s.Server))
 	runsAs("k3s-main")
 }

@@ -185,7 +185,7 @@ func comparableNodes(t *testing.T, list []byte) []k3s.Node {
 	return nodes
 }
 
-func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
+func TestClusterOfThreeServersAndAWorker(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	s1 := l.newGuest(1, "k3s-1")
@@ -337,7 +337,7 @@ func TestAClusterOfThreeServersAndAnAgent(t *testing.T) {
 }
 
 // No kubelet can renew its lease while etcd has no leader. That must not make its Node look unreachable afterwards.
-func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
+func TestNodeStaysReadyAfterEtcdOutage(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	l.set.HeartbeatMs = 1000
@@ -364,7 +364,7 @@ func TestANodeIsStillReadyAfterAnOutageOfEtcd(t *testing.T) {
 
 // A server whose k3s still runs when it is removed stays up and answers nobody, and
 // joins again as another member when it is restarted.
-func TestARunningServerThatIsRemovedRejoins(t *testing.T) {
+func TestRemovedServerRejoinsAfterRestart(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	s1 := l.newGuest(1, "k3s-1")

@@ -23,19 +23,19 @@ import (
 	"github.com/homeiac/homelab/lab/guest/qmp"
 )
 
-// osWord is the first argument of the child that is the guest OS.
-const osWord = "guest-os"
+// guestOSArg is the first argument of the child that is the guest OS.
+const guestOSArg = "guest-os"
 
 // IsOS reports whether a process with these arguments is the guest OS of a VM.
 func IsOS(argv []string, vmid string) bool {
-	return len(argv) == 3 && argv[1] == osWord && argv[2] == vmid
+	return len(argv) == 3 && argv[1] == guestOSArg && argv[2] == vmid
 }
 
 // KVM runs the VM that argv describes until QMP or a signal stops it, and returns the exit code. argv[0] is ROOT/usr/bin/kvm,
 // and all other paths are relative to that root of the host. The caller must detach the process.
 func KVM(argv []string) int {
-	if len(argv) > 1 && argv[1] == osWord {
-		return guestOS()
+	if len(argv) > 1 && argv[1] == guestOSArg {
+		return runGuestOS()
 	}
 	c, err := parseKVMCommand(argv)
 	if err != nil {
@@ -165,7 +165,7 @@ func (v *vm) relayGuestAgent(ctx context.Context, l net.Listener) error {
 		for {
 			n, err := conn.Read(buf)
 			if n > 0 {
-				v.toAgent(buf[:n])
+				v.sendToGuestAgent(buf[:n])
 			}
 			if err != nil {
 				break
@@ -181,7 +181,7 @@ func (v *vm) relayGuestAgent(ctx context.Context, l net.Listener) error {
 }
 
 // sendToGuestAgent writes bytes to the guest agent's channel.
-func (v *vm) toAgent(b []byte) {
+func (v *vm) sendToGuestAgent(b []byte) {
 	v.mu.Lock()
 	ch := v.channel
 	v.mu.Unlock()
@@ -191,7 +191,7 @@ func (v *vm) toAgent(b []byte) {
 }
 
 // relayFromGuestAgent forwards the guest agent's output to the client, if one is connected.
-func (v *vm) fromAgent(ch io.Reader) {
+func (v *vm) relayFromGuestAgent(ch io.Reader) {
 	buf := make([]byte, 64<<10)
 	for {
 		n, err := ch.Read(buf)

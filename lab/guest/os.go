@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/lab/guest/system"
 )
 
-// guestOS runs the child process: it gets its machine, the power button and plugged disks over
+// runGuestOS runs the child process: it gets its machine, the power button and plugged disks over
 // descriptor 3 and the guest agent's channel on 4.
-func guestOS() int {
+func runGuestOS() int {
 	control, err := fileConn(3)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "guest:", err)

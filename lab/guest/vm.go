@@ -55,10 +55,10 @@ type bootDisk struct {
 
 // child is a running guest OS.
 type child struct {
-	proc    *os.Process
-	control net.Conn
-	done    chan struct{}
-	expect  bool // the exit was requested
+	proc         *os.Process
+	control      net.Conn
+	done         chan struct{}
+	exitExpected bool // the exit was requested
 }
 
 // bootDisk returns the first volume in boot order that has the lab's guest OS.
@@ -221,7 +221,7 @@ func (v *vm) powerOn() error {
 	defer afile.Close()
 
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Args = []string{v.program, osWord, fmt.Sprint(v.c.vmid)}
+	cmd.Args = []string{v.program, guestOSArg, fmt.Sprint(v.c.vmid)}
 	// A lab has more guests than the machine has cores, and they mostly wait.
 	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=tlsmlkem=0"}
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -256,7 +256,7 @@ func (v *vm) powerOn() error {
 	v.child = ch
 	v.channel = channel
 	v.mu.Unlock()
-	go v.fromAgent(channel)
+	go v.relayFromGuestAgent(channel)
 	_, err = control.Write(append(text, '\n'))
 	return err
 }
@@ -268,7 +268,7 @@ func (v *vm) handleGuestExit(ch *child, channel net.Conn, st *os.ProcessState) {
 	v.forgetGuestOS(ch)
 
 	v.mu.Lock()
-	expected := ch.expect
+	expected := ch.exitExpected
 	v.mu.Unlock()
 	if expected {
 		return
@@ -304,7 +304,7 @@ func (v *vm) powerOff() {
 	v.mu.Lock()
 	ch := v.child
 	if ch != nil {
-		ch.expect = true
+		ch.exitExpected = true
 	}
 	v.mu.Unlock()
 	if ch == nil {
@@ -329,7 +329,7 @@ func (v *vm) forgetGuestOS(ch *child) {
 
 func (v *vm) emitEvent(name string, data any) {
 	if v.monitor != nil {
-		v.monitor.Event(name, data)
+		v.monitor.SendEvent(name, data)
 	}
 }
 

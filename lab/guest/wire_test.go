@@ -61,7 +61,7 @@ func (g *testGuest) probePort(port int) string {
 	return err.Error()
 }
 
-func TestPortCanBeSilencedAndRefused(t *testing.T) {
+func TestPortCanBeUnreachableOrRefused(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	g := l.newGuest(1, "k3s-1").start().waitForBoot()
@@ -122,7 +122,7 @@ func TestPortCanBeSilencedAndRefused(t *testing.T) {
 	g.kill()
 	g.start()
 	eventually(t, "the end of cloud-init", func() bool {
-		return g.probePort(2222) == "refused" && g.agentSays(`{"execute":"guest-ping"}`) == `{"return":{}}`
+		return g.probePort(2222) == "refused" && g.queryGuestAgent(`{"execute":"guest-ping"}`) == `{"return":{}}`
 	})
 	g.writeWireFile(nil)
 	g.waitForBoot()
@@ -130,8 +130,8 @@ func TestPortCanBeSilencedAndRefused(t *testing.T) {
 
 func (g *testGuest) o() *system.OS { return g.os }
 
-// agentSays asks the guest agent over its channel.
-func (g *testGuest) agentSays(cmd string) string {
+// queryGuestAgent asks the guest agent over its channel.
+func (g *testGuest) queryGuestAgent(cmd string) string {
 	if err := g.agent.SetDeadline(time.Now().Add(300 * time.Millisecond)); err != nil {
 		g.t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func (g *testGuest) agentSays(cmd string) string {
 	return strings.TrimSpace(string(b[:n]))
 }
 
-func TestASilentK3sOfAGuestThatIsWell(t *testing.T) {
+func TestK3sCanBeUnreachableInAHealthyGuest(t *testing.T) {
 	t.Parallel()
 	l := newLab(t)
 	s1 := l.newGuest(1, "k3s-1")
@@ -282,11 +282,11 @@ func TestGuestAgentCutsLongOutput(t *testing.T) {
 
 		var pid struct{ Return struct{ PID int } }
 		eventually(t, "the guest agent", func() bool {
-			return json.Unmarshal([]byte(g.agentSays(string(cmd))), &pid) == nil && pid.Return.PID > 0
+			return json.Unmarshal([]byte(g.queryGuestAgent(string(cmd))), &pid) == nil && pid.Return.PID > 0
 		})
 		var st struct{ Return map[string]any }
 		eventually(t, "the command's end", func() bool {
-			said := g.agentSays(fmt.Sprintf(`{"execute":"guest-exec-status","arguments":{"pid":%d}}`, pid.Return.PID))
+			said := g.queryGuestAgent(fmt.Sprintf(`{"execute":"guest-exec-status","arguments":{"pid":%d}}`, pid.Return.PID))
 			return json.Unmarshal([]byte(said), &st) == nil && st.Return["exited"] == true
 		})
 		return st.Return

@@ -143,7 +143,7 @@ func (n Internet) channelFile(channel k3s.Channel) string {
 }
 
 // MoveChannel points a channel at any version, even one that does not belong to it. The version "off" resets the channel.
-func (n Internet) Move(name, version string) error {
+func (n Internet) MoveChannel(name, version string) error {
 	channel, ok := k3s.ParseChannel(name)
 	if !ok {
 		return fmt.Errorf("%q is not stable, latest or a minor version such as v1.35", name)

@@ -21,14 +21,14 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// visitor sends all its requests to the proxy of pve1.
-type visitor struct {
+// proxyClient sends all its requests to the proxy of pve1.
+type proxyClient struct {
 	Internet
 	t      *testing.T
 	client *http.Client
 }
 
-func newVisitor(t *testing.T) visitor {
+func newProxyClient(t *testing.T) proxyClient {
 	t.Helper()
 	n := Internet{Dir: t.TempDir(), Stable: "v1.35.0+k3s1"}
 	if err := n.Create(time.Now()); err != nil {
@@ -43,7 +43,7 @@ func newVisitor(t *testing.T) visitor {
 	if cert, err := os.ReadFile(n.certFile()); !roots.AppendCertsFromPEM(cert) {
 		t.Fatalf("no certificate: %v", err)
 	}
-	return visitor{n, t, &http.Client{
+	return proxyClient{n, t, &http.Client{
 		Transport: &http.Transport{
 			Proxy: http.ProxyURL(&url.URL{Scheme: "http", Host: ln.Addr().String()}), TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
 			DisableKeepAlives: true,
@@ -53,7 +53,7 @@ func newVisitor(t *testing.T) visitor {
 }
 
 // get returns the body, or the error's text.
-func (v visitor) get(address string) string {
+func (v proxyClient) get(address string) string {
 	req, _ := http.NewRequestWithContext(v.t.Context(), http.MethodGet, address, nil)
 	resp, err := v.client.Do(req)
 	if err != nil {
@@ -65,7 +65,7 @@ func (v visitor) get(address string) string {
 }
 
 func TestEveryNamedImageIsInItsList(t *testing.T) {
-	v := newVisitor(t)
+	v := newProxyClient(t)
 	for _, named := range catalogue.Images {
 		content := []byte(v.get(named.URL))
 		list := v.get(named.Checksums)
@@ -80,9 +80,9 @@ func TestEveryNamedImageIsInItsList(t *testing.T) {
 	}
 }
 
-func TestChannelMovesAndTheLineGoesDown(t *testing.T) {
-	v := newVisitor(t)
-	if err := v.Move("stable", "v1.35.2+k3s1"); err != nil {
+func TestMoveChannelAndSetDown(t *testing.T) {
+	v := newProxyClient(t)
+	if err := v.MoveChannel("stable", "v1.35.2+k3s1"); err != nil {
 		t.Fatal(err)
 	}
 	for channel, want := range map[string]string{"stable": "/tag/v1.35.2+k3s1", "v1.35": "/tag/v1.35.2+k3s1", "v1.34": "/tag/v1.34.3+k3s1", "v1.99": "404"} {

@@ -34,8 +34,8 @@ acl:0:/vms/201:anna@pve:Watcher:
 acl:1:/vms/101:anna@pve:PVEVMUser:
 `
 
-// TestDestroyTakesPoolPermissionsAndFirewallAlong: with and without --purge.
-func TestDestroyTakesPoolPermissionsAndFirewallAlong(t *testing.T) {
+// TestDestroyRemovesPoolEntryPermissionsAndFirewall: with and without --purge.
+func TestDestroyRemovesPoolEntryPermissionsAndFirewall(t *testing.T) {
 	for _, purge := range []string{"", "--purge"} {
 		w := newWorld(t)
 		w.mustRun("qm", "create", "201", "--name", "a")

@@ -78,7 +78,7 @@ func (r *program) parseCommand(s schema.Schema, names, args []string) (schema.Pa
 	if err := schema.Positional(s, names, pos, p); err != nil {
 		return nil, err
 	}
-	if err := r.askFor(p); err != nil {
+	if err := r.readIndirectParams(p); err != nil {
 		return nil, err
 	}
 	return p, schema.CheckParams(s, p)
@@ -168,7 +168,7 @@ func synopsis(usage, command string) string {
 }
 
 // readIndirectParams reads the values that the command line only refers to: the file with SSH keys, and a password from standard input.
-func (r *program) askFor(p schema.Params) error {
+func (r *program) readIndirectParams(p schema.Params) error {
 	for _, key := range []string{"sshkeys", "encryption-key", "keyring", "master-pubkey"} {
 		file, given := p[key]
 		if !given || file == "autogen" {

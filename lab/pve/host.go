@@ -57,7 +57,7 @@ func (h *Host) Run(ctx context.Context, argv []string, stdin io.Reader, stdout, 
 	}
 	err := r.SimulateWork(name, cost.Startup)
 	if err == nil && name != "pveversion" {
-		err = r.Hung()
+		err = r.WaitWhileHung()
 	}
 	if err == nil {
 		err = r.dispatch(name, argv[1:])
@@ -83,8 +83,8 @@ func (h *Host) simulateModuleLoad(ctx context.Context) int {
 }
 
 // SetStorageOffline takes a storage and its volumes offline, or brings them back unchanged.
-func (h *Host) TakeStorage(id string, off bool) error {
-	changed, err := storage.New(h.DaemonCall()).Take(id, off)
+func (h *Host) SetStorageOffline(id string, off bool) error {
+	changed, err := storage.New(h.DaemonCall()).SetOffline(id, off)
 	if err != nil || !changed {
 		return err
 	}

@@ -32,7 +32,7 @@ func madeByAgent(t *testing.T, change ...func(*node.Config)) *world {
 	return w
 }
 
-func TestOneCreateMakesAGuestThatStartsAndLeavesNothing(t *testing.T) {
+func TestCreatedGuestStartsAndIsDestroyedWithoutLeftovers(t *testing.T) {
 	w := madeByAgent(t)
 	volume := w.Path("/var/lib/vz/images/201/vm-201-disk-0.raw")
 	w.wantGuestOn(volume)
@@ -70,7 +70,7 @@ func TestOneCreateMakesAGuestThatStartsAndLeavesNothing(t *testing.T) {
 func TestKVMIsStartedInASessionOfItsOwn(t *testing.T) {
 	w := madeByAgent(t)
 	w.mustRun("qm", "start", "201")
-	pid := w.Running("201")
+	pid := w.RunningPID("201")
 	if pid == 0 {
 		t.Fatal("not running")
 	}
@@ -319,7 +319,7 @@ func TestLockFilesStay(t *testing.T) {
 	}
 }
 
-func TestAHookscriptRunsBeforeTheStart(t *testing.T) {
+func TestHookscriptRunsBeforeStart(t *testing.T) {
 	w := newWorld(t)
 	w.write("/var/lib/vz/snippets/hook.sh", "#!/bin/sh\necho hook $1 $2\ntouch /tmp/never\n[ $2 != pre-start ] || exit ${FAIL:-0}\n")
 	w.mustRun("qm", "create", "101", "--hookscript", "local:snippets/hook.sh")
@@ -384,7 +384,7 @@ func (w *world) waitUntil(what string, done func() bool) {
 	}
 }
 
-func TestAKilledCreateLeavesItsLock(t *testing.T) {
+func TestKilledCreateLeavesItsLock(t *testing.T) {
 	w := newWorld(t)
 	cmd, unlock := w.startBlockedProcess("create", "138", "--scsi0", "local:1")
 	w.waitUntil("its task is active", func() bool {
@@ -416,7 +416,7 @@ func TestTerminatedCreateCleansUp(t *testing.T) {
 	w.wantText("configuration", w.conf("138"), "")
 }
 
-func TestAProgramOutlivesItsReader(t *testing.T) {
+func TestProgramOutlivesItsReader(t *testing.T) {
 	w := newWorld(t)
 	unlock, err := node.LockFile(w.Path("var/lock/pve-manager/pve-storage-local"))
 	if err != nil {

@@ -182,7 +182,7 @@ func (r *program) apiNetworks(p schema.Params) (any, error) {
 			out = append(out, r.iface(b))
 		}
 		if p["type"] == "" && b.VLAN != 0 {
-			out = append(out, map[string]any{"iface": b.Addressed(), "type": "vlan", "active": 1, "families": []any{"inet"}, "method": "static",
+			out = append(out, map[string]any{"iface": b.AddressInterface(), "type": "vlan", "active": 1, "families": []any{"inet"}, "method": "static",
 				"cidr": b.CIDR, "gateway": b.Gateway, "vlan-id": strconv.Itoa(b.VLAN), "vlan-raw-device": b.Name})
 		}
 	}
@@ -232,14 +232,14 @@ func (r *program) apiVersion(schema.Params) (any, error) {
 
 func (r *program) apiNextID(p schema.Params) (any, error) {
 	if id := p["vmid"]; id != "" {
-		if g, taken := r.WhereIs(id); taken {
+		if g, taken := r.LocateGuest(id); taken {
 			what := map[string]string{"qemu": "VM", "lxc": "CT"}[g.Type]
 			return nil, fail.BadParam(2, "vmid", "%s %s already exists", what, id)
 		}
 		return id, nil
 	}
 	for i := 100; ; i++ {
-		if _, taken := r.WhereIs(strconv.Itoa(i)); !taken {
+		if _, taken := r.LocateGuest(strconv.Itoa(i)); !taken {
 			return strconv.Itoa(i), nil
 		}
 	}

@@ -123,7 +123,7 @@ func (r *program) dispatch(name string, args []string) error {
 	if name == "pveversion" {
 		return r.pveversion(args)
 	}
-	if !r.Mounted() {
+	if !r.IsPmxcfsMounted() {
 		return fail.With(111, "%s", ipcRefused("Connection refused"))
 	}
 	if err := node.Refresh(r.Pmxcfs()); err != nil {

@@ -92,7 +92,7 @@ func (h *Host) answer(req *http.Request) apiAnswer {
 	case path == "/access/permissions":
 		all := rights.Effective()
 		if one := req.URL.Query().Get("path"); one != "" {
-			all = map[string]map[string]int{one: rights.On(one)}
+			all = map[string]map[string]int{one: rights.PrivilegesOn(one)}
 		}
 		return apiAnswer{http.StatusOK, "OK", map[string]any{"data": all}}
 	}

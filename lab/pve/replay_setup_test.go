@@ -55,7 +55,7 @@ func (w *replayer) killAndCleanUp(vmid string) {
 
 // killKVM kills a VM's kvm and waits until it is gone.
 func (w *replayer) killKVM(vmid string, sig syscall.Signal) {
-	pid := w.Running(vmid)
+	pid := w.RunningPID(vmid)
 	if pid == 0 {
 		return
 	}
@@ -401,11 +401,11 @@ var setups = map[int]setup{
 	602: halt("143"),
 	603: func(w *replayer, r record) {
 		w.removeVM("143")
-		if w.Running("122") == 0 {
+		if w.RunningPID("122") == 0 {
 			w.mustRun("qm", "start", "122")
 		}
 		host := w.Host
-		pid := host.Running("122")
+		pid := host.RunningPID("122")
 		time.AfterFunc(300*time.Millisecond, func() { _ = node.Terminate(pid, syscall.SIGTERM) })
 	},
 	604: func(w *replayer, r record) { w.killAndCleanUp("122"); placeRecordedConfig(w, r) },

@@ -248,7 +248,7 @@ func (w *replayer) perform(r record) result {
 
 	h := w.reopenHost()
 	if slices.Contains(runsOutOfTime, r.number()) {
-		h.SetTime(w.clock, hasty)
+		h.SetTime(w.clock, shortTimeouts)
 		w.clock.impatient = true
 		defer func() { w.clock.impatient = false }()
 	}

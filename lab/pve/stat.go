@@ -21,7 +21,7 @@ func (h *Host) WriteStat(now time.Time) error {
 	if err := h.WriteProc(now); err != nil {
 		return err
 	}
-	if !h.Mounted() || h.Config().Faults.Hang {
+	if !h.IsPmxcfsMounted() || h.Config().Faults.Hang {
 		return nil
 	}
 	if err := node.Refresh(h.Pmxcfs()); err != nil {
@@ -62,7 +62,7 @@ func (h *Host) changeRRD(change func([]string) []string) error {
 
 // dropStat removes a line from .rrd that would stay there, old, for minutes.
 func (h *Host) dropStat(what, id string) error {
-	if !h.Mounted() {
+	if !h.IsPmxcfsMounted() {
 		return nil
 	}
 	return h.changeRRD(func(old []string) []string {

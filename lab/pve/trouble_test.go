@@ -108,7 +108,7 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			if err := w.TakeStorage(id, true); err != nil {
+			if err := w.SetStorageOffline(id, true); err != nil {
 				t.Fatal(err)
 			}
 			for line := range strings.Lines(w.mustRun("pvesm", "status")) {
@@ -128,7 +128,7 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 
 			// A write to its mount point lands below it.
 			w.write("/mnt/data/stray", "x")
-			if err := w.TakeStorage(id, false); err != nil {
+			if err := w.SetStorageOffline(id, false); err != nil {
 				t.Fatal(err)
 			}
 			if got := w.mustRun("pvesm", "list", id); got != before {
@@ -147,7 +147,7 @@ func TestOfflineStorageReturnsWithItsVolumes(t *testing.T) {
 func TestClockSkewKeepsTheUptime(t *testing.T) {
 	w := newWorld(t)
 	w.changeFaults(func(tr *node.Faults) { tr.ClockSkew = time.Hour })
-	h, err := Open(w.Outside())
+	h, err := Open(w.OutsidePath())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -50,17 +50,17 @@ func (c *fastClock) Sleep(ctx context.Context, d time.Duration) error {
 
 // Only a hung process reaches longTimeouts. shortTimeouts are for tests that expect a timeout.
 var (
-	patient = node.Timeouts{QMPConnect: 10 * time.Second, QMPStatus: 10 * time.Second, QMPQuit: 10 * time.Second, Agent: 10 * time.Second, KVMReady: 30 * time.Second}
-	hasty   = node.Timeouts{QMPConnect: 150 * time.Millisecond, QMPStatus: 100 * time.Millisecond, QMPQuit: 150 * time.Millisecond, Agent: 150 * time.Millisecond, KVMReady: 30 * time.Second}
+	longTimeouts  = node.Timeouts{QMPConnect: 10 * time.Second, QMPStatus: 10 * time.Second, QMPQuit: 10 * time.Second, Agent: 10 * time.Second, KVMReady: 30 * time.Second}
+	shortTimeouts = node.Timeouts{QMPConnect: 150 * time.Millisecond, QMPStatus: 100 * time.Millisecond, QMPQuit: 150 * time.Millisecond, Agent: 150 * time.Millisecond, KVMReady: 30 * time.Second}
 )
 
 // world is a host to try programs on.
 type world struct {
 	*testing.T
 	*Host
-	dir    string // the lab's
-	clock  *fastClock
-	limits node.Timeouts
+	dir      string // the lab's
+	clock    *fastClock
+	timeouts node.Timeouts
 }
 
 func newWorld(t *testing.T, change ...func(*node.Config)) *world {
@@ -86,8 +86,8 @@ func openWorld(t *testing.T, dir, name string) *world {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{T: t, Host: h, dir: dir, clock: &fastClock{now: time.Unix(1795374090, 0)}, limits: patient}
-	h.SetTime(w.clock, w.limits)
+	w := &world{T: t, Host: h, dir: dir, clock: &fastClock{now: time.Unix(1795374090, 0)}, timeouts: longTimeouts}
+	h.SetTime(w.clock, w.timeouts)
 	t.Cleanup(w.killAll)
 	return w
 }
@@ -100,7 +100,7 @@ func (w *world) killAll() {
 		ids = append(ids, strings.TrimSuffix(filepath.Base(f), ".pid"))
 	}
 	for _, id := range ids {
-		if pid := w.Running(id); pid != 0 {
+		if pid := w.RunningPID(id); pid != 0 {
 			_ = node.Terminate(pid, syscall.SIGKILL)
 			for isAlive(pid) {
 				time.Sleep(time.Millisecond)
@@ -136,11 +136,11 @@ func (w *world) tryInput(stdin string, argv ...string) result {
 // reopenHost returns the host with the settings that it has now, which every program reads.
 func (w *world) reopenHost() *Host {
 	w.Helper()
-	h, err := Open(w.Outside())
+	h, err := Open(w.OutsidePath())
 	if err != nil {
 		w.Fatal(err)
 	}
-	h.SetTime(w.clock, w.limits)
+	h.SetTime(w.clock, w.timeouts)
 	return h
 }
 
@@ -258,7 +258,7 @@ func (w *world) wantExists(path string, want bool) {
 
 func (w *world) wantRunning(vmid string, want bool) {
 	w.Helper()
-	if got := w.Running(vmid) != 0; got != want {
+	if got := w.RunningPID(vmid) != 0; got != want {
 		w.Errorf("VM %s runs = %t, want %t", vmid, got, want)
 	}
 }

@@ -27,8 +27,8 @@ type Server struct {
 	// EndsAt cuts it at that byte of the file, of which it states the whole length;
 	// 0 never.
 	EndsAt int64
-	// GoesOn is how many bytes it sends past the end of the file.
-	GoesOn int64
+	// ExtraBytes is how many bytes it sends past the end of the file.
+	ExtraBytes int64
 	// HTML answers with a web page, and 200.
 	HTML bool
 	// Status is answered instead of the file; 0 serves it. With Times it is answered
@@ -38,9 +38,9 @@ type Server struct {
 	Redirect string
 	// User and Password are asked for when they are set.
 	User, Password string
-	// Gate is called before the bytes from an offset of the file on are sent, in
+	// BeforeSend is called before the bytes from an offset of the file on are sent, in
 	// steps of Step bytes; it may wait. done is closed when the request ends.
-	Gate func(offset int64, done <-chan struct{})
+	BeforeSend func(offset int64, done <-chan struct{})
 
 	mu       sync.Mutex
 	content  io.ReaderAt
@@ -60,10 +60,14 @@ type Request struct {
 const Step = 32 << 10
 
 // New serves that content.
-func New(content []byte) *Server { return Of(strings.NewReader(string(content)), int64(len(content))) }
+func New(content []byte) *Server {
+	return FromReader(strings.NewReader(string(content)), int64(len(content)))
+}
 
-// Of serves a content of any size.
-func Of(content io.ReaderAt, size int64) *Server { return &Server{content: content, size: size} }
+// FromReader serves a content of any size.
+func FromReader(content io.ReaderAt, size int64) *Server {
+	return &Server{content: content, size: size}
+}
 
 // Change changes the server between two requests.
 func (s *Server) Change(change func(*Server)) {
@@ -109,13 +113,13 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.NoLength = s.NoLength
 	a.DropEvery = s.DropEvery
 	a.EndsAt = s.EndsAt
-	a.GoesOn = s.GoesOn
+	a.ExtraBytes = s.ExtraBytes
 	a.HTML = s.HTML
 	a.Status = s.Status
 	a.Redirect = s.Redirect
 	a.User = s.User
 	a.Password = s.Password
-	a.Gate = s.Gate
+	a.BeforeSend = s.BeforeSend
 	a.content = s.content
 	a.size = s.size
 
@@ -182,7 +186,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, a *answer) {
 		return
 	}
 	h.Set("Content-Length", strconv.FormatInt(a.size-a.from, 10))
-	if a.GoesOn == 0 {
+	if a.ExtraBytes == 0 {
 		w.WriteHeader(code)
 		s.send(w, r, a)
 		return
@@ -226,11 +230,11 @@ func (s *Server) send(w io.Writer, r *http.Request, a *answer) {
 	flusher, _ := w.(http.Flusher)
 	buf := make([]byte, Step)
 	for at := a.from; at < end; {
-		if a.Gate != nil {
+		if a.BeforeSend != nil {
 			if flusher != nil {
 				flusher.Flush()
 			}
-			a.Gate(at, r.Context().Done())
+			a.BeforeSend(at, r.Context().Done())
 		}
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler)
@@ -255,7 +259,7 @@ func (s *Server) send(w io.Writer, r *http.Request, a *answer) {
 		panic(http.ErrAbortHandler) // cuts the connection
 	}
 
-	for left := a.GoesOn; left > 0; {
+	for left := a.ExtraBytes; left > 0; {
 		n, err := w.Write(buf[:min(Step, left)])
 		s.recordSent(a.n, int64(n))
 		if err != nil {

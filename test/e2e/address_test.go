@@ -10,7 +10,7 @@ import (
 )
 
 // mustUse checks that a node's k3s uses the given node address and server, and that its VM was not recreated.
-func (l *lab) mustUse(guest, own, server string, before portrait) {
+func (l *lab) mustUse(guest, own, server string, before vmIdentity) {
 	l.t.Helper()
 	config := l.hlctl("exec", guest, "--", "sudo", "cat", "/etc/rancher/k3s/config.yaml").stdout
 	expect.Contains(l.t, config, "node-ip: "+l.net+own+"\n", server)
@@ -30,8 +30,8 @@ func TestAddressOfAServerChanges(t *testing.T) {
 	l.applyChanges(withGuestKeys("k3s-2", dhcp), withGuestKeys("k3s-3", dhcp), withTimeout("unwellAfter", "3s"))
 
 	l.stage("in the Spec, despite a kill", func(l *lab) {
-		server := l.portrait("k3s-1")
-		worker := l.portrait("k3s-4")
+		server := l.identityOf("k3s-1")
+		worker := l.identityOf("k3s-4")
 		l.changeSpec(withGuestKeys("k3s-1", l.staticAddress(".111")))
 		l.killWhen(l.spec, "join", startOfStep("join/pve1/k3s-1"), l.aimAt("pve1", "agent", "controller"))
 		l.converge(l.spec)
@@ -43,8 +43,8 @@ func TestAddressOfAServerChanges(t *testing.T) {
 	})
 
 	l.stage("by two new leases, which cost the quorum", func(l *lab) {
-		second := l.portrait("k3s-2")
-		third := l.portrait("k3s-3")
+		second := l.identityOf("k3s-2")
+		third := l.identityOf("k3s-3")
 		for _, n := range []string{"2", "3"} {
 			l.fault("dhcp-lease", "k3s-"+n, l.net+".19"+n)
 			l.qm("pve"+n, "reboot", "20"+n)
@@ -68,8 +68,8 @@ func TestAddressOfEveryNodeChanges(t *testing.T) {
 		}
 	})
 	l.mustApply(spec, 0)
-	server := l.portrait("k3s-1")
-	agent := l.portrait("k3s-2")
+	server := l.identityOf("k3s-1")
+	agent := l.identityOf("k3s-2")
 	for i, guest := range guestNames(2) {
 		l.fault("dhcp-lease", guest, fmt.Sprintf("%s.%d", l.net, 191+i))
 		l.qm(fmt.Sprintf("pve%d", i+1), "reboot", fmt.Sprint(201+i))

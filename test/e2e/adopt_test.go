@@ -98,7 +98,7 @@ func adoptStoppedVM(l *lab) {
 	l.changeSpec(withGuestKeys("files", doc{"host": "pve1", "vmid": 203}), withGuestKeys("files", l.staticAddress(".103")))
 	l.mustRefuse(l.spec, "files", "hlctl guests adopt")
 
-	l.mustTell(l.mustDo(0, "guests", "adopt", "files"), "onUnhealthy")
+	l.mustReport(l.mustDo(0, "guests", "adopt", "files"), "onUnhealthy")
 	l.mustHave("old", "hl1%3Ahomelab%3Afiles%3A0%3A", settings)
 	l.mustRefuse(l.spec, "files", "onUnhealthy", "hlctl guests start files")
 

@@ -45,7 +45,7 @@ func kubectlCalls() []kubectlCall {
 		return kubectlCall{of: "NodesScript", script: k3s.NodesScript, read: readNodes, want: want}
 	}
 	change := func(verb string, have, want []string) kubectlCall {
-		return kubectlCall{of: "LabelScript", script: k3s.LabelScript(verb, "k3s-2", k3s.DifferLists(have, want, have))}
+		return kubectlCall{of: "LabelScript", script: k3s.LabelScript(verb, "k3s-2", k3s.DiffLists(have, want, have))}
 	}
 	pruned := func(want string) kubectlCall {
 		return kubectlCall{script: "k3s kubectl -n db get configmap web -o json", read: readPruneLabel, want: want}
@@ -55,7 +55,7 @@ func kubectlCalls() []kubectlCall {
 	}
 
 	objects, _ := k3s.ObjectsIn(contractManifest + "---\n{apiVersion: v1, kind: Namespace, metadata: {name: gone}}\n---\n{apiVersion: example.org/v1, kind: Unknown, metadata: {name: a}}\n")
-	placed := k3s.Placed{"": objects}
+	placed := k3s.DeployedManifests{"": objects}
 	all := placed.Names(placed.Manifests()[""])
 	present := placed.Names([]k3s.ObjectID{"configmap/db/web"})
 	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
@@ -106,7 +106,7 @@ func kubectlCalls() []kubectlCall {
 		{of: "evictionScript", script: k3s.EvictScript(gone), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},
-		{of: "OthersCordonScript", script: k3s.OthersCordonScript("k3s-2")},
+		{of: "ManualCordonScript", script: k3s.ManualCordonScript("k3s-2")},
 		{of: "CordonScript", script: k3s.CordonScript("k3s-2")},
 		nodes("cordoned by another"),
 		{script: "k3s kubectl -n db delete pdb web"},
@@ -134,7 +134,7 @@ func kubectlCalls() []kubectlCall {
 		{of: "ShowPodNetwork", script: kubectlLine(k3s.ShowPodNetwork("one")), fails: true, read: func(r result) string { return r.stderr }, want: "not found"},
 
 		secret("k3s-2", "true"),
-		{of: "ForgetPasswordsScript", script: k3s.ForgetPasswordsScript("k3s-1")},
+		{of: "DeleteNodePasswordsScript", script: k3s.DeleteNodePasswordsScript("k3s-1")},
 		secret("k3s-2", "false"),
 		secret("k3s-1", "true"),
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
@@ -167,7 +167,7 @@ func TestKubectlGetsTheSameAnswersFromLabAndKubernetes(t *testing.T) {
 	for _, object := range []string{contractBudget, contractPod, contractVolume} {
 		inLab(kubectlCall{script: "k3s kubectl create -f -", stdin: object}).mustExit(t, 0)
 	}
-	api.becomeLike(inLab(kubectlCall{script: k3s.NodesScript}).stdout)
+	api.mirrorLab(inLab(kubectlCall{script: k3s.NodesScript}).stdout)
 
 	for _, c := range kubectlCalls() {
 		got, want := inLab(c), api.run(c.script, c.stdin)
@@ -182,8 +182,8 @@ func TestKubectlGetsTheSameAnswersFromLabAndKubernetes(t *testing.T) {
 	t.Run("the application of the guide is valid", api.acceptsTheGuidesApplication)
 }
 
-// becomeLike gives the server the Nodes of a lab, and by hand what k3s, kubelets and controllers would make.
-func (a *apiServer) becomeLike(labNodes string) {
+// mirrorLab gives the server the Nodes of a lab, and by hand what k3s, kubelets and controllers would make.
+func (a *apiServer) mirrorLab(labNodes string) {
 	a.t.Helper()
 	var list struct{ Items []map[string]any }
 	if err := json.Unmarshal([]byte(labNodes), &list); err != nil {
@@ -277,7 +277,7 @@ func readPods(r result) string {
 func readKeptPods(r result) string {
 	pods, _, err := k3s.ParsePage[*workload.Pod]([]byte(r.stdout))
 	c := &workload.Cluster{Pods: pods, Budgets: []workload.Budget{workloadtest.Budget("web", 1, 1, 1, "metadata: {namespace: db}")}}
-	return fmt.Sprint(c.RemainingPods(c.Pods, nil).Kept, err)
+	return fmt.Sprint(c.RemainingPods(c.Pods, nil).Blocked, err)
 }
 
 func readPage(r result) string {
@@ -289,12 +289,12 @@ func readPage(r result) string {
 	return fmt.Sprint(names, next, err)
 }
 
-func readUnknownKind(r result) string { return fmt.Sprint(k3s.UnknownKind([]byte(r.stderr))) }
+func readUnknownKind(r result) string { return fmt.Sprint(k3s.IsUnknownKind([]byte(r.stderr))) }
 
 func readPruneLabel(r result) string {
 	objects, err := k3s.ObjectsIn(r.stdout)
 	if err != nil || len(objects) != 1 {
 		return fmt.Sprint(objects, err)
 	}
-	return map[bool]string{true: `"false"`, false: `""`}[objects[0].Stays]
+	return map[bool]string{true: `"false"`, false: `""`}[objects[0].NeverPruned]
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // backupDestinations returns the names of the backups, newest first, and the destinations of each.
-func (l *lab) placesOfBackups(args ...string) (names []string, places map[string][]string) {
+func (l *lab) backupDestinations(args ...string) (names []string, places map[string][]string) {
 	l.t.Helper()
 	places = map[string][]string{}
 	for _, b := range decode[struct {
@@ -36,7 +36,7 @@ func (l *lab) placesOfBackups(args ...string) (names []string, places map[string
 func (l *lab) awaitBackup(after string, want ...string) (name string) {
 	l.t.Helper()
 	l.eventually("a backup in "+strings.Join(want, ", "), func() (bool, string) {
-		names, places := l.placesOfBackups()
+		names, places := l.backupDestinations()
 		name = append(names, "")[0]
 		return name > after && slices.Equal(places[name], want), fmt.Sprint(places)
 	})
@@ -93,10 +93,10 @@ func TestBackupsAreCopiedVerifiedAndRestored(t *testing.T) {
 	created := l.awaitBackup(first, everywhere...)
 
 	l.mustChangeNothing(spec)
-	l.tellEtcd("photos", "3000")
+	l.putEtcdValue("photos", "3000")
 	l.mustDo(0, "k3s", "snapshot", "--name", "before")
 	withSnapshot := l.awaitBackup(created, everywhere...)
-	if names, _ := l.placesOfBackups(); names[1] != created {
+	if names, _ := l.backupDestinations(); names[1] != created {
 		t.Errorf("an apply without changes has written a backup: %v", names)
 	}
 
@@ -111,15 +111,15 @@ func TestBackupsAreCopiedVerifiedAndRestored(t *testing.T) {
 		l.mustPrint(0, "backup create", "etcd snapshot before")
 	}
 	l.mustPrint(0, "k3s snapshot ls", "before (backup)")
-	l.tellEtcd("photos", "none")
+	l.putEtcdValue("photos", "none")
 	l.mustDo(0, "k3s", "restore", "before", "-f", spec, "--confirm", "homelab")
-	l.mustHaveBeenTold("photos", "3000")
+	l.mustHaveEtcdValue("photos", "3000")
 
 	// A controller without its records deletes no earlier backup.
 	l.mustPrint(0, "backup create")
 	l.fault("controller-kill", "controller-1")
 	l.mustPrint(0, "backup verify "+l.path(withSnapshot)+key, "is intact")
-	earlier, _ := l.placesOfBackups("--from", usb)
+	earlier, _ := l.backupDestinations("--from", usb)
 
 	l.removeAll(l.path("controllers", "controller-1", "state", "store"))
 	l.fault("controller-start", "controller-1")
@@ -130,7 +130,7 @@ func TestBackupsAreCopiedVerifiedAndRestored(t *testing.T) {
 	for range 3 {
 		l.mustPrint(0, "backup create")
 	}
-	if _, places := l.placesOfBackups(); !slices.Equal(places[earlier[0]], everywhere) {
+	if _, places := l.backupDestinations(); !slices.Equal(places[earlier[0]], everywhere) {
 		t.Errorf("%s is no longer everywhere: %v", earlier[0], places)
 	}
 }
@@ -195,7 +195,7 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 	}
 
 	from := []string{"--from", bucket, "--credentials", keys}
-	kept, _ := l.placesOfBackups(from...)
+	kept, _ := l.backupDestinations(from...)
 	if _, err := client.StatObject(t.Context(), "homelab", "fleet/photo.jpg", minio.StatObjectOptions{}); err != nil {
 		t.Fatalf("the photo: %v", err)
 	}
@@ -221,9 +221,9 @@ func TestBackupsGoToARealS3Server(t *testing.T) {
 		r := l.hlctl("backup", "create")
 		return r.exit == 3, r.String()
 	})
-	kept, _ = l.placesOfBackups(from...)
+	kept, _ = l.backupDestinations(from...)
 	l.mustPrint(3, "backup create", "the S3 server returned")
-	now, _ := l.placesOfBackups(from...)
+	now, _ := l.backupDestinations(from...)
 	expect.Equal(t, "backups in the full bucket", len(now), 2)
 	if !slices.Equal(now, kept) {
 		t.Errorf("backups in the full bucket = %v, want %v", now, kept)

@@ -80,12 +80,12 @@ func (l *lab) browse(program string) *browser {
 	}
 
 	// This goroutine starts Chromium, which ends with the thread.
-	options = append(options, chromedp.ModifyCmdFunc(tiedSession), chromedp.WSURLReadTimeout(hangLimit), chromedp.DisableGPU)
+	options = append(options, chromedp.ModifyCmdFunc(tiedSession), chromedp.WSURLReadTimeout(hangTimeout), chromedp.DisableGPU)
 	goruntime.LockOSThread()
 	t.Cleanup(goruntime.UnlockOSThread)
 
 	// The limit covers the whole test, which shares the machine with other labs. It only stops a browser that hangs.
-	ctx, cancel := context.WithTimeout(context.Background(), 10*hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*hangTimeout)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
 	t.Cleanup(cancel)
@@ -95,13 +95,13 @@ func (l *lab) browse(program string) *browser {
 	b := &browser{t: t, l: l, ctx: ctx, server: cmd.Process}
 	b.base, _, _ = strings.Cut(url, "/?")
 	b.do(chromedp.Navigate("about:blank"))
-	b.watch()
+	b.recordErrors()
 	b.do(chromedp.Navigate(strings.TrimSpace(url)))
 	return b
 }
 
 // recordErrors records console errors and external requests on all pages.
-func (b *browser) watch() {
+func (b *browser) recordErrors() {
 	note := func(text string) {
 		b.mu.Lock()
 		defer b.mu.Unlock()

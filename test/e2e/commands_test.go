@@ -11,15 +11,15 @@ import (
 )
 
 // runConfirmed runs a command of hlctl, such as guests recreate k3s-2, with --yes.
-func (l *lab) byName(args ...string) applied {
+func (l *lab) runConfirmed(args ...string) runResult {
 	l.t.Helper()
 	return l.startRun(l.config, nil, args...).wait()
 }
 
 // mustDo is like runConfirmed, and checks the exit code.
-func (l *lab) mustDo(exit int, args ...string) applied {
+func (l *lab) mustDo(exit int, args ...string) runResult {
 	l.t.Helper()
-	a := l.byName(args...)
+	a := l.runConfirmed(args...)
 	if a.exit != exit {
 		l.t.Fatalf("hlctl %s: exit %d expected\n%s", strings.Join(args, " "), exit, a)
 	}
@@ -27,7 +27,7 @@ func (l *lab) mustDo(exit int, args ...string) applied {
 }
 
 // allText returns all text of an apply: notes, waits, failures and the reasons of its steps.
-func (a applied) allText() string {
+func (a runResult) allText() string {
 	var b strings.Builder
 	for _, e := range a.events {
 		if e.Text != "" {
@@ -38,7 +38,7 @@ func (a applied) allText() string {
 }
 
 // mustReport checks that the text of an apply contains each of the words.
-func (l *lab) mustTell(a applied, words ...string) {
+func (l *lab) mustReport(a runResult, words ...string) {
 	l.t.Helper()
 	text := a.allText()
 	for _, w := range words {
@@ -49,7 +49,7 @@ func (l *lab) mustTell(a applied, words ...string) {
 }
 
 // mustTouchNothing wants an apply to have begun no step and changed nothing.
-func (l *lab) mustTouchNothing(a applied) {
+func (l *lab) mustTouchNothing(a runResult) {
 	l.t.Helper()
 	if steps := a.steps(); len(steps) > 0 {
 		l.t.Errorf("steps %q were begun\n%s", steps, a)
@@ -60,7 +60,7 @@ func (l *lab) mustTouchNothing(a applied) {
 }
 
 // mustBegin wants a run to have begun each of the steps.
-func (l *lab) mustBegin(a applied, steps ...string) {
+func (l *lab) mustBegin(a runResult, steps ...string) {
 	l.t.Helper()
 	expect.Contains(l.t, strings.Join(a.steps(), " "), steps...)
 }
@@ -101,10 +101,10 @@ func (l *lab) awaitSteps() []stepDoc {
 }
 
 // converge applies until everything is done. Three applies must be enough, not counting those that could begin no step yet.
-func (l *lab) converge(spec string) applied {
+func (l *lab) converge(spec string) runResult {
 	l.t.Helper()
-	var a applied
-	var unfinished []applied
+	var a runResult
+	var unfinished []runResult
 	l.eventually("apply succeeds", func() (bool, string) {
 		a = l.apply(spec)
 		if a.exit != 0 && len(a.steps()) > 0 {
@@ -119,7 +119,7 @@ func (l *lab) converge(spec string) applied {
 }
 
 // mustSettleInOneApply runs one apply, after which the guests are healthy and nothing is left to do.
-func (l *lab) mustSettleInOneApply(spec string, guests ...string) applied {
+func (l *lab) mustSettleInOneApply(spec string, guests ...string) runResult {
 	l.t.Helper()
 	a := l.mustApply(spec, 0)
 	l.mustBeHealthy(guests...)

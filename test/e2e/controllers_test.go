@@ -66,7 +66,7 @@ func (l *lab) configForController(i int) string {
 
 func rotationNeedsAllControllers(l *lab) {
 	t := l.t
-	l.knowsEnrolment(pveNames(2)...)
+	l.awaitEnrolmentAddress(pveNames(2)...)
 	l.eventually("both controllers to be known", func() (bool, string) {
 		r := l.hlctl("trust")
 		return strings.Contains(r.stdout, "controller-2"), r.String()

@@ -107,7 +107,7 @@ func countLosesAHost(l *lab) {
 
 	l.enrolAgain("pve2", l.hlctl("token", "create", "pve2", "--replace", "-o", "json"))
 	l.awaitOnline("pve2")
-	l.mustTell(l.mustDo(0, "apply", "-f", l.spec, "--prune"), "old VM "+old.vmid)
+	l.mustReport(l.mustDo(0, "apply", "-f", l.spec, "--prune"), "old VM "+old.vmid)
 	l.awaitStatus("old VM of " + worker)
 	expect.Equal(l.t, "the old VM is unchanged", slices.Contains(l.confs(), old), true)
 }

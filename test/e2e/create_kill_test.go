@@ -13,13 +13,13 @@ import (
 )
 
 // killPoint is a point in the creation of a guest, identified by the first event that matches.
-type moment struct {
+type killPoint struct {
 	name string
 	// step is the step's verb, and text its progress message, if any. A fast step may never send that message, so its end matches too.
 	step, kind, text string
 }
 
-func (m moment) is(e eventDoc, guest, host string) bool {
+func (m killPoint) matches(e eventDoc, guest, host string) bool {
 	id := m.step + "/" + host + "/" + guest
 	switch {
 	case m.step == "fetch":
@@ -37,18 +37,18 @@ func (m moment) is(e eventDoc, guest, host string) bool {
 }
 
 // killSeries is a phase of a guest's creation, as a list of kill points.
-type story struct {
+type killSeries struct {
 	name    string
 	options options
 	// servers makes every guest a server.
 	servers bool
-	moments []moment
+	points  []killPoint
 }
 
-var stories = []story{
+var creationKills = []killSeries{
 	{
 		name: "while guests are made", options: options{real: true}, servers: false,
-		moments: []moment{
+		points: []killPoint{
 			{name: "fetch begins", step: "fetch", kind: "step-started"},
 			{name: "create begins", step: "create", kind: "step-started"},
 			{name: "qm create is at work", step: "create", text: "creating VM"},
@@ -57,7 +57,7 @@ var stories = []story{
 	},
 	{
 		name: "while guests boot and join", options: options{}, servers: false,
-		moments: []moment{
+		points: []killPoint{
 			{name: "start begins", step: "start", kind: "step-started"},
 			{name: "boot begins", step: "boot", kind: "step-started"},
 			{name: "cloud-init runs", step: "boot", text: "cloud-init is running"},
@@ -68,7 +68,7 @@ var stories = []story{
 	},
 	{
 		name: "while servers join", options: options{tick: time.Second}, servers: true,
-		moments: []moment{
+		points: []killPoint{
 			{name: "cluster-init begins", step: "join", kind: "step-started"},
 			{name: "join begins", step: "join", kind: "step-started"},
 			{name: "the configuration is written", step: "join", text: "writing the k3s configuration"},
@@ -83,10 +83,10 @@ var stories = []story{
 func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 	runInParallel(t)
 	for _, victim := range sample(slices.Sorted(maps.Keys(victims)), 1) {
-		for _, s := range sample(stories, 1) {
+		for _, s := range sample(creationKills, 1) {
 			t.Run(victim+" "+s.name, func(t *testing.T) {
 				runInParallel(t)
-				moments := sample(s.moments, 1)
+				moments := sample(s.points, 1)
 				s.options.hosts = len(moments)
 				l := newSteadyLab(t, s.options)
 
@@ -100,7 +100,7 @@ func TestCreateSurvivesAKillAtEachStep(t *testing.T) {
 
 					l.stage(m.name, func(l *lab) {
 						spec := l.firstGuests(i+1, len(servers))
-						l.killWhen(spec, m.name, func(e eventDoc) bool { return m.is(e, guest, host) }, l.aimAt(host, victim))
+						l.killWhen(spec, m.name, func(e eventDoc) bool { return m.matches(e, guest, host) }, l.aimAt(host, victim))
 						l.converge(spec)
 						l.mustBeHealthy(guestNames(i + 1)...)
 						l.mustBeClean(servers...)

@@ -54,7 +54,7 @@ func (b *browser) startsGuest() {
 }
 
 func (b *browser) recreatesGuest() {
-	before := b.l.portrait("k3s-3")
+	before := b.l.identityOf("k3s-3")
 	b.open("/guests/k3s-3")
 	b.click("Recreate it")
 	b.awaitText("To confirm, type k3s-3")
@@ -62,7 +62,7 @@ func (b *browser) recreatesGuest() {
 	b.click("Recreate k3s-3")
 	b.awaitText("Run 3 done")
 	b.l.mustBeHealthy(guestNames(3)...)
-	before.mustBeMadeAnew(b.l, "k3s-3", false)
+	before.mustBeRecreated(b.l, "k3s-3", false)
 }
 
 func (b *browser) showsEachPage() {

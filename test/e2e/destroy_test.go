@@ -75,8 +75,8 @@ func orphansKeepsData(l *lab) {
 func newClusterKeepsTheOldData(l *lab) {
 	l.inGuest("k3s-1", "systemctl stop k3s")
 	dualStack := doc{"cluster-cidr": "10.42.0.0/16,fd00:42::/56", "service-cidr": "10.43.0.0/16,fd00:43::/112"}
-	a := l.byName("apply", "-f", l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": dualStack})), "--new-cluster", "--confirm", "homelab")
-	l.mustTell(a, "no IPv6 address")
+	a := l.runConfirmed("apply", "-f", l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": dualStack})), "--new-cluster", "--confirm", "homelab")
+	l.mustReport(a, "no IPv6 address")
 	expect.Absent(l.t, fmt.Sprint(a.steps()), "clean/")
 
 	l.mustResume("clean init join", "apply", "-f", l.spec, "--new-cluster", "--destroy", "homelab")
@@ -88,7 +88,7 @@ func newClusterKeepsTheOldData(l *lab) {
 func deleteNeedsAName(l *lab) {
 	l.mustTouchNothing(l.applyChanges(func(d doc) { delete(at(d, "guests"), "k3s-2") }))
 	l.awaitFinding("ghost-node", "k3s-2")
-	l.mustTell(l.mustDo(1, "guests", "delete", "k3s-2"), "--destroy k3s-2")
+	l.mustReport(l.mustDo(1, "guests", "delete", "k3s-2"), "--destroy k3s-2")
 
 	l.mustDo(0, "guests", "delete", "k3s-2", "--destroy", "k3s-2")
 	expect.Equal(l.t, "k3s-2 has a VM", l.hasVMNamed("k3s-2"), false)

@@ -35,7 +35,7 @@ func drainKeepsAReplica(l *lab) {
 		}
 	}
 
-	l.mustTell(l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2"), "before the old pod stops: kube-system/coredns")
+	l.mustReport(l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2"), "before the old pod stops: kube-system/coredns")
 	mustHaveStayedUp("the restarts")
 	l.mustDo(0, "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
 	l.mustDo(0, "hosts", "drain", "pve1", "--without-quorum")
@@ -46,7 +46,7 @@ func drainKeepsAReplica(l *lab) {
 	l.applyChanges(withTimeout("verify", "1s"))
 
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
-	l.mustTell(l.mustDo(3, "guests", "restart", "k3s-2"), "Deployment default/shop has not recovered", "CrashLoopBackOff", "hlctl resume default/shop")
+	l.mustReport(l.mustDo(3, "guests", "restart", "k3s-2"), "Deployment default/shop has not recovered", "CrashLoopBackOff", "hlctl resume default/shop")
 	mustHaveStayedUp("a successor that crashes")
 	l.awaitStatus("default/shop has not recovered")
 	l.mustChangeNothing(l.spec)
@@ -75,7 +75,7 @@ func drainMovesTheOnlyReplica(l *lab) {
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash=true")
 	placed := l.output("k3s-1", "k3s kubectl get pods -o json")
 	guest := regexp.MustCompile(`"nodeName": *"(.*?)"`).FindStringSubmatch(placed)[1]
-	l.mustTell(l.mustDo(3, "guests", "restart", guest), "before the old pod stops: default/shop", "CrashLoopBackOff")
+	l.mustReport(l.mustDo(3, "guests", "restart", guest), "before the old pod stops: default/shop", "CrashLoopBackOff")
 	l.awaitStatus("is left over from a drain")
 
 	l.inGuest("k3s-1", "k3s kubectl annotate deployment shop lab.homelab/crash-")
@@ -133,12 +133,12 @@ func drainIsRefusedByABudget(l *lab) {
 		if cordoned() {
 			l.t.Fatalf("%s: k3s-2 is cordoned, want it schedulable\n%s", command, a)
 		}
-		l.mustTell(a, "PodDisruptionBudget longhorn-system/instance-manager", "--ignore-budgets k3s-2")
+		l.mustReport(a, "PodDisruptionBudget longhorn-system/instance-manager", "--ignore-budgets k3s-2")
 	}
 	l.mustChangeNothing(l.spec)
 
 	l.output("k3s-1", "k3s kubectl cordon k3s-2")
-	l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
+	l.mustReport(l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "guests", "k3s-2")["memory"] = "5GiB" }), 0), "timeouts.drain", "the node stays cordoned")
 	if !cordoned() {
 		l.t.Error("a restart has lifted the cordon of a person")
 	}

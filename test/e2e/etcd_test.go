@@ -45,7 +45,7 @@ func TestEtcdThatIsFullTakesWritesAgain(t *testing.T) {
 	l.mustDo(0, "guests", "start", "k3s-3")
 	// While etcd is full, a start waits only for the boot.
 	l.awaitHealthyNodes()
-	if a := l.byName("k3s", "defrag"); !strings.Contains(a.allText(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
+	if a := l.runConfirmed("k3s", "defrag"); !strings.Contains(a.allText(), "quota-backend-bytes=8388608 into k3s.config.etcd-arg") {
 		t.Errorf("defrag should say how to raise the quota:\n%s", a)
 	}
 

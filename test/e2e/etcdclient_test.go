@@ -77,7 +77,7 @@ const nodesPrefix = "/registry/nodes/"
 // nodeUIDs returns the uids of all Node objects, read through k3s-n.
 func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 	e.l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	r, err := c.Get(ctx, nodesPrefix, clientv3.WithPrefix())
 	if err != nil {
@@ -98,8 +98,8 @@ func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {
 	return uids
 }
 
-// watched is what sampling a cluster saw.
-type watched struct {
+// quorumSamples is what sampling a cluster saw.
+type quorumSamples struct {
 	writes       int
 	longestPause time.Duration // between two acknowledged writes
 	few          string        // when fewer members answered than a quorum takes
@@ -107,10 +107,10 @@ type watched struct {
 
 // watchQuorum writes twice a second through each of the clients, and
 // counts which members answer, until the returned function is called.
-func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
+func watchQuorum(members ...*clientv3.Client) (stop func() quorumSamples) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
-	var saw watched
+	var saw quorumSamples
 	lastWrite := time.Now()
 	var wg sync.WaitGroup
 
@@ -155,7 +155,7 @@ func watchQuorum(members ...*clientv3.Client) (stop func() watched) {
 		}
 	})
 
-	return func() watched {
+	return func() quorumSamples {
 		cancel()
 		wg.Wait()
 		return saw
@@ -198,7 +198,7 @@ func countVoters(ctx context.Context, members []*clientv3.Client) (answered, vot
 }
 
 // mustHaveKeptQuorum wants the members that were watched to have kept their quorum.
-func (l *lab) mustHaveKeptQuorum(w watched) {
+func (l *lab) mustHaveKeptQuorum(w quorumSamples) {
 	l.t.Helper()
 	if w.few != "" {
 		l.t.Errorf("%s, want a quorum throughout", w.few)
@@ -222,19 +222,19 @@ func (l *lab) watchQuorumOf(numbers ...int) (check func()) {
 	return func() { l.mustHaveKeptQuorum(stop()) }
 }
 
-// tellEtcd writes a value into the cluster's etcd.
-func (l *lab) tellEtcd(key, value string) {
+// putEtcdValue writes a value into the cluster's etcd.
+func (l *lab) putEtcdValue(key, value string) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	if _, err := l.openEtcd("k3s-1").clientFor(1).Put(ctx, "/test/"+key, value); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
-func (l *lab) mustHaveBeenTold(key, want string) {
+func (l *lab) mustHaveEtcdValue(key, want string) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	r, err := l.openEtcd("k3s-1").clientFor(1).Get(ctx, "/test/"+key)
 	if err != nil {
@@ -281,7 +281,7 @@ func keepWriting(clients ...*clientv3.Client) (stop func() []string) {
 
 func (l *lab) mustHaveWrites(c *clientv3.Client, keys []string) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 	r, err := c.Get(ctx, ledgerPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	if err != nil {

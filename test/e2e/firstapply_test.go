@@ -57,7 +57,7 @@ func TestFirstApplyCreatesAUsableCluster(t *testing.T) {
 	l.stage("the join token is in no log, argument, environment or file", func(l *lab) { tokenIsNowhere(l, lines, a) })
 	l.stage("one create makes a guest", oneCreateEach)
 	l.stage("the members are known", nodesAreKnown)
-	l.stage("exec keeps arguments and exit codes", execIsFaithful)
+	l.stage("exec keeps arguments and exit codes", execWorks)
 	l.stage("logs of guests and of k3s", logsAreShown)
 	l.stage("kubeconfig is for the outside", kubeconfigWorks)
 	l.stage("runs are remembered", runsAreRemembered)
@@ -76,7 +76,7 @@ func withoutScheduledSnapshots(d doc) { at(d, "k3s")["snapshots"] = doc{"every":
 
 // mutatingCallsAgree compares what the agents counted with what the simulated
 // programs wrote down, and with the files that were made.
-func mutatingCallsAgree(l *lab, a applied) {
+func mutatingCallsAgree(l *lab, a runResult) {
 	counted := map[string]int{}
 	all := 0
 	for _, e := range a.events {
@@ -143,7 +143,7 @@ func oneCreateEach(l *lab) {
 
 func nodesAreKnown(l *lab) {
 	var servers, agents []string
-	for _, m := range l.members() {
+	for _, m := range l.k3sNodes() {
 		switch {
 		case m.Role == "server" && m.Voter && !m.Learner && m.Healthy && m.ID != "" && strings.HasPrefix(m.Name, m.Guest+"-"):
 			servers = append(servers, m.Guest)
@@ -175,7 +175,7 @@ func nodesAreKnown(l *lab) {
 	}
 }
 
-func execIsFaithful(l *lab) {
+func execWorks(l *lab) {
 	odd := []string{"a b", "it's", `"quoted"`, "$HOME", "*", "", "-n", "two\nlines", `back\slash`, "tab\there", "ü"}
 	r := l.hlctl(append([]string{"exec", "k3s-4", "--", "printf", "<%s>"}, odd...)...)
 	want := "<" + strings.Join(odd, "><") + ">"
@@ -258,7 +258,7 @@ func kubeconfigWorks(l *lab) {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(plain(config.Clusters[0].Cluster.CA))
-	client := &http.Client{Timeout: hangLimit, Transport: &http.Transport{
+	client := &http.Client{Timeout: hangTimeout, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots, Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
 	}}
 	defer client.CloseIdleConnections()
@@ -330,7 +330,7 @@ func runsAreRemembered(l *lab) {
 }
 
 func stoppedWorkerIsRecreated(l *lab) {
-	before := l.portrait("k3s-5")
+	before := l.identityOf("k3s-5")
 	l.fault("guest-stop", "k3s-5")
 	g := l.guests()["k3s-5"]
 	if g.Power == nil {
@@ -352,7 +352,7 @@ func stoppedWorkerIsRecreated(l *lab) {
 	}
 
 	l.mustBeHealthy(guestNames(5)...)
-	before.mustBeMadeAnew(l, "k3s-5", false)
+	before.mustBeRecreated(l, "k3s-5", false)
 	l.mustChangeNothing(l.spec)
 }
 

@@ -80,7 +80,7 @@ func TestFreezeOfTenSecondsChangesNoOutcome(t *testing.T) {
 // The lab's short grace period makes a frozen Node NotReady.
 func freezeDuringMaintenance(t *testing.T, random *rand.Rand) {
 	l := newLab(t, options{hosts: 3})
-	l.patience = 8 * time.Minute
+	l.runTimeout = 8 * time.Minute
 	l.mustApply(l.writeEditedSpec(l.spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"soak": "1s"} }), 0)
 	f := freezer{l, random, []string{"k3s-1", "k3s-3"}, []string{"pve1", "pve2", "pve3"}}
 
@@ -97,7 +97,7 @@ func freezeDuringMaintenance(t *testing.T, random *rand.Rand) {
 
 func freezeDuringATakeover(t *testing.T, random *rand.Rand) {
 	l := newLab(t, options{hosts: 1})
-	l.patience = 8 * time.Minute
+	l.runTimeout = 8 * time.Minute
 	f := freezer{l, random, []string{"control", "worker"}, []string{"pve1"}}
 	f.mustSurvive(2, "apply", "-f", l.adoptCluster(), "--take-over", "homelab")
 }

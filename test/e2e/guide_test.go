@@ -116,7 +116,7 @@ func (g *guideReader) followParts(parts []guidePart, scenes map[string]func()) {
 
 func newGuideReader(l *lab) *guideReader {
 	r := newReader(l)
-	r.limit = 10 * time.Minute
+	r.timeout = 10 * time.Minute
 	// gh keeps each secret in a file.
 	r.must(`rm -r .config homelab.yaml path/ssh; mkdir .ssh secrets; cp ../hosts.ssh_config .ssh/config; cp ../pki/id_ed25519 .ssh
 ssh-keygen -yf .ssh/id_ed25519 >.ssh/id_ed25519.pub; ssh-keygen -qt ed25519 -N '' -f ../anna

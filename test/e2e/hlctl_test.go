@@ -39,7 +39,7 @@ type (
 		Reason    string   `json:"reason"`
 		Addresses []string `json:"addresses"`
 	}
-	memberDoc struct {
+	k3sNodeDoc struct {
 		Name    string `json:"name"`
 		ID      string `json:"id"`
 		Guest   string `json:"guest"`
@@ -130,9 +130,9 @@ func (l *lab) guests() map[string]guestDoc {
 	return byName
 }
 
-func (l *lab) members() []memberDoc {
+func (l *lab) k3sNodes() []k3sNodeDoc {
 	l.t.Helper()
-	return decode[[]memberDoc](l, 0, l.hlctl("k3s", "members", "-o", "json"))
+	return decode[[]k3sNodeDoc](l, 0, l.hlctl("k3s", "members", "-o", "json"))
 }
 
 // plan runs hlctl plan -o json with its exit code.
@@ -147,7 +147,7 @@ func (l *lab) plan(spec string) (planDoc, int) {
 }
 
 // runResult is the result of one hlctl apply --yes -o json, or of another command that runs a plan.
-type applied struct {
+type runResult struct {
 	exit    int
 	events  []eventDoc
 	summary *summaryDoc // nil if the run did not finish
@@ -156,7 +156,7 @@ type applied struct {
 }
 
 // String returns the apply as a failed test shows it: its notes and what failed.
-func (a applied) String() string {
+func (a runResult) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "hlctl apply: exit %d after %.1f s\n", a.exit, a.took.Seconds())
 	if a.summary != nil {
@@ -173,7 +173,7 @@ func (a applied) String() string {
 }
 
 // notes returns the texts of an apply's notes of one kind about one guest.
-func (a applied) notes(kind, guest string) string {
+func (a runResult) notes(kind, guest string) string {
 	var texts []string
 	for _, e := range a.events {
 		if e.Kind == "note" && e.Note == kind && e.Guest == guest {
@@ -184,7 +184,7 @@ func (a applied) notes(kind, guest string) string {
 }
 
 // steps returns the ids of the steps that the apply began.
-func (a applied) steps() []string {
+func (a runResult) steps() []string {
 	var ids []string
 	for _, e := range a.events {
 		if e.Kind == "step-started" {
@@ -195,7 +195,7 @@ func (a applied) steps() []string {
 }
 
 // failures returns the texts of the steps that failed.
-func (a applied) failures() string {
+func (a runResult) failures() string {
 	var texts []string
 	for _, e := range a.events {
 		if e.Kind == "step-failed" {
@@ -206,7 +206,7 @@ func (a applied) failures() string {
 }
 
 // activeRun is an apply in progress.
-type applying struct {
+type activeRun struct {
 	l      *lab
 	cmd    *exec.Cmd
 	cancel context.CancelFunc
@@ -214,21 +214,21 @@ type applying struct {
 	began  time.Time
 	done   chan struct{}
 	stderr bytes.Buffer
-	out    applied
+	out    runResult
 	err    error
 }
 
 // startApply starts hlctl apply --yes -o json. Unless on is nil, it is called for each event on a separate goroutine.
-func (l *lab) startApply(config, spec string, on func(eventDoc)) *applying {
+func (l *lab) startApply(config, spec string, on func(eventDoc)) *activeRun {
 	l.t.Helper()
 	return l.startRun(config, on, "apply", "-f", spec)
 }
 
 // startRun starts any command of hlctl that carries out a plan.
-func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applying {
+func (l *lab) startRun(config string, on func(eventDoc), args ...string) *activeRun {
 	l.t.Helper()
-	a := &applying{l: l, began: time.Now(), done: make(chan struct{})}
-	a.ctx, a.cancel = context.WithTimeout(context.Background(), max(commandLimit, l.patience))
+	a := &activeRun{l: l, began: time.Now(), done: make(chan struct{})}
+	a.ctx, a.cancel = context.WithTimeout(context.Background(), max(commandTimeout, l.runTimeout))
 	argv := append(append(l.networkPrefix(), filepath.Join(bin, "hlctl"), "--config", config), args...)
 	a.cmd = inOwnSession(exec.CommandContext(a.ctx, argv[0], append(argv[1:], "--yes", "-o", "json")...))
 	a.cmd.Stderr = &a.stderr
@@ -256,7 +256,7 @@ func (l *lab) startRun(config string, on func(eventDoc), args ...string) *applyi
 	return a
 }
 
-func (a *applying) read(stdout io.Reader, on func(eventDoc)) error {
+func (a *activeRun) read(stdout io.Reader, on func(eventDoc)) error {
 	lines := bufio.NewReader(stdout)
 	for {
 		line, err := lines.ReadBytes('\n')
@@ -287,12 +287,12 @@ func (a *applying) read(stdout io.Reader, on func(eventDoc)) error {
 }
 
 // wait waits for the end of the apply.
-func (a *applying) wait() applied {
+func (a *activeRun) wait() runResult {
 	a.l.t.Helper()
 	defer a.cancel()
 	<-a.done
 	if a.ctx.Err() != nil {
-		a.l.t.Fatalf("apply did not end within %s\n%s", max(commandLimit, a.l.patience), a.out)
+		a.l.t.Fatalf("apply did not end within %s\n%s", max(commandTimeout, a.l.runTimeout), a.out)
 	}
 	if a.err != nil {
 		a.l.t.Fatalf("read the run's output: %v\n%s", a.err, a.out)
@@ -301,15 +301,15 @@ func (a *applying) wait() applied {
 }
 
 // kill runs kill -9 of hlctl.
-func (a *applying) kill() { _ = a.cmd.Process.Signal(syscall.SIGKILL) }
+func (a *activeRun) kill() { _ = a.cmd.Process.Signal(syscall.SIGKILL) }
 
-func (l *lab) apply(spec string) applied {
+func (l *lab) apply(spec string) runResult {
 	l.t.Helper()
 	return l.startApply(l.config, spec, nil).wait()
 }
 
 // mustApply applies and wants the exit code.
-func (l *lab) mustApply(spec string, exit int) applied {
+func (l *lab) mustApply(spec string, exit int) runResult {
 	l.t.Helper()
 	a := l.apply(spec)
 	if a.exit != exit {
@@ -322,7 +322,7 @@ func (l *lab) mustApply(spec string, exit int) applied {
 }
 
 // mustChangeNothing applies and wants nothing to be done, nor any program be called.
-func (l *lab) mustChangeNothing(spec string) applied {
+func (l *lab) mustChangeNothing(spec string) runResult {
 	l.t.Helper()
 	before := len(l.calls())
 	a := l.mustApply(spec, 0)
@@ -345,7 +345,7 @@ func (l *lab) mustBeHealthy(names ...string) {
 	l.t.Helper()
 	// A Node may have been unreachable for a moment on a busy machine, or has just come back.
 	var guests map[string]guestDoc
-	wait.Until(l.t.Context(), 500*time.Millisecond, hangLimit, func() bool {
+	wait.Until(l.t.Context(), 500*time.Millisecond, hangTimeout, func() bool {
 		guests = l.guests()
 		return !slices.ContainsFunc(names, func(name string) bool { return guests[name].Health != "healthy" })
 	})
@@ -364,7 +364,7 @@ func (l *lab) mustBeHealthy(names ...string) {
 }
 
 // awaitHealthyAfterElection waits until guests are healthy again after etcd may have lost its leader.
-func (l *lab) agreeOnALeader(names ...string) {
+func (l *lab) awaitHealthyAfterElection(names ...string) {
 	l.t.Helper()
 	l.eventually(fmt.Sprintf("%s to be healthy", names), func() (bool, string) {
 		guests := l.guests()

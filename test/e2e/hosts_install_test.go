@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// added is what hlctl hosts add -o json prints.
-type added []struct{ Name, Result, Error string }
+// addResults is what hlctl hosts add -o json prints.
+type addResults []struct{ Name, Result, Error string }
 
 // packageFlags returns the flags with which hlctl hosts finds and trusts the package of a version.
 func (s *site) packageFlags(version string) []string {
@@ -25,10 +25,10 @@ func (s *site) packageFlags(version string) []string {
 }
 
 // add runs hlctl hosts add of one machine, which must succeed.
-func (s *site) add(m *machine, flags ...string) added {
+func (s *site) add(m *machine, flags ...string) addResults {
 	s.t.Helper()
 	r := s.hlctl(append([]string{"hosts", "add", "root@" + m.address, "-o", "json"}, flags...)...)
-	var docs added
+	var docs addResults
 	if err := json.Unmarshal([]byte(r.stdout), &docs); err != nil {
 		s.t.Fatalf("json.Unmarshal: %v\n%s", err, r)
 	}
@@ -111,7 +111,7 @@ func (s *site) addsHosts() {
 func (s *site) createsCluster() {
 	t := s.t
 	first := s.machines[0]
-	s.convergesAgainst(map[string]trouble{
+	s.convergesAgainst(map[string]disruption{
 		"create/pve2/k3s-2": {"the agent is killed", func() (string, bool) { return s.machines[1].try("systemctl kill -s KILL hl-agent") }},
 		"boot/pve3/k3s-3":   {"the host reboots", func() (string, bool) { return s.machines[2].try("systemctl reboot") }},
 		"join/pve2/k3s-2":   {"the controller is killed", func() (string, bool) { return first.try("systemctl kill -s KILL hl-controller") }},
@@ -122,7 +122,7 @@ func (s *site) createsCluster() {
 	if boots := s.machines[2].mustRunAsRoot("journalctl --list-boots --no-pager | grep -cE '^ *-?[0-9]'"); boots != "2" {
 		t.Errorf("pve3 booted %s times", boots)
 	}
-	if servers := s.members(); len(servers) != 3 {
+	if servers := s.k3sNodes(); len(servers) != 3 {
 		t.Errorf("members: %+v", servers)
 	}
 }
@@ -169,13 +169,13 @@ func (s *site) recovers() {
 }
 
 // disruption is a fault that is injected on a host.
-type trouble struct {
+type disruption struct {
 	what string
 	make func() (string, bool)
 }
 
 // convergesAgainst applies the Spec, injects disruptions at the start of steps, and applies again until the Spec is fulfilled.
-func (s *site) convergesAgainst(troubles map[string]trouble) {
+func (s *site) convergesAgainst(troubles map[string]disruption) {
 	s.t.Helper()
 	var made sync.WaitGroup
 	var mu sync.Mutex
@@ -188,7 +188,7 @@ func (s *site) convergesAgainst(troubles map[string]trouble) {
 
 	began := time.Now()
 	for done := false; !done; {
-		if time.Since(began) > 3*hangLimit {
+		if time.Since(began) > 3*hangTimeout {
 			s.t.Fatalf("it does not converge\n%s", strings.Join(story, "\n"))
 		}
 		a := s.startApply(s.config, s.spec, func(e eventDoc) {

@@ -24,7 +24,7 @@ func TestHostsAreUpgradedAndRemoved(t *testing.T) {
 	}
 	s.mustApply(s.spec, 0)
 
-	s.stage("a run refuses an upgrade, and survives one by dpkg", (*site).exchangesInMidApply)
+	s.stage("a run refuses an upgrade, and survives one by dpkg", (*site).upgradeDuringApply)
 	s.stage("a broken package is rolled back on the first host", (*site).mustHaveRolledBack)
 	s.stage("hosts are upgraded one at a time, the controller's last", (*site).upgradeAllHosts)
 	s.stage("a removed host keeps its guests", (*site).removeAndReaddHost)
@@ -45,18 +45,18 @@ func (s *site) in(t *testing.T) *site {
 	return &in
 }
 
-// upgraded is what hlctl hosts upgrade -o json prints.
-type upgraded []struct{ Name, From, To, Result, Reason string }
+// upgradeResults is what hlctl hosts upgrade -o json prints.
+type upgradeResults []struct{ Name, From, To, Result, Reason string }
 
 // upgrade runs hlctl hosts upgrade, with its exit code.
-func (s *site) upgrade(exit int, pack []string) (upgraded, result) {
+func (s *site) upgrade(exit int, pack []string) (upgradeResults, result) {
 	s.t.Helper()
 	r := s.hlctl(append([]string{"hosts", "upgrade", "-o", "json"}, pack...)...)
-	return decode[upgraded](s.lab, exit, r), r
+	return decode[upgradeResults](s.lab, exit, r), r
 }
 
 // results returns the hosts of an upgrade in their order, with what became of them.
-func (u upgraded) results() string {
+func (u upgradeResults) results() string {
 	var list []string
 	for _, h := range u {
 		list = append(list, fmt.Sprintf("%s %s->%s %s", h.Name, h.From, h.To, h.Result))
@@ -71,10 +71,10 @@ func (s *site) survivingProcesses() map[string]string {
 	for i, m := range s.machines {
 		list[guestNames(3)[i]] = fmt.Sprint("kvm ", m.kvmPID(201+i))
 	}
-	var members []memberDoc
+	var members []k3sNodeDoc
 	s.eventually("all members are healthy", func() (bool, string) {
-		members = s.members()
-		return len(members) >= 3 && !slices.ContainsFunc(members, func(m memberDoc) bool { return !m.Healthy }), fmt.Sprint(members)
+		members = s.k3sNodes()
+		return len(members) >= 3 && !slices.ContainsFunc(members, func(m k3sNodeDoc) bool { return !m.Healthy }), fmt.Sprint(members)
 	})
 	for _, m := range members {
 		list["member "+m.Name] = m.ID + " " + m.Role
@@ -82,7 +82,7 @@ func (s *site) survivingProcesses() map[string]string {
 	return list
 }
 
-func (s *site) mustLiveOn(before map[string]string) {
+func (s *site) mustHaveSameProcesses(before map[string]string) {
 	s.t.Helper()
 	s.eventually("the same VMs and members", func() (bool, string) {
 		now := s.survivingProcesses()
@@ -123,7 +123,7 @@ func (m *machine) blockQM() (working func() (bool, string), release func()) {
 }
 
 // upgradeDuringApply creates another guest on pve2, and meanwhile runs hlctl hosts upgrade and apt upgrade.
-func (s *site) exchangesInMidApply() {
+func (s *site) upgradeDuringApply() {
 	t := s.t
 	m := s.machines[1]
 	next := s.packageFlags("1.0.1")
@@ -220,7 +220,7 @@ func (s *site) mustHaveRolledBack() {
 		s.t.Errorf("daemons before: %v\nnow: %v", pids, now)
 	}
 
-	s.mustLiveOn(before)
+	s.mustHaveSameProcesses(before)
 	s.mustBeHealthy(guestNames(4)...)
 	s.mustChangeNothing(s.spec) // this would fail during a pause
 }
@@ -255,7 +255,7 @@ func (s *site) upgradeAllHosts() {
 			s.t.Errorf("%s was not exchanged", name)
 		}
 	}
-	s.mustLiveOn(before)
+	s.mustHaveSameProcesses(before)
 	s.mustBeHealthy(guestNames(4)...)
 	s.mustChangeNothing(s.spec)
 
@@ -335,12 +335,12 @@ func (s *site) removeAndReaddHost() {
 	if all := s.hosts(); len(all) != 2 {
 		t.Errorf("hosts: %v", all)
 	}
-	s.mustLiveOn(before)
+	s.mustHaveSameProcesses(before)
 
 	s.add(m, s.packageFlags("1.1")...)
 	s.mustChangeNothing(s.spec)
 	s.mustBeHealthy(guestNames(4)...)
-	s.mustLiveOn(before)
+	s.mustHaveSameProcesses(before)
 }
 
 // removeAndReaddUnreachableHost removes a host that is powered off, completes the removal when it is back on,

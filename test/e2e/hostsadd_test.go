@@ -40,7 +40,7 @@ func newSSHHost(l *lab, name string, has ...string) *sshHost {
 			l.t.Fatal(err)
 		}
 	}
-	h.identity = h.Identity(l.t, "")
+	h.identity = h.NewIdentityFile(l.t, "")
 	h.Run = h.run
 	return h
 }
@@ -57,7 +57,7 @@ func (h *sshHost) run(c remotetest.Command) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	argv := c.Argv
-	if file, _, _, ok := c.Put(); ok {
+	if file, _, _, ok := c.ParsePut(); ok {
 		argv[4] = h.path(file)
 		return h.runOnRealSystem(c, argv...)
 	}
@@ -199,7 +199,7 @@ func (h *sshHost) loginArgs() []string {
 	if err := os.WriteFile(config, []byte("UserKnownHostsFile "+h.l.path("known_hosts")+"\n"), 0o600); err != nil {
 		h.l.t.Fatal(err)
 	}
-	return []string{"root@" + h.At(), "--ssh-config", config, "--identity", h.identity, "--host-key", remotetest.Print(h.HostKey()), "--address", h.has[0]}
+	return []string{"root@" + h.Address(), "--ssh-config", config, "--identity", h.identity, "--host-key", remotetest.Fingerprint(h.HostKey()), "--address", h.has[0]}
 }
 
 // From a fleet that init has made to a host that is online, with the controller on it,

@@ -51,7 +51,7 @@ func imagesAreDownloadedOnce(l *lab) {
 		servers[name] = net.serve("/"+name+".img", content)
 		images[name] = doc{"url": net.url("/" + name + ".img")}
 		for i := 1; i <= 3; i++ {
-			guests[fmt.Sprintf("%s-%d", name, i)] = standby(fmt.Sprintf("pve%d", i), name)
+			guests[fmt.Sprintf("%s-%d", name, i)] = stoppedGuest(fmt.Sprintf("pve%d", i), name)
 		}
 	}
 
@@ -138,12 +138,12 @@ func (l *lab) interruptDownload(exit int, interrupt, repair func(host string)) {
 	net := newInternet(l.t)
 	content := bootableImage(10, 16*mib)
 	source := net.serve("/half.img", content)
-	g := newGateAt(source, 8*mib)
+	g := newBarrierAt(source, 8*mib)
 	defer g.release()
 
 	guests := doc{}
 	for _, host := range l.hostNames() {
-		guests["on-"+host] = standby(host, "half")
+		guests["on-"+host] = stoppedGuest(host, "half")
 	}
 	spec := l.specWithImages(doc{"half": doc{"url": net.url("/half.img"), "sha256": sha256Of(content)}}, guests)
 
@@ -166,7 +166,7 @@ func (l *lab) interruptDownload(exit int, interrupt, repair func(host string)) {
 	for _, host := range l.hostNames() {
 		if host != victim || exit == 0 {
 			l.mustHaveImage("half", content, host)
-			l.mustBeStandby("on-" + host)
+			l.mustBeCreatedAndStopped("on-" + host)
 		}
 	}
 
@@ -219,17 +219,17 @@ func faultySourcesShowNoSecrets(l *lab) {
 		"denied": doc{"url": address(secrets[2], "/denied.img"), "mirrors": []any{strings.Replace(address(secrets[1], "/nobody.img"), net.address, l.net+".250:9", 1)}},
 		"lying":  doc{"url": address(secrets[1], "/lying.img"), "sha256": strings.Repeat("ab", 32)},
 	}
-	guests := doc{"l-1": standby("pve1", "locked"), "l-2": standby("pve2", "locked"), "d-1": standby("pve1", "denied"), "y-2": standby("pve2", "lying")}
+	guests := doc{"l-1": stoppedGuest("pve1", "locked"), "l-2": stoppedGuest("pve2", "locked"), "d-1": stoppedGuest("pve1", "denied"), "y-2": stoppedGuest("pve2", "lying")}
 	spec := l.specWithImages(images, guests)
 
 	watch := l.watchProcesses()
 	a := l.mustApply(spec, 3)
 	seen := strings.Join(watch(), "\n")
-	l.mustBeStandby("l-1", "l-2")
-	l.mustTell(a, "401", "/denied.img", "should be "+strings.Repeat("ab", 32))
+	l.mustBeCreatedAndStopped("l-1", "l-2")
+	l.mustReport(a, "401", "/denied.img", "should be "+strings.Repeat("ab", 32))
 	for guest, image := range map[string]string{"d-1": "denied", "y-2": "lying"} {
 		l.mustHaveNoImage(image, "pve1", "pve2")
-		l.mustNotBeMade(guest)
+		l.mustHaveNoVM(guest)
 		if !slices.ContainsFunc(a.events, func(e eventDoc) bool { return e.Kind == "step-skipped" && e.Guest == guest }) {
 			t.Errorf("%s was not skipped\n%s", guest, a)
 		}
@@ -265,7 +265,7 @@ func faultySourcesShowNoSecrets(l *lab) {
 		if strings.HasPrefix(rel, "spec-") {
 			return // the Spec itself
 		}
-		data, err := written(path)
+		data, err := readSparseFile(path)
 		for _, secret := range secrets {
 			if err == nil && bytes.Contains(data, []byte(secret)) {
 				t.Errorf("%q lies in %s", secret, rel)
@@ -295,7 +295,7 @@ func isoIsInTheDrive(l *lab) {
 
 	l.mustApply(spec, 0)
 	l.mustBeHealthy("cd-1")
-	l.mustBeStandby("cd-2")
+	l.mustBeCreatedAndStopped("cd-2")
 
 	inDrive := func() {
 		t.Helper()
@@ -330,9 +330,9 @@ func isoIsInTheDrive(l *lab) {
 		t.Errorf("copies[0].Template = %v, want nil", copies[0].Template)
 	}
 
-	who := l.portrait("cd-1")
+	who := l.identityOf("cd-1")
 	l.mustDo(0, "guests", "recreate", "cd-1", "--destroy", "cd-1")
-	who.mustBeMadeAnew(l, "cd-1", false)
+	who.mustBeRecreated(l, "cd-1", false)
 	l.mustBeHealthy("cd-1")
 	inDrive()
 	mustHaveServed(t, source, len(content), 1, 1)
@@ -348,7 +348,7 @@ func unfitHostsDownloadNothing(l *lab) {
 	const head = 128 << 10
 	serve := func(path string, content []byte) doc {
 		s := net.serve(path, content)
-		newGateAt(s, head)
+		newBarrierAt(s, head)
 		t.Cleanup(func() {
 			if n := s.Count(); n > head {
 				t.Errorf("the WAN sent %d bytes of %s\n%s", n, path, describeRequests(s))
@@ -362,7 +362,7 @@ func unfitHostsDownloadNothing(l *lab) {
 	disc := serve("/disc.iso", iso(72))
 	disc["type"] = "iso"
 	guests := doc{
-		"big": standby("pve1", "big"), "full": standby("pve2", "full"), "disc": doc{"host": "pve3", "image": "lab", "cdrom": "disc", "state": "stopped"},
+		"big": stoppedGuest("pve1", "big"), "full": stoppedGuest("pve2", "full"), "disc": doc{"host": "pve3", "image": "lab", "cdrom": "disc", "state": "stopped"},
 		"ok-1": doc{"host": "pve1", "image": "lab"}, "ok-3": doc{"host": "pve3", "image": "lab", "clone": "off"},
 	}
 	spec := l.specWithImages(doc{
@@ -388,7 +388,7 @@ func unfitHostsDownloadNothing(l *lab) {
 		"full": {"local", "pve2", "2 MiB"},
 		"disc": {"local", "pve3", "pvesm set local --content"},
 	} {
-		l.mustNotBeMade(guest)
+		l.mustHaveNoVM(guest)
 		text := a.notes("refused", guest)
 		for _, e := range a.events {
 			if e.Kind == "step-failed" && strings.HasSuffix(e.Step, "/"+guest) {

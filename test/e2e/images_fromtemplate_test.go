@@ -34,7 +34,7 @@ func imageFollowsItsTemplate(l *lab) {
 
 	l.qm("pve1", "destroy", "9000")
 	l.buildTemplate(newer)
-	l.mustTell(l.mustChangeNothing(spec), "created from an older image: a")
+	l.mustReport(l.mustChangeNothing(spec), "created from an older image: a")
 	l.mustDo(0, "guests", "recreate", "a", "--destroy", "a")
 	l.mustBeMadeOf("a", older)
 	l.mustDo(0, "guests", "recreate", "--outdated", "--destroy", "a")
@@ -60,7 +60,7 @@ func templateWithoutCloudInitFails(l *lab) {
 	copy(content[labdisk.MarkerOffset:], labdisk.Marker+labdisk.WithoutCloudInit+"\x00")
 	l.buildTemplate(content)
 	spec := l.specWithImages(doc{"golden": doc{"template": 9000}}, doc{"a": doc{"host": "pve1", "image": "golden", "timeouts": doc{"boot": "30s"}}})
-	l.mustTell(l.mustApply(spec, 3), "probably has no cloud-init")
+	l.mustReport(l.mustApply(spec, 3), "probably has no cloud-init")
 
 	l.qm("pve1", "destroy", "9000")
 	l.buildTemplate(bootableImage(53, 2*mib))

@@ -54,7 +54,7 @@ func imageIsPinnedUntilNewest(l *lab) {
 	moving := net.serve("/moving.img", older)
 	lost := net.serve("/lost.img", first)
 	images := doc{"moving": doc{"url": net.url("/moving.img")}, "lost": doc{"url": net.url("/lost.img")}}
-	guests := doc{"m-1": doc{"host": "pve1", "image": "moving"}, "m-2": doc{"host": "pve2", "image": "moving"}, "w-1": standby("pve1", "lost")}
+	guests := doc{"m-1": doc{"host": "pve1", "image": "moving"}, "m-2": doc{"host": "pve2", "image": "moving"}, "w-1": stoppedGuest("pve1", "lost")}
 
 	spec := l.specWithImages(images, guests)
 	l.mustApply(spec, 0)
@@ -77,13 +77,13 @@ func imageIsPinnedUntilNewest(l *lab) {
 			}
 		}
 
-		guests["w-2"] = standby("pve2", "lost")
+		guests["w-2"] = stoppedGuest("pve2", "lost")
 		spec = l.specWithImages(images, guests)
 		a := l.mustApply(spec, 3)
-		l.mustTell(a, sha256Of(first), sha256Of(second), "hlctl images fetch lost --newest")
-		l.mustNotBeMade("w-2")
+		l.mustReport(a, sha256Of(first), sha256Of(second), "hlctl images fetch lost --newest")
+		l.mustHaveNoVM("w-2")
 		l.mustHaveNoImage("lost", "pve1", "pve2")
-		l.mustBeStandby("w-1")
+		l.mustBeCreatedAndStopped("w-1")
 		l.mustBeHealthy("m-1", "m-2")
 
 		l.mustDo(0, "images", "fetch", "lost", "--newest")
@@ -93,8 +93,8 @@ func imageIsPinnedUntilNewest(l *lab) {
 
 	still := l.guestFingerprints("m-1", "m-2")
 	a := l.mustDo(0, "images", "fetch", "moving", "--newest")
-	l.mustTell(a, sha256Of(older), sha256Of(newer))
-	l.mustBeStill(still, "m-1", "m-2")
+	l.mustReport(a, sha256Of(older), sha256Of(newer))
+	l.mustHaveFingerprints(still, "m-1", "m-2")
 	l.mustBeHealthy("m-1", "m-2")
 	mustHaveServed(t, moving, 4*mib, 1, 1) // both files, once each
 
@@ -120,7 +120,7 @@ func imageIsPinnedUntilNewest(l *lab) {
 	}
 	prune()
 
-	who := l.portrait("m-1")
+	who := l.identityOf("m-1")
 	l.fault("guest-stop", "m-1")
 	p := decode[planDoc](l, 2, l.hlctl("plan", "-f", spec, "--destroy", "m-1", "-o", "json"))
 	if !slices.ContainsFunc(p.Steps, func(s stepDoc) bool {
@@ -130,14 +130,14 @@ func imageIsPinnedUntilNewest(l *lab) {
 	}
 
 	l.mustDo(0, "apply", "-f", spec, "--destroy", "m-1")
-	who.mustBeMadeAnew(l, "m-1", false)
+	who.mustBeRecreated(l, "m-1", false)
 	l.mustBeMadeOf("m-1", older)
 	l.mustBeHealthy("m-1", "m-2")
 	prune()
 	mustHaveServed(t, moving, 4*mib, 1, 1)
 
 	// Another name for a file that is there needs no other file.
-	images["same"], guests["s-2"] = doc{"url": net.url("/nowhere.img"), "sha256": sha256Of(newer)}, standby("pve2", "same")
+	images["same"], guests["s-2"] = doc{"url": net.url("/nowhere.img"), "sha256": sha256Of(newer)}, stoppedGuest("pve2", "same")
 	spec = l.specWithImages(images, guests)
 	l.mustApply(spec, 0)
 	l.mustBeMadeOf("s-2", newer)

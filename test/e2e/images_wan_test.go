@@ -130,7 +130,9 @@ func (l *lab) specWithImages(images, guests doc, more ...func(doc)) string {
 }
 
 // stoppedGuest returns the Spec of a guest that is created and not started.
-func standby(host, image string) doc { return doc{"host": host, "image": image, "state": "stopped"} }
+func stoppedGuest(host, image string) doc {
+	return doc{"host": host, "image": image, "state": "stopped"}
+}
 
 // imageDoc is one line of hlctl images -o json.
 type imageDoc struct {
@@ -213,8 +215,8 @@ func (l *lab) mustHaveNoParts() {
 	}
 }
 
-// mustBeStandby wants guests to be made and stopped.
-func (l *lab) mustBeStandby(names ...string) {
+// mustBeCreatedAndStopped wants guests to be made and stopped.
+func (l *lab) mustBeCreatedAndStopped(names ...string) {
 	l.t.Helper()
 	guests := l.guests()
 	for _, name := range names {
@@ -224,8 +226,8 @@ func (l *lab) mustBeStandby(names ...string) {
 	}
 }
 
-// mustNotBeMade wants no VM of a guest's name to be there.
-func (l *lab) mustNotBeMade(guest string) {
+// mustHaveNoVM wants no VM of a guest's name to be there.
+func (l *lab) mustHaveNoVM(guest string) {
 	l.t.Helper()
 	for _, c := range l.confs() {
 		if c.name == guest {
@@ -266,7 +268,7 @@ func describeRequests(s *wan.Server) string {
 
 // barrier blocks a server at an offset until it is released. The first request stays blocked even then, because to the server
 // a host without power looks like a slow host.
-type gate struct {
+type barrier struct {
 	at            int64
 	reached, open chan struct{}
 	once, opening sync.Once
@@ -274,10 +276,10 @@ type gate struct {
 }
 
 // newBarrierAt blocks the server's responses at an offset.
-func newGateAt(s *wan.Server, at int64) *gate {
-	g := &gate{at: at, reached: make(chan struct{}), open: make(chan struct{})}
+func newBarrierAt(s *wan.Server, at int64) *barrier {
+	g := &barrier{at: at, reached: make(chan struct{}), open: make(chan struct{})}
 	s.Change(func(s *wan.Server) {
-		s.Gate = func(offset int64, done <-chan struct{}) {
+		s.BeforeSend = func(offset int64, done <-chan struct{}) {
 			if offset < g.at {
 				return
 			}
@@ -298,10 +300,10 @@ func newGateAt(s *wan.Server, at int64) *gate {
 	return g
 }
 
-func (g *gate) release() { g.opening.Do(func() { close(g.open) }) }
+func (g *barrier) release() { g.opening.Do(func() { close(g.open) }) }
 
 // await waits until a request has reached the barrier.
-func (g *gate) await(t *testing.T, a *applying) {
+func (g *barrier) await(t *testing.T, a *activeRun) {
 	t.Helper()
 	select {
 	case <-g.reached:

@@ -51,7 +51,7 @@ func TestK3sIsDownloadedOnce(t *testing.T) {
 	const archivesAndStaged = "cat /var/lib/rancher/k3s/agent/images*/*; ls /var/lib/hl/k3s-next"
 
 	site.File(first, wan.K3sBinary).Change(func(s *wan.Server) { s.DropEvery = 400 << 10 })
-	l.mustTell(l.mustApply(spec(first, false), 0), "downloaded k3s of release "+first)
+	l.mustReport(l.mustApply(spec(first, false), 0), "downloaded k3s of release "+first)
 	once(first)
 	prints("k3s-2", archivesAndStaged, "the images of "+first)
 	l.mustChangeNothing(spec(first, true))
@@ -69,7 +69,7 @@ func TestK3sIsDownloadedOnce(t *testing.T) {
 	site.Down.Store(false)
 
 	site.File(second, wan.K3sBinary).Change(func(s *wan.Server) { s.Replace(binary(third)) })
-	l.mustTell(l.mustApply(spec(second, true), 3), "k3s "+second+" does not match its published checksum")
+	l.mustReport(l.mustApply(spec(second, true), 3), "k3s "+second+" does not match its published checksum")
 	prints("k3s-2", archivesAndStaged, "the images of "+first)
 	if got := l.versions(); got != first {
 		t.Errorf("after a wrong checksum, the Nodes run %s", got)
@@ -82,8 +82,8 @@ func TestK3sIsDownloadedOnce(t *testing.T) {
 	prints("k3s-2", archivesAndStaged, "the images of "+second)
 
 	site.GuestsOnly.Store(true)
-	l.mustTell(l.mustApply(spec(third, true), 3), "the host cannot download the images of k3s "+third, "403")
-	l.mustTell(l.mustApply(spec(third, false), 0), "cannot download k3s "+third+", so its nodes download it directly", "403")
+	l.mustReport(l.mustApply(spec(third, true), 3), "the host cannot download the images of k3s "+third, "403")
+	l.mustReport(l.mustApply(spec(third, false), 0), "cannot download k3s "+third+", so its nodes download it directly", "403")
 	if got := l.versions(); got != third {
 		t.Errorf("the Nodes run %s", got)
 	}

@@ -97,7 +97,7 @@ func typoIsRolledBack(l *lab) {
 	}
 
 	before := files()
-	l.mustTell(l.apply(with("max-pod=200", "b.example")), "unknown flag: --max-pod", "rolled back", "node is healthy")
+	l.mustReport(l.apply(with("max-pod=200", "b.example")), "unknown flag: --max-pod", "rolled back", "node is healthy")
 	if now := files(); now != before {
 		l.t.Fatalf("it had\n%s\nand has\n%s", before, now)
 	}

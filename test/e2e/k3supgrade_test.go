@@ -40,16 +40,16 @@ func TestK3sUpgradeKeepsTheQuorum(t *testing.T) {
 
 	l.stage("nothing begins without the release", func(l *lab) {
 		before := l.versions()
-		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch})), 3), "scp k3s root@pve3:")
+		l.mustReport(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch})), 3), "scp k3s root@pve3:")
 		expect.Equal(l.t, "versions", l.versions(), before)
 	})
 	l.stage("one server after another, despite kills", upgradeAllServers)
 	l.stage("a lower and a skipped version are refused", func(l *lab) {
-		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.35.0+k3s1"})), 3), "hlctl k3s upgrade v1.35.0+k3s1 --back")
-		l.mustTell(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.37.0+k3s1"})), 3), "v1.36")
+		l.mustReport(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.35.0+k3s1"})), 3), "hlctl k3s upgrade v1.35.0+k3s1 --back")
+		l.mustReport(l.mustApply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": "v1.37.0+k3s1"})), 3), "v1.36")
 	})
 	l.stage("a broken setting is rolled back", func(l *lab) {
-		l.mustTell(l.apply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": doc{"kubelet-arg": "no-such-flag=x"}}))), "rolled back", "node is healthy")
+		l.mustReport(l.apply(l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": doc{"kubelet-arg": "no-such-flag=x"}}))), "rolled back", "node is healthy")
 		l.converge(l.spec)
 		l.mustBeHealthy(guestNames(3)...)
 	})
@@ -64,7 +64,7 @@ func (l *lab) withNextK3sPatch(d doc) {
 }
 
 func upgradeAllServers(l *lab) {
-	before := l.portrait("k3s-2")
+	before := l.identityOf("k3s-2")
 	l.inGuest("k3s-1", "echo '{kind: PodDisruptionBudget, metadata: {name: web}}' | k3s kubectl create -f -")
 	l.changeSpec(l.withNextK3sPatch, func(d doc) {
 		at(d, "k3s", "config")["disable"] = []string{"servicelb", "traefik"}

@@ -13,11 +13,11 @@ import (
 
 // victims are the programs that can be killed. Each entry looks up the process before the apply begins, and returns
 // a function that kills it at once.
-var victims = map[string]func(l *lab, host string, a *applying) func(){
-	"controller": func(l *lab, _ string, _ *applying) func() { return l.killFunc(l.controllerPID("controller-1")) },
-	"agent":      func(l *lab, host string, _ *applying) func() { return l.killFunc(l.agentPID(host)) },
-	"driver":     func(l *lab, host string, _ *applying) func() { return l.killFunc(l.driverPID(host)) },
-	"hlctl":      func(_ *lab, _ string, a *applying) func() { return a.kill },
+var victims = map[string]func(l *lab, host string, a *activeRun) func(){
+	"controller": func(l *lab, _ string, _ *activeRun) func() { return l.killFunc(l.controllerPID("controller-1")) },
+	"agent":      func(l *lab, host string, _ *activeRun) func() { return l.killFunc(l.agentPID(host)) },
+	"driver":     func(l *lab, host string, _ *activeRun) func() { return l.killFunc(l.driverPID(host)) },
+	"hlctl":      func(_ *lab, _ string, a *activeRun) func() { return a.kill },
 }
 
 func (l *lab) killFunc(pid int, ok bool) func() {
@@ -30,14 +30,14 @@ func (l *lab) killFunc(pid int, ok bool) func() {
 
 // killWhen runs an apply, kills at the first matching event, and restarts the killed programs at once, as systemd would.
 // It returns the apply's result without checking it.
-func (l *lab) killWhen(spec, what string, is func(eventDoc) bool, aim func(*applying) func(eventDoc)) applied {
+func (l *lab) killWhen(spec, what string, is func(eventDoc) bool, aim func(*activeRun) func(eventDoc)) runResult {
 	l.t.Helper()
 	return l.killIn(what, is, aim, "apply", "-f", spec)
 }
 
 // killIn is like killWhen for any command of hlctl that runs a plan. On a busy machine the cluster can briefly look unhealthy.
 // The command then does nothing, and is repeated as a user would repeat it.
-func (l *lab) killIn(what string, is func(eventDoc) bool, aim func(*applying) func(eventDoc), args ...string) applied {
+func (l *lab) killIn(what string, is func(eventDoc) bool, aim func(*activeRun) func(eventDoc), args ...string) runResult {
 	l.t.Helper()
 	for again := 3; ; again-- {
 		a, killed := l.killOnce(is, aim, args...)
@@ -52,7 +52,7 @@ func (l *lab) killIn(what string, is func(eventDoc) bool, aim func(*applying) fu
 	}
 }
 
-func (l *lab) killOnce(is func(eventDoc) bool, aim func(*applying) func(eventDoc), args ...string) (a applied, killed bool) {
+func (l *lab) killOnce(is func(eventDoc) bool, aim func(*activeRun) func(eventDoc), args ...string) (a runResult, killed bool) {
 	l.t.Helper()
 	var once sync.Once
 	var shoot func(eventDoc)
@@ -98,7 +98,7 @@ func (l *lab) killAtEachStep(chosen func(verb string) bool, args ...string) (ver
 		isNew := func(e eventDoc) bool { // a check changes no guest
 			return e.Kind == "step-started" && verbOf(e) != "check" && chosen(verbOf(e)) && !begun[verbOf(e)+" "+e.Guest]
 		}
-		a, killed := l.killOnce(isNew, func(a *applying) func(eventDoc) {
+		a, killed := l.killOnce(isNew, func(a *activeRun) func(eventDoc) {
 			kills := map[string][]func(){}
 			for _, host := range l.hostNames() {
 				for victim := range strings.SplitSeq(*killAtSteps, ",") {
@@ -126,7 +126,7 @@ func (l *lab) killAtEachStep(chosen func(verb string) bool, args ...string) (ver
 			last = time.Now()
 		case a.exit == 0:
 			return verbs
-		case time.Since(last) > hangLimit:
+		case time.Since(last) > hangTimeout:
 			l.t.Fatalf("hlctl %s does not go on\n%s", strings.Join(args, " "), a)
 		default:
 			if failed := a.failures(); failed != "" {
@@ -155,8 +155,8 @@ func startOfStep(prefix string) func(eventDoc) bool {
 }
 
 // aimAt returns the aim of killIn for some victims. An agent or a driver is the one of host.
-func (l *lab) aimAt(host string, who ...string) func(*applying) func(eventDoc) {
-	return func(a *applying) func(eventDoc) {
+func (l *lab) aimAt(host string, who ...string) func(*activeRun) func(eventDoc) {
+	return func(a *activeRun) func(eventDoc) {
 		var kills []func()
 		for _, victim := range who {
 			kills = append(kills, victims[victim](l, host, a))

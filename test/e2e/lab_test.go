@@ -49,7 +49,7 @@ type lab struct {
 	enter []string
 	home  string
 	// runTimeout is how long a run may take, if that is longer than commandTimeout.
-	patience time.Duration
+	runTimeout time.Duration
 }
 
 // newLab starts a lab that stops with the test. No process may then be left, and nothing may have connected to a host's API port.
@@ -93,7 +93,7 @@ func emptyLab(t *testing.T) *lab {
 	}
 	fmt.Fprintln(reaper, dir)
 	l := &lab{t: t, dir: dir, config: filepath.Join(dir, "hlctl.yaml"), spec: filepath.Join(dir, "homelab.yaml")}
-	t.Cleanup(l.end)
+	t.Cleanup(l.stopAndCheck)
 	return l
 }
 
@@ -129,7 +129,7 @@ func allowSnippets(t *testing.T, dir string) {
 
 // in returns the lab for a subtest.
 func (l *lab) in(t *testing.T) *lab {
-	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, enter: l.enter, home: l.home, patience: l.patience, unprepared: l.unprepared}
+	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, enter: l.enter, home: l.home, runTimeout: l.runTimeout, unprepared: l.unprepared}
 }
 
 // stage runs a subtest. Later stages build on it, so its failure ends the test.
@@ -140,8 +140,8 @@ func (l *lab) stage(name string, test func(*lab)) {
 	}
 }
 
-// end takes the lab down.
-func (l *lab) end() {
+// stopAndCheck takes the lab down.
+func (l *lab) stopAndCheck() {
 	l.t.Log("ending a lab") // test/report.sh counts these lines
 	if l.t.Failed() {
 		l.explainFailure()
@@ -191,8 +191,8 @@ func (r result) String() string {
 	return fmt.Sprintf("%s: exit %d after %.1f s\nstdout: %s\nstderr: %s", strings.Join(r.argv, " "), r.exit, r.took.Seconds(), r.stdout, r.stderr)
 }
 
-// commandLimit is how long one command of a test may take. It includes one wait for a machine that has stopped responding.
-const commandLimit = 100*time.Second + wait.Patience
+// commandTimeout is how long one command of a test may take. It includes one wait for a machine that has stopped responding.
+const commandTimeout = 100*time.Second + wait.UnreachableTimeout
 
 // inOwnSession gives a program its share of the processors. Linux shares them among sessions, and each daemon of a lab has
 // one, so all other programs of all tests would together get as much as one daemon.
@@ -210,7 +210,7 @@ func run(t *testing.T, program string, args ...string) result {
 // runIn is like run with a command before the program's.
 func runIn(t *testing.T, enter []string, program string, args ...string) result {
 	t.Helper()
-	return runWithin(t, commandLimit, enter, program, args...)
+	return runWithin(t, commandTimeout, enter, program, args...)
 }
 
 func runWithin(t *testing.T, limit time.Duration, enter []string, program string, args ...string) result {
@@ -241,7 +241,7 @@ func runWithin(t *testing.T, limit time.Duration, enter []string, program string
 // hlctl runs hlctl against the lab.
 func (l *lab) hlctl(args ...string) result {
 	l.t.Helper()
-	return runWithin(l.t, max(commandLimit, l.patience), l.networkPrefix(), "hlctl", append([]string{"--config", l.config}, args...)...)
+	return runWithin(l.t, max(commandTimeout, l.runTimeout), l.networkPrefix(), "hlctl", append([]string{"--config", l.config}, args...)...)
 }
 
 // networkPrefix returns what comes before a program that is to be in the lab's network.
@@ -267,7 +267,7 @@ func (l *lab) fault(kind, target string, values ...string) {
 }
 
 // hangTimeout stops a wait that would never finish. It is not a speed requirement for the product.
-const hangLimit = 3 * time.Minute
+const hangTimeout = 3 * time.Minute
 
 // eventually polls until ok returns true, or fails the test with the last answer. Each poll starts a program,
 // so the interval grows over time.
@@ -279,8 +279,8 @@ func (l *lab) eventually(what string, ok func() (bool, string)) {
 		if is {
 			return
 		}
-		if time.Since(began) > hangLimit {
-			l.t.Fatalf("not within %s: %s: %s", hangLimit, what, why)
+		if time.Since(began) > hangTimeout {
+			l.t.Fatalf("not within %s: %s: %s", hangTimeout, what, why)
 		}
 		time.Sleep(min(100*time.Millisecond+time.Since(began)/10, time.Second))
 	}

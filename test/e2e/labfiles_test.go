@@ -267,7 +267,7 @@ func (l *lab) guestFiles(name string) string {
 }
 
 // readSparseFile returns a file's data without its holes, because disks are large and sparse.
-func written(path string) ([]byte, error) {
+func readSparseFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -314,16 +314,16 @@ func (l *lab) walk(do func(path string, info fs.FileInfo)) {
 }
 
 // awaitHealthyNodes waits until every server is a healthy etcd member with a vote, and returns all nodes.
-func (l *lab) awaitHealthyNodes() (members []memberDoc) {
+func (l *lab) awaitHealthyNodes() (nodes []k3sNodeDoc) {
 	l.t.Helper()
-	unsettled := func(m memberDoc) bool { return m.Role == "server" && (!m.Voter || m.Learner || !m.Healthy) }
+	unsettled := func(m k3sNodeDoc) bool { return m.Role == "server" && (!m.Voter || m.Learner || !m.Healthy) }
 	l.eventually("all servers are healthy etcd members", func() (bool, string) {
 		r := l.hlctl("k3s", "members", "-o", "json")
 		if r.exit != 0 {
 			return false, r.String()
 		}
-		members = decode[[]memberDoc](l, 0, r)
-		return !slices.ContainsFunc(members, unsettled), r.stdout
+		nodes = decode[[]k3sNodeDoc](l, 0, r)
+		return !slices.ContainsFunc(nodes, unsettled), r.stdout
 	})
-	return members
+	return nodes
 }

@@ -18,7 +18,7 @@ type lifeEvent struct {
 }
 
 // operations are changes of the Spec and commands. They need no healthy fleet, so they can be combined with a fault or a kill.
-var wishes = []lifeEvent{
+var operations = []lifeEvent{
 	{"other memory", func(l *life) { l.set(l.anyGuest(), "memory", fmt.Sprint(1024+128*l.random.IntN(9), "MiB")) }},
 	{"other CPUs", func(l *life) { l.set(l.anyGuest(), "cpus", 1+l.random.IntN(3)) }},
 	{"other tags", func(l *life) { l.set(l.anyGuest(), "tags", []string{l.newName("tag")}) }},
@@ -193,7 +193,7 @@ var episodes = []lifeEvent{
 		l.change(func(d doc) {
 			at(d, "guests")[name] = doc{"host": host, "memory": "512MiB", "keep": "0", "networks": []doc{{"network": "lan", "ip": "dhcp"}}}
 		})
-		l.cause("dhcp-lease %s %s.%d", name, l.net, 120+l.nextNumber()%30)
+		l.mustInjectFault("dhcp-lease %s %s.%d", name, l.net, 120+l.nextNumber()%30)
 		l.do("guests restart %s", name)
 		l.change(func(d doc) { delete(at(d, "guests"), name) })
 		l.do("guests delete %[1]s --destroy %[1]s", name)
@@ -201,15 +201,15 @@ var episodes = []lifeEvent{
 	{"a host is drained and reboots", func(l *life) {
 		host := l.anyHost()
 		l.drain(host)
-		l.cause("host-off %s", host)
-		l.cause("host-on %s", host)
+		l.mustInjectFault("host-off %s", host)
+		l.mustInjectFault("host-on %s", host)
 		l.awaitOnline(host)
 		l.do("hosts undrain %s", host)
 	}},
 	{"a host dies, is removed, and comes back", (*life).replaceHost},
 	{"a pause", func(l *life) {
 		l.ask("pause")
-		l.cause("guest-stop %s", l.anyGuest())
+		l.mustInjectFault("guest-stop %s", l.anyGuest())
 		l.apply()
 		l.ask("resume")
 	}},
@@ -217,10 +217,10 @@ var episodes = []lifeEvent{
 		guest := l.anyGuest()
 		l.change(func(d doc) { d["heal"] = "auto" })
 		l.replaced[l.slot(guest)] = guest != l.names[4] // its policy, which that apply confirmed
-		l.cause("guest-crash %s", guest)
+		l.mustInjectFault("guest-crash %s", guest)
 		l.eventually("heal brings "+guest+" back", func() (bool, string) {
 			time.Sleep(readingTime)
-			return l.hlctl("exec", guest, "--", "true").exit == 0 && l.isWell(), l.hlctl("status").String()
+			return l.hlctl("exec", guest, "--", "true").exit == 0 && l.isHealthy(), l.hlctl("status").String()
 		})
 		l.edit(func(d doc) { delete(d, "heal") })
 	}},
@@ -234,14 +234,14 @@ var episodes = []lifeEvent{
 	{"two servers crash", func(l *life) {
 		l.quorumMayEnd = true
 		for _, i := range l.random.Perm(3)[:2] {
-			l.cause("guest-crash %s", l.names[i])
+			l.mustInjectFault("guest-crash %s", l.names[i])
 		}
 	}},
 	{"the power fails", func(l *life) {
 		l.quorumMayEnd = true
 		for _, kind := range []string{"host-off", "host-on"} {
 			for _, i := range l.random.Perm(4) {
-				l.cause("%s pve%d", kind, i+1)
+				l.mustInjectFault("%s pve%d", kind, i+1)
 			}
 		}
 	}},
@@ -249,11 +249,11 @@ var episodes = []lifeEvent{
 		l.quorumMayEnd = true
 		hosts := l.random.Perm(4)[:2]
 		for _, i := range hosts {
-			l.cause("network-cut pve%d", i+1)
+			l.mustInjectFault("network-cut pve%d", i+1)
 		}
 		l.apply()
 		for _, i := range hosts {
-			l.cause("network-cut pve%d off", i+1)
+			l.mustInjectFault("network-cut pve%d off", i+1)
 		}
 	}},
 	{"a host misses a restore", func(l *life) {
@@ -261,13 +261,13 @@ var episodes = []lifeEvent{
 		host := l.anyHost()
 		l.quorumMayEnd = true
 		l.do("k3s snapshot --name %s", name)
-		l.cause("host-off %s", host)
+		l.mustInjectFault("host-off %s", host)
 		l.edit(func(d doc) { at(d, "hosts", host)["enabled"] = false })
 		l.do("k3s restore %s -f %s --confirm homelab", name, l.spec)
-		l.cause("host-on %s", host)
+		l.mustInjectFault("host-on %s", host)
 		l.edit(func(d doc) { delete(at(d, "hosts", host), "enabled") })
 	}},
-	{"etcd is full", func(l *life) { l.cause("etcd-full %s", l.anyServer()) }},
+	{"etcd is full", func(l *life) { l.mustInjectFault("etcd-full %s", l.anyServer()) }},
 	{"the shared address is silent", func(l *life) { l.tryFault("vip-silent %s", l.anyServer()) }},
 	{"an administrator migrates a VM", func(l *life) {
 		guest := l.anyButServer()
@@ -292,12 +292,12 @@ var episodes = []lifeEvent{
 	}},
 	{"an administrator restores a VM", func(l *life) {
 		guest := l.anyGuest()
-		l.cause("vzdump %s", guest)
+		l.mustInjectFault("vzdump %s", guest)
 		if l.random.IntN(2) == 0 {
 			l.recreate(guest)
 			delete(l.replaced, l.slot(guest))
 		}
-		l.cause("qmrestore %s", guest)
+		l.mustInjectFault("qmrestore %s", guest)
 	}},
 	{"a host is installed again", func(l *life) {
 		host := l.anyHost()
@@ -326,21 +326,21 @@ var episodes = []lifeEvent{
 
 // drawEvent returns the next event: an episode, or an operation that runs alone, during one or two faults, or with a kill.
 func (l *life) drawEvent() lifeEvent {
-	wish := l.anyWish()
-	one, two := mishaps[l.random.IntN(len(mishaps))], mishaps[l.random.IntN(len(mishaps))]
+	operation := l.anyOperation()
+	one, two := faultPairs[l.random.IntN(len(faultPairs))], faultPairs[l.random.IntN(len(faultPairs))]
 	switch l.random.IntN(9) {
 	case 0, 1:
 		all := slices.Concat(episodes, maintenanceEpisodes, hazardEpisodes)
 		return all[l.random.IntN(len(all))]
 	case 2, 3:
-		return lifeEvent{wish.name + " during " + one.begin, func(l *life) { l.during(wish, one) }}
+		return lifeEvent{operation.name + " during " + one.begin, func(l *life) { l.runDuringFaults(operation, one) }}
 	case 4:
-		return lifeEvent{wish.name + " during both " + one.begin + " and " + two.begin, func(l *life) { l.during(wish, one, two) }}
+		return lifeEvent{operation.name + " during both " + one.begin + " and " + two.begin, func(l *life) { l.runDuringFaults(operation, one, two) }}
 	case 5, 6:
 		t := kills[l.random.IntN(len(kills))]
-		return lifeEvent{wish.name + " until " + t.begin, func(l *life) { l.interrupt(t, wish) }}
+		return lifeEvent{operation.name + " until " + t.begin, func(l *life) { l.interrupt(t, operation) }}
 	}
-	return wish
+	return operation
 }
 
 // drawOnly returns the next event whose name matches. A limited life repeats an event only if it finds no other.
@@ -358,8 +358,8 @@ func (l *life) drawOnly(only *regexp.Regexp) lifeEvent {
 	return lifeEvent{}
 }
 
-func (l *life) anyWish() lifeEvent {
-	all := slices.Concat(wishes, maintenanceWishes, trialWishes)
+func (l *life) anyOperation() lifeEvent {
+	all := slices.Concat(operations, maintenanceOperations, trialOperations)
 	return all[l.random.IntN(len(all))]
 }
 
@@ -416,19 +416,19 @@ func (l *life) specFlags() string {
 	return "-f " + l.spec
 }
 
-func (l *life) apply() applied {
+func (l *life) apply() runResult {
 	a := l.do("apply %s", l.specFlags())
 	l.unapplied = l.unapplied && a.exit == 1
 	return a
 }
 
-func (l *life) recreate(guest string) applied {
+func (l *life) recreate(guest string) runResult {
 	return l.do("guests recreate %[1]s --destroy %[1]s", guest)
 }
 
 // recreateOutdated is a goal. If the controller is killed, it replaces the disks later, without hlctl: the guest's, and those of
 // nodes that were outdated before, as after a rename.
-func (l *life) recreateOutdated(guest string) applied {
+func (l *life) recreateOutdated(guest string) runResult {
 	a := l.do("guests recreate --outdated --destroy %s", guest)
 	if a.exit != 0 && l.faulty {
 		l.replaced[l.slot(guest)] = true
@@ -454,8 +454,8 @@ func (l *life) qmOn(vm conf, verb string, more ...string) result {
 
 // loseDaemonState kills a daemon, deletes folders, and starts the daemon again.
 func (l *life) loseDaemonState(program, name string, folders ...string) {
-	l.cause("%s-kill %s", program, name)
+	l.mustInjectFault("%s-kill %s", program, name)
 	l.note("rm -r %s", strings.Join(folders, " "))
 	l.remove(folders...)
-	l.cause("%s-start %s", program, name)
+	l.mustInjectFault("%s-start %s", program, name)
 }

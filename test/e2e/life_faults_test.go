@@ -16,25 +16,25 @@ const longestFault = 15 * time.Second
 
 // faultPair is a fault of the lab, and the fault command that clears it. If end is empty, the product's advice must clear it.
 // GUEST, MEMBER and HOST stand for a random guest, node and host.
-type mishap struct{ begin, end string }
+type faultPair struct{ begin, end string }
 
-var mishaps = []mishap{
+var faultPairs = []faultPair{
 	{begin: "guest-stop GUEST"}, {begin: "guest-crash GUEST"}, {begin: "guest-pause GUEST"}, {begin: "guest-hang GUEST"},
 	{begin: "kvm-hang GUEST"}, {begin: "node-cordon MEMBER"},
-	until("guest-console GUEST"), until("ssh-refuse GUEST"), until("ssh-filter GUEST"), until("ssh-wrong GUEST"), until("k3s-silent MEMBER"),
-	until("qm-fail HOST"), until("qm-kill HOST"), until("qm-hang HOST"), until("pve-cluster-down HOST"), until("corosync-down HOST"), until("other-cpu HOST"),
-	until("storage-full HOST/local"), until("storage-off HOST/local"), until("bridge-down HOST/vmbr0"), until("api-close HOST"),
-	until("api-cert HOST"), until("wan-down HOST"), until("storage-hang HOST/local"), until("metadata-full pve3/local-lvm"),
-	until("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
+	switchableFault("guest-console GUEST"), switchableFault("ssh-refuse GUEST"), switchableFault("ssh-filter GUEST"), switchableFault("ssh-wrong GUEST"), switchableFault("k3s-silent MEMBER"),
+	switchableFault("qm-fail HOST"), switchableFault("qm-kill HOST"), switchableFault("qm-hang HOST"), switchableFault("pve-cluster-down HOST"), switchableFault("corosync-down HOST"), switchableFault("other-cpu HOST"),
+	switchableFault("storage-full HOST/local"), switchableFault("storage-off HOST/local"), switchableFault("bridge-down HOST/vmbr0"), switchableFault("api-close HOST"),
+	switchableFault("api-cert HOST"), switchableFault("wan-down HOST"), switchableFault("storage-hang HOST/local"), switchableFault("metadata-full pve3/local-lvm"),
+	switchableFault("network-cut HOST"), {"clock-skew HOST 2m", "clock-skew HOST off"}, {"host-off HOST", "host-on HOST 20m"},
 }
 
 // kills come in the middle of a run.
-var kills = []mishap{
+var kills = []faultPair{
 	{"controller-kill controller-1", "controller-start controller-1"}, {"agent-kill HOST", "agent-start HOST"},
-	{"host-off HOST", "host-on HOST 20m"}, until("network-cut HOST"),
+	{"host-off HOST", "host-on HOST 20m"}, switchableFault("network-cut HOST"),
 }
 
-func until(fault string) mishap { return mishap{fault, fault + " off"} }
+func switchableFault(fault string) faultPair { return faultPair{fault, fault + " off"} }
 
 // tryFault causes a fault, which the lab may refuse.
 func (l *life) tryFault(format string, args ...any) result {
@@ -43,10 +43,10 @@ func (l *life) tryFault(format string, args ...any) result {
 	return run(l.t, "hl-lab", append([]string{"fault", "--dir", l.dir}, strings.Fields(fault)...)...)
 }
 
-func (l *life) cause(format string, args ...any) { l.mustSay(l.tryFault(format, args...), 0) }
+func (l *life) mustInjectFault(format string, args ...any) { l.mustSay(l.tryFault(format, args...), 0) }
 
 // startFault causes a fault. It ends after longestFault, or when the returned function is called.
-func (l *life) startFault(t mishap, targets *strings.Replacer) (end func()) {
+func (l *life) startFault(t faultPair, targets *strings.Replacer) (end func()) {
 	l.tryFault("%s", targets.Replace(t.begin))
 	mend := sync.OnceFunc(func() {
 		if t.end == "" {
@@ -68,7 +68,7 @@ func (l *life) startFault(t mishap, targets *strings.Replacer) (end func()) {
 }
 
 // runDuringFaults runs an operation during faults. Each fault is on another host, so that one can clear while the other lasts.
-func (l *life) during(wish lifeEvent, faults ...mishap) {
+func (l *life) runDuringFaults(operation lifeEvent, faults ...faultPair) {
 	l.faulty = true
 	l.quorumMayEnd = len(faults) > 1
 	hosts := l.random.Perm(4)
@@ -76,14 +76,14 @@ func (l *life) during(wish lifeEvent, faults ...mishap) {
 	for i, t := range faults {
 		ends = append(ends, l.startFault(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyNode(), "HOST", pveNames(4)[hosts[i]])))
 	}
-	wish.happen(l)
+	operation.happen(l)
 	for _, end := range ends {
 		end()
 	}
 }
 
 // interrupt injects a fault when a random step of the operation starts. A host fault hits the host of that step.
-func (l *life) interrupt(t mishap, wish lifeEvent) {
+func (l *life) interrupt(t faultPair, operation lifeEvent) {
 	steps := 1 + l.random.IntN(1+l.random.IntN(12))
 	other := l.anyHost()
 	end := func() {}
@@ -98,10 +98,10 @@ func (l *life) interrupt(t mishap, wish lifeEvent) {
 			end = l.startFault(t, strings.NewReplacer("HOST", cmp.Or(e.Host, other)))
 		}
 	}
-	wish.happen(l)
+	operation.happen(l)
 	l.onStep = nil
 	if steps > 0 {
-		l.t.Logf("%s had too few steps for %s", wish.name, t.begin)
+		l.t.Logf("%s had too few steps for %s", operation.name, t.begin)
 	}
 	end()
 }

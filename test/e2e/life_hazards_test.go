@@ -64,7 +64,7 @@ func (l *life) crowdServers() {
 		l.t.Errorf("the plan does not name %s:\n%s", moved, plan)
 	}
 
-	l.cause("updates %s off", other.host)
+	l.mustInjectFault("updates %s off", other.host)
 	l.migrateBeside(moved, home)
 }
 
@@ -179,7 +179,7 @@ func (l *life) beginBackupJob(host string) (end func()) {
 	done := make(chan struct{})
 	result := make(chan error, 1)
 	go func() {
-		result <- h.DaemonCall().Task("vzdump", "", func(*node.Call) error {
+		result <- h.DaemonCall().RunAsTask("vzdump", "", func(*node.Call) error {
 			<-done
 			return nil
 		})

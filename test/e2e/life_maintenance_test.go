@@ -11,8 +11,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// maintenanceWishes update, reboot and switch machines.
-var maintenanceWishes = []lifeEvent{
+// maintenanceOperations update, reboot and switch machines.
+var maintenanceOperations = []lifeEvent{
 	{"an update of guests", func(l *life) { l.update(l.guestOffers(), "update") }},
 	{"an update of a host and a guest", func(l *life) {
 		host := l.anyHost()
@@ -41,7 +41,7 @@ var maintenanceWishes = []lifeEvent{
 		l.supervise(guests, nil, func() {
 			a := l.mustWork(l.do("guests restart %s", strings.Join(guests, " ")))
 			for _, guest := range guests {
-				if isMember := guest != l.names[4]; isMember && !l.faulty && !a.hasBegunStep("drain", guest) {
+				if isNode := guest != l.names[4]; isNode && !l.faulty && !a.hasBegunStep("drain", guest) {
 					l.t.Errorf("%s was not drained: %q", guest, a.steps())
 				}
 			}
@@ -60,21 +60,21 @@ var maintenanceWishes = []lifeEvent{
 
 // maintenanceEpisodes are updates and reboots that meet an obstacle.
 var maintenanceEpisodes = []lifeEvent{
-	{"an update is refused for a repository with a login", func(l *life) { l.refuseUpdate(until("repo-401 HOST"), "401") }},
-	{"an update is refused for a repository that is down", func(l *life) { l.refuseUpdate(until("repo-down HOST"), "mirror.lab.example") }},
+	{"an update is refused for a repository with a login", func(l *life) { l.refuseUpdate(switchableFault("repo-401 HOST"), "401") }},
+	{"an update is refused for a repository that is down", func(l *life) { l.refuseUpdate(switchableFault("repo-down HOST"), "mirror.lab.example") }},
 	{"a host has no repository for Proxmox", (*life).missRepository},
-	{"an update is refused for Ceph", func(l *life) { l.refuseUpdate(until("ceph HOST"), "Ceph") }},
+	{"an update is refused for Ceph", func(l *life) { l.refuseUpdate(switchableFault("ceph HOST"), "Ceph") }},
 	{"an update is refused for a new release", func(l *life) {
-		l.refuseUpdate(mishap{"updates HOST release", "updates HOST kernel"}, "new major release")
+		l.refuseUpdate(faultPair{"updates HOST release", "updates HOST kernel"}, "new major release")
 	}},
 	{"an update fails in a guest", (*life).failUpdate},
 	{"an update brings a kernel without its DKMS module", (*life).lackModule},
 	{"a reboot of a host that is long in coming back", (*life).rebootSlowly},
 	{"an update of the controller's host", func(l *life) {
 		host := l.anyHost()
-		l.cause("controller-on %s", host)
+		l.mustInjectFault("controller-on %s", host)
 		l.update(offers{host: "kernel", l.anyGuest(): "kernel"}, "update --hosts")
-		l.cause("controller-on %s off", host)
+		l.mustInjectFault("controller-on %s off", host)
 	}},
 	{"a restart meets verify commands that fail", (*life).failVerify},
 }
@@ -156,7 +156,7 @@ func (l *life) mustHaveInstalled(all offers) {
 				l.t.Errorf("%s still has updates", machine)
 			}
 		}
-		l.cause("updates %s off", machine)
+		l.mustInjectFault("updates %s off", machine)
 	}
 }
 
@@ -219,25 +219,25 @@ func (l *life) switchOffAndOn() {
 }
 
 // refuseUpdate wants an obstacle on one host to leave all machines as they are.
-func (l *life) refuseUpdate(obstacle mishap, reason string) {
+func (l *life) refuseUpdate(obstacle faultPair, reason string) {
 	hosts := l.pickDistinct(pveNames(4), 2)
 	guest := l.anyGuest()
 	all := offers{hosts[0]: "kernel", hosts[1]: "plain", guest: "plain"}
 	l.offerUpdates(all)
-	l.cause("%s", strings.ReplaceAll(obstacle.begin, "HOST", hosts[0]))
+	l.mustInjectFault("%s", strings.ReplaceAll(obstacle.begin, "HOST", hosts[0]))
 	l.mustRefuse(reason, "update --hosts")
-	l.cause("%s", strings.ReplaceAll(obstacle.end, "HOST", hosts[0]))
+	l.mustInjectFault("%s", strings.ReplaceAll(obstacle.end, "HOST", hosts[0]))
 	l.finishUpdate(all, "update --hosts")
 }
 
 // missRepository wants an update to say that a host gets no packages.
 func (l *life) missRepository() {
 	host := l.pickDistinct(pveNames(4), 1)[0]
-	l.cause("repo-missing %s", host)
+	l.mustInjectFault("repo-missing %s", host)
 	if a := l.do("update %s", host); !strings.Contains(a.allText(), "no repository offers") {
 		l.t.Errorf("nothing names the repository\n%s", a)
 	}
-	l.cause("repo-missing %s off", host)
+	l.mustInjectFault("repo-missing %s off", host)
 	l.mustSucceed(l.do("update %s", host))
 }
 
@@ -285,7 +285,7 @@ func (l *life) lackModule() {
 	host := l.anyHost()
 	all := offers{host: "kernel"}
 	l.offerUpdates(all)
-	l.cause("dkms-fails %s", host)
+	l.mustInjectFault("dkms-fails %s", host)
 	booted := l.watchBoots()
 	a := l.do("update %s", host)
 	if a.exit == 0 {
@@ -294,19 +294,19 @@ func (l *life) lackModule() {
 	expect.Contains(l.t, a.failures(), "DKMS")
 	l.mustHaveBooted(booted(), nil, nil)
 	l.mustRefuse("DKMS", "hosts reboot "+host)
-	l.cause("dkms-fails %s off", host)
+	l.mustInjectFault("dkms-fails %s off", host)
 	l.finishUpdate(all, "update "+host)
 }
 
 // rebootSlowly wants the second host to stay on while the first is not back.
 func (l *life) rebootSlowly() {
 	hosts := slices.Sorted(slices.Values(l.pickDistinct(pveNames(4), 2)))
-	l.cause("no-return %s", hosts[0])
+	l.mustInjectFault("no-return %s", hosts[0])
 	booted := l.watchBoots()
 	end := func() {}
 	l.onStep = func(e eventDoc) {
 		if strings.HasPrefix(e.Step, "reboot/") && e.Host == hosts[0] {
-			end = l.startFault(mishap{"no-return HOST", "host-on HOST"}, strings.NewReplacer("HOST", hosts[0]))
+			end = l.startFault(faultPair{"no-return HOST", "host-on HOST"}, strings.NewReplacer("HOST", hosts[0]))
 		}
 	}
 	l.reboot(hosts...)
@@ -359,19 +359,19 @@ func (l *life) awaitProblem(id string) {
 }
 
 // mustWork wants a command to succeed, unless the event has a fault.
-func (l *life) mustWork(a applied) applied {
+func (l *life) mustWork(a runResult) runResult {
 	if !l.faulty {
 		l.mustSucceed(a)
 	}
 	return a
 }
 
-func (l *life) mustSucceed(a applied) {
+func (l *life) mustSucceed(a runResult) {
 	a.mustExit(l.t, 0)
 }
 
 // hasBegunStep reports whether a step of a guest has started.
-func (a applied) hasBegunStep(action, guest string) bool {
+func (a runResult) hasBegunStep(action, guest string) bool {
 	return slices.ContainsFunc(a.events, func(e eventDoc) bool {
 		return e.Kind == "step-started" && e.Guest == guest && strings.HasPrefix(e.Step, action+"/")
 	})

@@ -11,9 +11,9 @@ import (
 // recoverController replaces the controller, with the newest backup or with the one that more names.
 func (l *life) recoverController(more string) {
 	l.concernBoth()
-	l.cause("controller-kill controller-1")
+	l.mustInjectFault("controller-kill controller-1")
 	l.mustSay(l.ask("recover root@%[1]s.201 --hosts %[1]s.1 --no-ssh --yes --root-key %[2]s %[3]s", l.net, l.path("pki", "ca.key"), more), 0)
-	l.cause("controller-start controller-1 %s", l.path("pki", "controller-controller-1"))
+	l.mustInjectFault("controller-start controller-1 %s", l.path("pki", "controller-controller-1"))
 }
 
 // recoverOlderBackup gives a new controller records that have missed an operation. The files of the Specs are up to date.
@@ -22,7 +22,7 @@ func (l *life) recoverOlderBackup() {
 	l.ask("backup create")
 	l.mustSay(l.ask("backup get --dir %s", dir), 0)
 	files, _ := filepath.Glob(filepath.Join(dir, "*.age"))
-	wish := l.anyWish()
+	wish := l.anyOperation()
 	l.note("# the backup misses: %s", wish.name)
 	wish.happen(l)
 	l.settle()
@@ -56,7 +56,7 @@ func (l *life) adoptVM() {
 	l.apply()
 	l.markDisk(name)
 
-	all := slices.Concat(wishes, maintenanceWishes)
+	all := slices.Concat(operations, maintenanceOperations)
 	wish := all[l.random.IntN(len(all))]
 	l.note("# with the adopted VM: %s", wish.name)
 	wish.happen(l)

@@ -29,8 +29,8 @@ func (p pool) names() (names []string) {
 // checkPool wants each node where it was and with its data, and no VM beyond the count.
 func (l *life) checkPool() {
 	guests := l.guests()
-	members := l.pool.names()
-	for _, name := range members {
+	poolNodes := l.pool.names()
+	for _, name := range poolNodes {
 		g := guests[name]
 		place := fmt.Sprint(g.Host, " ", *g.VMID, " ", g.Addresses)
 		if was := l.pool.places[name]; was != "" && was != place {
@@ -44,7 +44,7 @@ func (l *life) checkPool() {
 		l.pool.written[name] = true
 	}
 	for _, vm := range l.confs() {
-		if (strings.HasPrefix(vm.name, "pool-") || strings.HasPrefix(vm.name, "visitor-")) && !slices.Contains(members, vm.name) {
+		if (strings.HasPrefix(vm.name, "pool-") || strings.HasPrefix(vm.name, "visitor-")) && !slices.Contains(poolNodes, vm.name) {
 			l.t.Errorf("%s still has VM %s on %s", vm.name, vm.vmid, vm.host)
 		}
 	}
@@ -70,7 +70,7 @@ func (l *life) replaceHost() {
 	})
 
 	l.concernBoth()
-	l.cause("host-off %s", host)
+	l.mustInjectFault("host-off %s", host)
 	l.mustSay(l.ask("hosts remove %s --no-ssh --yes", host), 0)
 	l.edit(func(d doc) {
 		for _, vm := range old {
@@ -92,7 +92,7 @@ func (l *life) replaceHost() {
 		return a.exit == 0, a.String()
 	})
 
-	l.cause("host-on %s", host)
+	l.mustInjectFault("host-on %s", host)
 	l.enrol(host)
 	l.awaitOnline(host)
 	for _, vm := range old {

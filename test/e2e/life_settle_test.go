@@ -21,21 +21,21 @@ type statusDoc struct {
 
 // settle applies the fixes from status and plan, until there is nothing to do for either Spec. It returns the number of commands.
 func (l *life) settle() (typed int) {
-	var last applied
+	var last runResult
 	typedFor := map[string]int{}
 	l.eventually("nothing to do", func() (bool, string) {
 		name, unapplied, plan := homeSpec, l.unapplied, l.hlctl(strings.Fields("plan -o json "+l.specFlags())...)
 		if plan.exit == 0 && !unapplied {
 			name, unapplied, plan = trialSpec, l.trial.unapplied, l.hlctl("plan", "-o", "json", "--prune", "-f", l.trial.file)
 		}
-		if plan.exit == 0 && !unapplied && l.isWell() && l.isIdle() {
+		if plan.exit == 0 && !unapplied && l.isHealthy() && l.isIdle() {
 			return true, ""
 		}
 
 		var status statusDoc
 		answer := l.hlctl("status", "-o", "json")
 		screens := fmt.Sprintf("\nplan: exit %d, %+v%s\nthe last command: %s", plan.exit, notesOf(plan), plan.stderr, last)
-		if json.Unmarshal([]byte(answer.stdout), &status) == nil && !status.goesOn() { // otherwise the controller starts, or continues
+		if json.Unmarshal([]byte(answer.stdout), &status) == nil && !status.isInProgress() { // otherwise the controller starts, or continues
 			screens = fmt.Sprintf("\nproblems: %+v%s", status.Problems, screens)
 			if command, ofStatus := l.nextCommand(status, plan, name, unapplied); command != "" {
 				if l.controllerKilled && strings.Contains(command, "k3s restore") {
@@ -43,8 +43,8 @@ func (l *life) settle() (typed int) {
 				}
 				typed++
 				typedFor[name]++
-				if typedFor[name] > mostCommands {
-					l.t.Fatalf("%d commands did not reach nothing to do:%s", mostCommands, screens)
+				if typedFor[name] > maxCommands {
+					l.t.Fatalf("%d commands did not reach nothing to do:%s", maxCommands, screens)
 				}
 				last = l.follow(command)
 				refused := last.summary != nil && last.summary.Refused > 0 && last.summary.Done == 0
@@ -70,11 +70,11 @@ func (l *life) settle() (typed int) {
 // two stages of an update.
 func (l *life) isIdle() bool {
 	var status statusDoc
-	return json.Unmarshal([]byte(l.hlctl("status", "-o", "json").stdout), &status) == nil && !status.goesOn()
+	return json.Unmarshal([]byte(l.hlctl("status", "-o", "json").stdout), &status) == nil && !status.isInProgress()
 }
 
-// goesOn reports whether a run is in progress, or a goal will continue by itself.
-func (s statusDoc) goesOn() bool {
+// isInProgress reports whether a run is in progress, or a goal will continue by itself.
+func (s statusDoc) isInProgress() bool {
 	return s.Run != 0 || slices.ContainsFunc(s.Problems, func(p problemDoc) bool {
 		return strings.HasPrefix(p.ID, "goal-interrupted") && slices.Contains(p.WaysOut[0].Args, "follow")
 	})
@@ -103,7 +103,7 @@ func (l *life) nextCommand(status statusDoc, plan result, name string, unapplied
 	}
 
 	if i := slices.IndexFunc(status.Problems, problemDoc.needsPerson); i >= 0 {
-		if command, waits := l.firstOf(status.Problems[i].WaysOut); waits || command != "" {
+		if command, waits := l.firstMutatingFix(status.Problems[i].WaysOut); waits || command != "" {
 			return command, true
 		}
 	}
@@ -116,7 +116,7 @@ func (l *life) nextCommand(status statusDoc, plan result, name string, unapplied
 		if optional := n.Kind == "info" || n.Kind == "warning"; optional && !differs {
 			continue
 		}
-		if command, waits := l.firstOf(n.WaysOut); waits || command != "" {
+		if command, waits := l.firstMutatingFix(n.WaysOut); waits || command != "" {
 			return command, false
 		}
 	}
@@ -125,12 +125,12 @@ func (l *life) nextCommand(status statusDoc, plan result, name string, unapplied
 
 // firstMutatingFix returns the first command among the fixes that changes something, unless a wait comes before it.
 // A long wait is for a host's boot, which the lab skips.
-func (l *life) firstOf(ways []fixDoc) (command string, waits bool) {
-	for _, w := range ways {
+func (l *life) firstMutatingFix(fixes []fixDoc) (command string, waits bool) {
+	for _, w := range fixes {
 		switch {
 		case w.Kind == "wait" && time.Until(w.Until) > longestWait:
 			for _, host := range pveNames(4) {
-				l.cause("host-on %s 20m", host)
+				l.mustInjectFault("host-on %s 20m", host)
 			}
 		case w.Kind == "wait":
 			return "", true
@@ -141,7 +141,7 @@ func (l *life) firstOf(ways []fixDoc) (command string, waits bool) {
 	return "", false
 }
 
-func (l *life) follow(command string) applied {
+func (l *life) follow(command string) runResult {
 	words := strings.Fields(command)
 	name := homeSpec
 	if words[0] == "--spec" {
@@ -155,7 +155,7 @@ func (l *life) follow(command string) applied {
 		return l.apply()
 	case "exec", "resume":
 		l.ask("%s", command)
-		return applied{}
+		return runResult{}
 	}
 	return l.do("%s", command)
 }

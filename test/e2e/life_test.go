@@ -25,8 +25,8 @@ const (
 	// onlyVar limits a life to the events whose names match a regular expression.
 	onlyVar = "HOMELAB_LIFE_ONLY"
 	// maxCommands may be typed for each Spec after an event. settleTimeout also covers the time that the fleet needs by itself.
-	mostCommands = 5
-	settleLimit  = 3 * time.Minute
+	maxCommands   = 5
+	settleTimeout = 3 * time.Minute
 	// readingTime passes between a command and the next probe.
 	readingTime = 2 * time.Second
 )
@@ -118,7 +118,7 @@ func newLife(t *testing.T, seed uint64) *life {
 		names: [5]string{"k3s-1", "k3s-2", "k3s-3", "k3s-4", "files"}, replaced: map[int]bool{}, drawn: map[string]bool{},
 		pool: pool{count: 1, places: map[string]string{}, written: map[string]bool{}},
 	}
-	l.patience = 2 * settleLimit // the shutdown of a hung guest alone takes three minutes
+	l.runTimeout = 2 * settleTimeout // the shutdown of a hung guest alone takes three minutes
 	l.note("hl-lab up --dir %s --hosts 4 --learner-tick 500ms --detach %s", l.dir, strings.Join(flags, " "))
 
 	l.spec = l.withShortTimeouts(l.spec, func(d doc) {
@@ -210,7 +210,7 @@ func (l *life) ask(format string, args ...any) result {
 var askedFlags = regexp.MustCompile(`(?:add|--yes)((?: --[a-z]+ [a-z0-9,-]+)+)`)
 
 // do types a command that runs a plan, and confirms it.
-func (l *life) do(format string, args ...any) applied {
+func (l *life) do(format string, args ...any) runResult {
 	command := fmt.Sprintf(format, args...)
 	l.note("hlctl %s --yes", command)
 	a := l.startRun(l.config, func(e eventDoc) {
@@ -235,8 +235,8 @@ func (l *life) do(format string, args ...any) applied {
 	return a
 }
 
-// isWell reports whether all guests are healthy, and status has no problem that needs a person.
-func (l *life) isWell() bool {
+// isHealthy reports whether all guests are healthy, and status has no problem that needs a person.
+func (l *life) isHealthy() bool {
 	guests := l.guests()
 	return !slices.ContainsFunc(append(l.pool.names(), l.names[:]...), func(name string) bool { return guests[name].Health != "healthy" }) &&
 		!slices.ContainsFunc(l.rootProblems(), problemDoc.needsPerson)

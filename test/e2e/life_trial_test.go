@@ -38,19 +38,19 @@ type trial struct {
 	// marker was written into its cluster after the last event.
 	marker string
 	// owned is what each Spec had after the last event.
-	owned map[string]possessions
+	owned map[string]specResources
 }
 
-// possessions is what an event for another Spec must not change.
-type possessions struct {
+// specResources is what an event for another Spec must not change.
+type specResources struct {
 	VMs       map[string]string // the configurations, by host and VMID
 	Volumes   []string
 	Snapshots []string
 	Choices   string
 }
 
-// trialWishes are for the second Spec alone.
-var trialWishes = []lifeEvent{
+// trialOperations are for the second Spec alone.
+var trialOperations = []lifeEvent{
 	{"the trial gets other memory", onTrial(func(l *life) {
 		l.changeTrial(func(d doc) { at(d, "defaults")["memory"] = fmt.Sprint(512+64*l.random.IntN(4), "M") })
 	})},
@@ -118,7 +118,7 @@ func (l *life) changeTrial(edit func(doc)) {
 }
 
 // applyTrial applies the second Spec. With --spec, the first one stays the default.
-func (l *life) applyTrial() applied {
+func (l *life) applyTrial() runResult {
 	a := l.do("apply --prune -f %s --spec %[2]s --new-spec %[2]s", l.trial.file, trialSpec)
 	l.trial.unapplied = l.trial.unapplied && a.exit == 1
 	return a
@@ -139,7 +139,7 @@ func (l *life) drain(host string) {
 // checkSpecs wants each Spec that the event was not about to have what it had, and a snapshot of its cluster.
 func (l *life) checkSpecs() {
 	l.mustAnswer(trialServer, "sudo cat /data/marker", "trial")
-	now := l.possessions()
+	now := l.resourcesBySpec()
 	for name, before := range l.trial.owned {
 		// The controller takes a snapshot by itself whenever one is due, so only the loss of one counts.
 		after := now[name]
@@ -171,14 +171,14 @@ func (l *life) trialEtcd() *clientv3.Client {
 	return l.etcdOf(trialServer).clientFor(int(address.As4()[3]) - 100)
 }
 
-func (l *life) possessions() map[string]possessions {
+func (l *life) resourcesBySpec() map[string]specResources {
 	snapshots := decode[struct {
 		Snapshots []struct{ Name, Spec, Host string }
 	}](l.lab, 0, l.hlctl("k3s", "snapshot", "ls", "-o", "json")).Snapshots
 
-	all := map[string]possessions{}
+	all := map[string]specResources{}
 	for _, name := range []string{homeSpec, trialSpec} {
-		p := possessions{VMs: map[string]string{}, Choices: l.mustSay(l.hlctl("spec", "--resolved", "--spec", name), 0).stdout}
+		p := specResources{VMs: map[string]string{}, Choices: l.mustSay(l.hlctl("spec", "--resolved", "--spec", name), 0).stdout}
 		for _, vm := range l.confs() {
 			if strings.Contains(vm.text, "\ntemplate: 1") || strings.Contains(vm.name, "try") != (name == trialSpec) {
 				continue

@@ -27,8 +27,8 @@ var notTyped = []struct{ command, by string }{
 	{`^make `, ".ci/run"},
 	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"},
 	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
-	{`--from-api`, "cli/setup.TestATokenAndRootWriteTheSameSpec, TestManualCommandsWork, hl-lab demo ssl"},
-	{`^hlctl init$`, "cli/setup.TestOnATerminalInitAsksForWhatItNeeds"},
+	{`--from-api`, "cli/setup.TestInitWritesTheSameSpecOverAPIAndSSH, TestManualCommandsWork, hl-lab demo ssl"},
+	{`^hlctl init$`, "cli/setup.TestInitAsksForMissingValuesOnATerminal"},
 	{`selftest --to`, "TestSelftestWorksOnANewHostWith4GiBToSpare"},
 	{`hl-agent enrol`, "TestInstallationOfAFirstHost"},
 }
@@ -71,12 +71,12 @@ func codeOf(t *testing.T, page string) (lines []string) {
 type reader struct {
 	l   *lab
 	dir string
-	// limit is how long one command may take.
-	limit time.Duration
+	// timeout is how long one command may take.
+	timeout time.Duration
 }
 
 func newReader(l *lab) *reader {
-	r := &reader{l: l, dir: l.path("reader"), limit: commandLimit}
+	r := &reader{l: l, dir: l.path("reader"), timeout: commandTimeout}
 	if err := os.MkdirAll(r.dir+"/path", 0o700); err != nil {
 		l.t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ printf '#!/bin/sh\necho ssh "$@"\n' >path/ssh; command -v jq || printf '#!/bin/s
 
 // sh runs a script. One that is endless gets Ctrl-C after a while, and has succeeded if it was still running.
 func (r *reader) sh(script string) result {
-	limit := r.limit
+	limit := r.timeout
 	if endless.MatchString(script) {
 		limit = 2 * time.Second
 	}

@@ -22,13 +22,13 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	photos := doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
 
 	spec := with(longhorn)
-	l.mustTell(l.mustApply(spec, 0), "mount scsi1 at /var/lib/longhorn (format it if it is empty)")
+	l.mustReport(l.mustApply(spec, 0), "mount scsi1 at /var/lib/longhorn (format it if it is empty)")
 	l.inGuest(guest, "echo replica >/var/lib/longhorn/data && mkdir /srv/photos && echo family >/srv/photos/1")
 	l.mustChangeNothing(spec)
 
 	// A new disk in the running guest gets the files of its folder.
 	spec = with(longhorn, photos)
-	l.mustTell(l.mustApply(spec, 0), "copies the files in /srv/photos to scsi2", "moved the files of /srv/photos onto scsi2")
+	l.mustReport(l.mustApply(spec, 0), "copies the files in /srv/photos to scsi2", "moved the files of /srv/photos onto scsi2")
 
 	for _, command := range []string{"guests recreate k3s-2 --destroy k3s-2", "guests undo k3s-2"} {
 		l.mustDo(0, strings.Fields(command)...)
@@ -47,7 +47,7 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	l.qm("pve2", "reboot", "202")
 	l.awaitStatus("Data disk scsi1 of k3s-2 is not mounted at /var/lib/longhorn")
 	l.mustAnswer(guest, "systemctl is-active k3s-agent; ls /var/lib/longhorn", "activating")
-	l.mustTell(l.mustApply(spec, 3), `the disk contains "crypto_LUKS"`)
+	l.mustReport(l.mustApply(spec, 3), `the disk contains "crypto_LUKS"`)
 
 	write("ext4")
 	l.mustApply(spec, 0)

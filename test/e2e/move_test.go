@@ -45,7 +45,7 @@ func moveLinkedClones(l *lab) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(blocker), 0o750), os.WriteFile(blocker, nil, 0o600)); err != nil {
 		l.t.Fatal(err)
 	}
-	l.mustTell(l.mustApply(on("pve2"), 3), "VM 201 was started again on its original host")
+	l.mustReport(l.mustApply(on("pve2"), 3), "VM 201 was started again on its original host")
 	db, web := l.confOf("db").host, l.confOf("web").host
 	if db != "pve1" {
 		l.t.Fatalf("host of db = %q, want pve1", db)
@@ -104,7 +104,7 @@ func moveFromABrokenPool(l *lab) {
 	l.mustApply(on("pve3"), 0)
 	expect.NoError(l.t, "os.Remove", os.Remove(l.host("pve3", "usr/sbin/lvs")))
 	l.fault("metadata-full", "pve3/local-lvm")
-	l.mustTell(l.mustDo(3, "guests", "recreate", "db", "--destroy", "db"), "cannot create a test volume on storage local-lvm")
+	l.mustReport(l.mustDo(3, "guests", "recreate", "db", "--destroy", "db"), "cannot create a test volume on storage local-lvm")
 	l.mustBeHealthy("db")
 
 	l.mustApply(on("pve2"), 0)

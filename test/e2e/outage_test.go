@@ -28,7 +28,7 @@ func TestOutageDestroysNothing(t *testing.T) {
 	l.stage("a host reboots", outageOfAHost)
 	l.stage("all hosts lose power", outageOfAllHosts)
 
-	l.mustBeStill(vms, guestNames(3)...)
+	l.mustHaveFingerprints(vms, guestNames(3)...)
 	l.mustBeClean(guestNames(3)...)
 	expect.DeepEqual(t, "etcd members", l.awaitHealthyNodes(), members)
 	expect.DeepEqual(t, "Node UIDs", cluster.nodeUIDs(cluster.clientFor(2)), uids)
@@ -39,9 +39,9 @@ func outageOfAHost(l *lab) {
 	l.mustTimeOut(l.net + ".101:2222")
 	l.mustTimeOut(l.net + ".101:6443")
 	l.awaitState("pve1", "silent")
-	l.agreeOnALeader("k3s-2", "k3s-3")
+	l.awaitHealthyAfterElection("k3s-2", "k3s-3")
 	l.mustRefuse(l.spec, "k3s-1", "unreachable since")
-	expect.Equal(l.t, "etcd members", len(l.members()), 3)
+	expect.Equal(l.t, "etcd members", len(l.k3sNodes()), 3)
 
 	l.fault("host-on", "pve1", "0s", "1h")
 	l.awaitOnline("pve1")

@@ -29,8 +29,8 @@ func ownershipAfterAReinstallation(l *lab) {
 	l.reinstall("pve1", "pve2")
 	l.awaitHealth("k3s-1", "unwell")
 
-	l.mustTell(l.mustSettleInOneApply(l.spec, guestNames(3)...), "key was added")
-	l.mustBeStill(before, guestNames(3)...)
+	l.mustReport(l.mustSettleInOneApply(l.spec, guestNames(3)...), "key was added")
+	l.mustHaveFingerprints(before, guestNames(3)...)
 }
 
 // The records are lost, or are those of the day before, after a rename, a move, a recreation and an undo.
@@ -62,11 +62,11 @@ func ownershipWithOldRecords(l *lab) {
 	if r := l.hlctl("plan", "-f", l.spec); !strings.Contains(inOneLine(r.stdout), "was renamed to files") {
 		l.t.Errorf("the Spec of the day before: %s", r)
 	}
-	l.mustTell(l.mustSettleInOneApply(today, all...), "current SSH host key")
+	l.mustReport(l.mustSettleInOneApply(today, all...), "current SSH host key")
 
 	l.loseStore()
 	l.mustSettleInOneApply(today, all...)
-	l.mustBeStill(before, all...)
+	l.mustHaveFingerprints(before, all...)
 	l.mustAnswer("files", "cat /root/photos", "family")
 }
 
@@ -85,7 +85,7 @@ func TestOwnershipOfAStoppedServerSurvivesAReinstallation(t *testing.T) {
 
 	l.applyChanges(withRenamedGuest("k3s-3", "third"))
 	l.qm("pve3", "shutdown", "203")
-	l.agreeOnALeader("k3s-1", "k3s-2")
+	l.awaitHealthyAfterElection("k3s-1", "k3s-2")
 	l.reinstall("pve3")
 	l.loseStore()
 

@@ -36,7 +36,7 @@ func mustJudge(t *testing.T, kubectl podnet.Kubectl, nodes []string, want podnet
 	t.Helper()
 	began := time.Now()
 	got := podnet.Check(t.Context(), kubectl, nodes)
-	said := got.Text + "\n" + got.WayOut.String()
+	said := got.Text + "\n" + got.Fix.String()
 	t.Logf("after %.0f s: %s", time.Since(began).Seconds(), said)
 	for _, part := range says {
 		if got.Verdict != want {

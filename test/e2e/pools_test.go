@@ -43,8 +43,8 @@ func TestPoolsAreRepairedChangedAndRestored(t *testing.T) {
 	l.stage("a removed key keeps its value", removedKeyKeepsItsValue)
 	l.stage("the resolved Spec changes no guest", resolvedSpecChangesNoGuest)
 	l.stage("a pool stands for its guests", poolsStandForTheirGuests)
-	l.stage("a forced restart tries no shutdown", aHungGuestRestartsAtOnce)
-	l.stage("a failed reset fails the restore", onlyAResetThatK3sConfirmsIsARestore)
+	l.stage("a forced restart tries no shutdown", hungGuestRestartsAtOnce)
+	l.stage("a failed reset fails the restore", restoreNeedsAResetThatK3sConfirms)
 }
 
 func oneCommandEndsAFailedFirstApply(l *lab) {
@@ -101,14 +101,14 @@ func poolsStandForTheirGuests(l *lab) {
 	l.mustSay(run(l.t, "hlctl", "__complete", "--config", l.config, "guests", "stop", "worker-1", "w"), 0, "worker worker-2 :4")
 }
 
-func aHungGuestRestartsAtOnce(l *lab) {
+func hungGuestRestartsAtOnce(l *lab) {
 	l.fault("guest-hang", "nas")
 	if r := l.mustSay(l.hlctl("guests", "restart", "nas", "--force", "--yes", "-o", "json"), 0, "without a shutdown"); strings.Contains(r.stdout, `"shutdown"`) {
 		l.t.Errorf("a forced restart has tried a shutdown: %s", r)
 	}
 }
 
-func onlyAResetThatK3sConfirmsIsARestore(l *lab) {
+func restoreNeedsAResetThatK3sConfirms(l *lab) {
 	const obstacle = "/var/lib/hl-lab-reset-fails"
 	restore := []string{"k3s", "restore", "good", "--yes", "--confirm", "homelab"}
 	l.mustDo(0, "k3s", "snapshot", "--name", "good")

@@ -98,7 +98,7 @@ func protectionCoversOtherVMs(l *lab) {
 	for _, command := range []string{"guests stop", "k3s rejoin", "k3s remove", "apply -f " + l.spec + " --destroy"} {
 		a := l.mustDo(3, strings.Fields(command+" k3s-2")...)
 		l.mustTouchNothing(a)
-		l.mustTell(a, "VM 202")
+		l.mustReport(a, "VM 202")
 	}
 	l.mustDo(0, "orphans", "--delete", "--destroy", "k3s-2")
 	l.mustBeAsBefore(before, "all commands", "202")

@@ -176,7 +176,7 @@ func (a realAgent) inspect(req *agentv1.InspectRequest) *agentv1.InspectResponse
 }
 
 // stepResult is the result of a step.
-type ran struct {
+type stepResult struct {
 	*agentv1.StepResult
 	err      error
 	changes  int
@@ -184,7 +184,7 @@ type ran struct {
 }
 
 // run runs a step for a guest, or for the host if want is nil. It calls onProgress, unless that is nil.
-func (a realAgent) run(step *homelabv1.Step, want *homelabv1.GuestWant, onProgress func(text string)) (r ran) {
+func (a realAgent) run(step *homelabv1.Step, want *homelabv1.GuestWant, onProgress func(text string)) (r stepResult) {
 	a.s.t.Helper()
 	step.Id = "step/" + a.name
 	step.Host = a.name
@@ -204,7 +204,7 @@ func (a realAgent) run(step *homelabv1.Step, want *homelabv1.GuestWant, onProgre
 	return r
 }
 
-func (r ran) mustSay(t *testing.T, changes int, text string) {
+func (r stepResult) mustSay(t *testing.T, changes int, text string) {
 	t.Helper()
 	if r.err != nil {
 		t.Fatalf("the step failed: %v", r.err)
@@ -217,7 +217,7 @@ func (r ran) mustSay(t *testing.T, changes int, text string) {
 	}
 }
 
-func (r ran) mustBeRefused(t *testing.T, text string) {
+func (r stepResult) mustBeRefused(t *testing.T, text string) {
 	t.Helper()
 	if !errors.Is(r.err, errdefs.ErrRefused) {
 		t.Fatalf("error = %v, want %v", r.err, errdefs.ErrRefused)

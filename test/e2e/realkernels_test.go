@@ -56,7 +56,7 @@ func (a realAgent) staysOn() {
 	a.mustInstallWithoutReboot()
 	p := a.hostPackages()
 	expect.Contains(a.s.t, p.GetRebootNeeded(), "dbus")
-	if packages.KernelWaits(p) {
+	if packages.KernelNeedsReboot(p) {
 		a.s.t.Errorf("packages = %v, want no kernel waiting", p)
 	}
 	a.mustRunAsRoot("rm /run/reboot-required*")
@@ -80,7 +80,7 @@ func (a realAgent) getsPastAFailedBuild() {
 	t := a.s.t
 	a.mustRunAsRoot("cat >/usr/local/bin/proxmox-boot-tool && chmod 755 /usr/local/bin/proxmox-boot-tool", "#!/bin/sh\necho $3 >/etc/kernel/proxmox-boot-pin\n")
 	a.mustRunAsRoot("rm /etc/default/grub && echo 'MAKE[0]=false' >>/usr/src/demo-1/dkms.conf")
-	for i, way := range []string{`proxmox-boot-tool .*`, `dkms remove [^;]*`} {
+	for i, fix := range []string{`proxmox-boot-tool .*`, `dkms remove [^;]*`} {
 		version := fmt.Sprint("6.8.12-", 12+i)
 		a.mustRunAsRoot("mkdir -p /lib/modules/" + version + "-pve/build/include")
 		a.publishKernel("proxmox-kernel", version)
@@ -89,9 +89,9 @@ func (a realAgent) getsPastAFailedBuild() {
 			t.Fatalf("error = %s, want it to name the module that does not build", said)
 		}
 
-		a.mustRunAsRoot(regexp.MustCompile(way).FindString(said))
+		a.mustRunAsRoot(regexp.MustCompile(fix).FindString(said))
 		if r := a.installOnHost(a.hostPackages(), nil); r.err != nil {
-			t.Fatalf("after %s: %v", way, r.err)
+			t.Fatalf("after %s: %v", fix, r.err)
 		}
 		a.mustPrint("dpkg --audit", "")
 	}

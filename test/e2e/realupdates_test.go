@@ -63,12 +63,12 @@ func (a realAgent) hostPackages() *homelabv1.Packages {
 	return a.inspect(&agentv1.InspectRequest{Host: true, HostPackages: true, Refresh: true}).GetHost().GetPackages()
 }
 
-func (a realAgent) installOnHost(confirmed *homelabv1.Packages, onProgress func(string)) ran {
+func (a realAgent) installOnHost(confirmed *homelabv1.Packages, onProgress func(string)) stepResult {
 	a.s.t.Helper()
 	return a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_HOST_INSTALL, Packages: confirmed}, nil, onProgress)
 }
 
-func (a realAgent) reboot() ran {
+func (a realAgent) reboot() stepResult {
 	a.s.t.Helper()
 	return a.run(&homelabv1.Step{Action: homelabv1.Action_ACTION_REBOOT, BootId: a.mustRunAsRoot("cat /proc/sys/kernel/random/boot_id")}, nil, nil)
 }

@@ -121,7 +121,7 @@ func TestRecoverReplacesALostController(t *testing.T) {
 	l.mustSay(recoverOnSpare("--yes", "--replace", "--no-backup"), 0, "without a backup", "hlctl apply -f homelab.yaml")
 	l.awaitOnline("pve1", "pve2", "pve3")
 	l.mustChangeNothing(l.spec)
-	l.mustBeStill(all, guestNames(3)...)
+	l.mustHaveFingerprints(all, guestNames(3)...)
 }
 
 // After a fire, the two keys and one off-site file are left.
@@ -165,7 +165,7 @@ func TestRecoverRestoresAClusterOnNewHosts(t *testing.T) {
 	}
 
 	l.awaitOnline(hosts...)
-	l.mustTell(l.apply(l.spec), "hlctl k3s restore")
+	l.mustReport(l.apply(l.spec), "hlctl k3s restore")
 	l.mustDo(0, "k3s", "restore", "before", "-f", l.spec, "--confirm", "homelab")
 	l.mustBeHealthy(guestNames(3)...)
 	l.mustSay(l.hlctl("exec", "k3s-2", "--", "k3s", "kubectl", "get", "node", "k3s-1", "-o", "json"), 0, "photos", "3000")

@@ -85,7 +85,7 @@ func killsAtSteps(victim, kind, verbs string, guests []string) (all []interrupti
 			reached := func(e eventDoc) bool {
 				return e.Kind == kind && strings.HasPrefix(e.Step, verb+"/") && strings.HasSuffix(e.Step, "/"+guest)
 			}
-			l.killWhen(l.spec, verb, reached, func(a *applying) func(eventDoc) {
+			l.killWhen(l.spec, verb, reached, func(a *activeRun) func(eventDoc) {
 				kills := map[string]func(){}
 				for _, host := range l.hostNames() {
 					kills[host] = victims[victim](l, host, a)
@@ -98,9 +98,9 @@ func killsAtSteps(victim, kind, verbs string, guests []string) (all []interrupti
 }
 
 // killInQM kills the driver or qm while qm works on the guest's VM, as soon as when returns true. Without when, it kills at once.
-func killInQM(victim, verb string, when func(*lab, portrait) bool) func(*lab, string) {
+func killInQM(victim, verb string, when func(*lab, vmIdentity) bool) func(*lab, string) {
 	return func(l *lab, guest string) {
-		vm := l.portrait(guest)
+		vm := l.identityOf(guest)
 		driver, runs := l.driverPID(vm.host)
 		kill := l.killFunc(driver, runs)
 		a := l.startApply(l.config, l.spec, nil)
@@ -130,16 +130,16 @@ func killInQM(victim, verb string, when func(*lab, portrait) bool) func(*lab, st
 	}
 }
 
-func (l *lab) confFile(p portrait) string {
+func (l *lab) confFile(p vmIdentity) string {
 	return l.host(p.host, "etc/pve/qemu-server", p.vmid+".conf")
 }
 
-func isLockedByDestroy(l *lab, p portrait) bool {
+func isLockedByDestroy(l *lab, p vmIdentity) bool {
 	text, _ := os.ReadFile(l.confFile(p))
 	return bytes.Contains(text, []byte("lock: destroyed"))
 }
 
-func fewerVolumes(l *lab, p portrait) bool {
+func fewerVolumes(l *lab, p vmIdentity) bool {
 	_, err := os.Stat(l.volumeFile(p.host, map[string]string{"pve2": "local-zfs:", "pve3": "local-lvm:"}[p.host]+"vm-"+p.vmid+"-cloudinit"))
 	return os.IsNotExist(err)
 }

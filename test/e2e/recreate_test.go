@@ -34,7 +34,7 @@ func TestRecreateReplacesAStuckServer(t *testing.T) {
 		before := l.guestFingerprints(guestNames(3)...)
 		l.loseStore()
 		l.mustChangeNothing(l.spec)
-		l.mustBeStill(before, guestNames(3)...)
+		l.mustHaveFingerprints(before, guestNames(3)...)
 	})
 
 	stuck := []stuckServer{{"guest-crash", 1, "crashed"}, {"guest-pause", 3, "paused"}, {"guest-hang", 1, "SSH"}, {"guest-stop", 2, "qmstop"}, {"kvm-hang", 3, "SSH"}}
@@ -59,7 +59,7 @@ func (s stuckServer) mustBeReplaced(l *lab) {
 	checkRecreated := l.expectRecreation(guest, false)
 
 	l.fault(s.fault, guest)
-	l.agreeOnALeader(l.guestsExcept(guest)...)
+	l.awaitHealthyAfterElection(l.guestsExcept(guest)...)
 	checkQuorum := l.watchQuorumOf(others...)
 	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, s.cause, fmt.Sprint("VM 20", s.n))
 	checkQuorum()
@@ -73,16 +73,16 @@ func (s stuckServer) mustBeReplaced(l *lab) {
 
 // expectRecreation returns a check that the guest has a new VM with its old identity and data, and that all else is as it is now.
 func (l *lab) expectRecreation(guest string, several bool) (check func(servers ...string)) {
-	before := l.portrait(guest)
+	before := l.identityOf(guest)
 	others := l.guestsExcept(guest)
 	rest := l.guestFingerprints(others...)
 
 	return func(servers ...string) {
 		l.t.Helper()
-		before.mustBeMadeAnew(l, guest, several)
+		before.mustBeRecreated(l, guest, several)
 		l.mustHaveData(guest)
 		l.mustHaveNoPlaceholder()
-		l.mustBeStill(rest, others...)
+		l.mustHaveFingerprints(rest, others...)
 		l.mustBeHealthy(append(others, guest)...)
 		l.mustBeClean(servers...)
 		l.mustChangeNothing(l.spec)
@@ -163,7 +163,7 @@ func recreateFindsThePlaceholder(l *lab) {
 	expect.Equal(l.t, "VMID", l.confOf("k3s-2").vmid, "202")
 	l.mustHaveData("k3s-2")
 	l.mustHaveNoPlaceholder()
-	l.mustBeStill(server, "k3s-1")
+	l.mustHaveFingerprints(server, "k3s-1")
 	l.mustBeClean("k3s-1")
 }
 
@@ -188,27 +188,27 @@ func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
 	l.mustApply(l.spec, 0)
-	l.tellEtcd("photos", "3000")
+	l.putEtcdValue("photos", "3000")
 	cloudInit := func(keys doc) func(doc) {
 		return func(d doc) { at(d, "defaults")["cloudInit"] = keys }
 	}
 
 	l.stage("a failed first boot is undone", func(l *lab) {
 		l.applyChanges(cloudInit(doc{"runcmd": []string{"exit 1"}}))
-		l.mustTell(l.mustDo(3, "guests", "recreate", "k3s-1", "--destroy", "k3s-1"), "cloud-init failed")
+		l.mustReport(l.mustDo(3, "guests", "recreate", "k3s-1", "--destroy", "k3s-1"), "cloud-init failed")
 		l.awaitStatus("hlctl guests undo k3s-1")
 
 		l.mustDo(0, "guests", "undo", "k3s-1")
 		l.mustHaveNoCordon()
-		l.mustHaveBeenTold("photos", "3000")
+		l.mustHaveEtcdValue("photos", "3000")
 	})
 
 	l.stage("by name, with a kill at the destruction", func(l *lab) {
 		l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/first", "content": "x"}}}))
-		l.tellEtcd("photos", "3001")
+		l.putEtcdValue("photos", "3001")
 
 		l.finishThroughAKill("destroy/", guestNames(2), "guests", "recreate", "k3s-1", "--destroy", "k3s-1")
-		l.mustHaveBeenTold("photos", "3001")
+		l.mustHaveEtcdValue("photos", "3001")
 		l.inGuest("k3s-1", "test -e /etc/first")
 		l.inGuest("k3s-2", "test ! -e /etc/first")
 	})
@@ -216,10 +216,10 @@ func TestRecreateKeepsTheClusterOfTheOnlyServer(t *testing.T) {
 	l.stage("all outdated guests, with a kill at the restore", func(l *lab) {
 		l.applyChanges(cloudInit(doc{"write_files": []doc{{"path": "/etc/second", "content": "x"}}}))
 		l.mustSay(l.hlctl("status"), 0, "recreation: k3s-1 and k3s-2")
-		l.tellEtcd("photos", "3002")
+		l.putEtcdValue("photos", "3002")
 
 		l.finishThroughAKill("restore/", guestNames(2), "guests", "recreate", "--outdated", "--destroy", "k3s-1")
-		l.mustHaveBeenTold("photos", "3002")
+		l.mustHaveEtcdValue("photos", "3002")
 		for _, guest := range guestNames(2) {
 			l.inGuest(guest, "test -e /etc/second")
 		}

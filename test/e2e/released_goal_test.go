@@ -22,7 +22,7 @@ func TestReleasedUpdateIsFinishedAfterAnUpgrade(t *testing.T) {
 		boots := l.countBoots()
 
 		installs := func(e eventDoc) bool { return e.Kind == "step-started" && e.Step == "install/pve1/k3s-1" }
-		kill := func(*applying) func(eventDoc) {
+		kill := func(*activeRun) func(eventDoc) {
 			return func(eventDoc) { l.fault("controller-kill", "controller-1") }
 		}
 		l.killIn("of the first guest's update", installs, kill, "update", "--hosts") // it then starts the current controller

@@ -31,18 +31,18 @@ var (
 	}
 )
 
-// changing are the fields of each command whose values change with time or with the version. Only their shape is compared.
-var changing = map[string][]string{
+// volatileFields are the fields of each command whose values change with time or with the version. Only their shape is compared.
+var volatileFields = map[string][]string{
 	"status": {"at", "version", "problems", "findings", "dropped"}, "k3s status": {"findings"}, "hosts": {"version"}, "version": {"client", "controller"},
 }
 
-// printed is the JSON that the release's hlctl has printed, by command.
-type printed map[string]any
+// jsonByCommand is the JSON that the release's hlctl has printed, by command.
+type jsonByCommand map[string]any
 
 // answers asks the release's hlctl.
-func (l *releasedLab) answers(all ...lists) printed {
+func (l *releasedLab) answers(all ...lists) jsonByCommand {
 	l.t.Helper()
-	got := printed{}
+	got := jsonByCommand{}
 	for _, commands := range all {
 		for command, text := range commands {
 			got[command] = l.answer(command, l.mustSay(l.releasedHlctl(strings.Fields(command+" -o json")...), 0, text))
@@ -86,14 +86,14 @@ func (l *releasedLab) decodeValues(r result) any {
 }
 
 // mustStillAnswer wants the old and the current hlctl to print every field and entry of the earlier answers.
-func (l *releasedLab) mustStillAnswer(earlier printed) {
+func (l *releasedLab) mustStillAnswer(earlier jsonByCommand) {
 	l.t.Helper()
 	for _, command := range slices.Sorted(maps.Keys(earlier)) {
 		args := strings.Fields(command + " -o json")
 		for which, hlctl := range map[string]func(...string) result{"old": l.releasedHlctl, "current": l.hlctl} {
 			// A new agent reads the pending packages in the background.
 			l.eventually("the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
-				lost := lostFields("", earlier[command], l.answer(command, hlctl(args...)), changing[command])
+				lost := lostFields("", earlier[command], l.answer(command, hlctl(args...)), volatileFields[command])
 				return len(lost) == 0, strings.Join(lost, "\n")
 			})
 		}

@@ -70,7 +70,7 @@ func (s scraper) scrape(role string) string {
 	t.Helper()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(s.l.read("pki/trusted.pem")))
-	client := http.Client{Timeout: hangLimit, Transport: &http.Transport{
+	client := http.Client{Timeout: hangTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: role + ".homelab.internal", MinVersion: tls.VersionTLS13},
 	}}

@@ -23,11 +23,11 @@ func repairRestartsK3s(l *lab) {
 	l.inGuest("k3s-1", "systemctl stop k3s")
 	a := l.mustSettleInOneApply(l.spec, guestNames(2)...)
 	l.mustBegin(a, "restart/pve1/k3s-1")
-	l.mustTell(a, "k3s log")
+	l.mustReport(a, "k3s log")
 }
 
 func repairKeepsTheVM(l *lab) {
-	before := l.portrait("k3s-2")
+	before := l.identityOf("k3s-2")
 	l.fault("guest-stop", "k3s-2")
 	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, "k3s-2 started")
 	l.mustBeHealthy(guestNames(2)...)
@@ -50,19 +50,19 @@ func repairIgnoresSSH(l *lab) {
 }
 
 func repairNeedsAName(l *lab) {
-	before := l.portrait("k3s-2")
+	before := l.identityOf("k3s-2")
 	l.changeSpec(withGuestKeys("k3s-2", doc{"onUnhealthy": "report"}))
 	l.fault("guest-stop", "k3s-2")
 	l.mustRefuse(l.spec, "k3s-2", "onUnhealthy", "hlctl guests start k3s-2")
-	l.mustTell(l.mustDo(1, "guests", "recreate", "k3s-2"), "--destroy k3s-2")
+	l.mustReport(l.mustDo(1, "guests", "recreate", "k3s-2"), "--destroy k3s-2")
 
 	l.mustDo(0, "apply", "-f", l.spec, "--destroy", "k3s-2")
-	before.mustBeMadeAnew(l, "k3s-2", false)
+	before.mustBeRecreated(l, "k3s-2", false)
 	l.mustSay(l.hlctl("why", "k3s-2", "-o", "json"), 0, "qmstop by root@pam", "created VM 202")
 }
 
 func repairRunsUnattended(l *lab) {
-	before := l.portrait("k3s-2")
+	before := l.identityOf("k3s-2")
 	l.applyChanges(withGuestKeys("k3s-2", doc{"onUnhealthy": "recreate"}), func(d doc) { d["heal"] = "auto" })
 	l.hlctl("pause", "replacing", "the", "switch").mustExit(l.t, 0)
 	l.fault("guest-stop", "k3s-2")
@@ -75,6 +75,6 @@ func repairRunsUnattended(l *lab) {
 		return strings.Contains(runs, "heal"), runs
 	})
 	l.mustBeHealthy(guestNames(2)...)
-	before.mustBeMadeAnew(l, "k3s-2", false)
+	before.mustBeRecreated(l, "k3s-2", false)
 	l.mustBeClean("k3s-1")
 }

@@ -63,7 +63,7 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 			}
 		}
 
-		token, err := written(filepath.Join(l.guestFiles("k3s-1"), "var/lib/rancher/k3s/server/token"))
+		token, err := readSparseFile(filepath.Join(l.guestFiles("k3s-1"), "var/lib/rancher/k3s/server/token"))
 		if err != nil {
 			t.Fatal(err)
 		}

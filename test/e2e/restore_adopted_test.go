@@ -96,7 +96,7 @@ func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
 				isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
 				return e.Step == step+"/pve1/control" && isChange
 			}
-			l.killIn(step, reached, func(*applying) func(eventDoc) { // it then starts the current programs
+			l.killIn(step, reached, func(*activeRun) func(eventDoc) { // it then starts the current programs
 				return func(eventDoc) {
 					l.fault("agent-kill", "pve1")
 					l.fault("controller-kill", "controller-1")

@@ -17,22 +17,22 @@ func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 		hosts int
 		join  func(*lab)
 	}
-	for _, way := range sample([]wayOut{
+	for _, fix := range sample([]wayOut{
 		{"the user keeps the restored cluster", 3, func(l *lab) {
 			discardClusterOf(l, "k3s-2")
-			l.mustHaveBeenTold("cluster", "restored")
+			l.mustHaveEtcdValue("cluster", "restored")
 		}},
 		{"the records name the restored cluster", 4, joinByTheRecords},
 		{"the user keeps the old cluster", 3, func(l *lab) { discardClusterOf(l, "k3s-1") }},
 	}, 1) {
-		t.Run(way.name, func(t *testing.T) {
+		t.Run(fix.name, func(t *testing.T) {
 			runInParallel(t)
-			l := newSteadyLab(t, options{hosts: way.hosts, standalone: true})
+			l := newSteadyLab(t, options{hosts: fix.hosts, standalone: true})
 			l.changeSpec(withTimeout("unwellAfter", "3s"))
-			l.missRestore(l.spec, guestNames(way.hosts)[1:]...)
+			l.missRestore(l.spec, guestNames(fix.hosts)[1:]...)
 
-			way.join(l)
-			l.mustBeHealthy(guestNames(way.hosts)...)
+			fix.join(l)
+			l.mustBeHealthy(guestNames(fix.hosts)...)
 			l.mustBeClean(guestNames(3)...)
 			l.mustChangeNothing(l.spec)
 		})
@@ -42,13 +42,13 @@ func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 // After the nodes have joined, a server goes back to older data of its etcd member.
 func joinByTheRecords(l *lab) {
 	l.hlctl("plan", "-f", l.spec).wantStdout(l.t, "/var/lib/rancher/hl-old-server", "the old cluster")
-	l.mustTell(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
-	l.mustHaveBeenTold("cluster", "restored")
+	l.mustReport(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
+	l.mustHaveEtcdValue("cluster", "restored")
 
 	db := filepath.Join(l.etcdFiles("k3s-3"), "../../db/etcd")
 	backup := filepath.Join(l.t.TempDir(), "etcd")
 	l.whileK3sStops("k3s-3", func() error { return os.CopyFS(backup, os.DirFS(db)) })
-	l.tellEtcd("later", "yes")
+	l.putEtcdValue("later", "yes")
 	l.mustBeHealthy(guestNames(4)...)
 
 	l.whileK3sStops("k3s-3", func() error {
@@ -58,8 +58,8 @@ func joinByTheRecords(l *lab) {
 		return os.CopyFS(db, os.DirFS(backup))
 	})
 	l.awaitStatus("k3s-3 has outdated cluster data")
-	l.mustTell(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
-	l.mustHaveBeenTold("cluster", "restored")
+	l.mustReport(l.mustApply(l.spec, 0), "moved its data to /var/lib/rancher/hl-old-server")
+	l.mustHaveEtcdValue("cluster", "restored")
 }
 
 // Without records, only the user can say which of the two clusters to keep.
@@ -91,7 +91,7 @@ func (l *lab) missRestore(spec string, guests ...string) {
 		}
 	})
 	l.mustDo(0, "k3s", "restore", "one", "-f", off, "--confirm", "homelab")
-	l.tellEtcd("cluster", "restored")
+	l.putEtcdValue("cluster", "restored")
 	for _, g := range guests {
 		l.fault("host-on", strings.Replace(g, "k3s-", "pve", 1))
 	}

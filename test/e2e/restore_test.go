@@ -15,10 +15,10 @@ func TestRestoreBringsBackThreeServers(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{})
 	l.applyChanges(withK3sKeys(doc{"config": doc{"etcd-s3": true}}))
-	l.tellEtcd("photos", "3000")
+	l.putEtcdValue("photos", "3000")
 
 	l.stage("the snapshot has a rotated token", snapshotAfterARotation)
-	l.tellEtcd("photos", "none")
+	l.putEtcdValue("photos", "none")
 	l.stage("nothing stops before all checks have passed", restoreChecksFirst)
 	l.stage("a running cluster, into a newer version", func(l *lab) {
 		l.changeSpec(l.withNextK3sPatch)
@@ -32,7 +32,7 @@ func TestRestoreBringsBackThreeServers(t *testing.T) {
 func (l *lab) mustBeRestored(guests int) {
 	l.t.Helper()
 	l.mustBeHealthy(guestNames(guests)...)
-	l.mustHaveBeenTold("photos", "3000")
+	l.mustHaveEtcdValue("photos", "3000")
 	l.mustChangeNothing(l.spec)
 }
 
@@ -45,7 +45,7 @@ func snapshotAfterARotation(l *lab) {
 	if kept, err := os.ReadFile(l.host("pve1", "..", "agent", "state", "snapshots", "before.token")); !strings.HasSuffix(string(kept), ":"+token+"\n") {
 		l.t.Errorf("the snapshot is stored with a token that does not open it (%v)", err)
 	}
-	l.mustTell(l.byName("guests", "recreate", "k3s-3"), "the cluster token was rotated")
+	l.mustReport(l.runConfirmed("guests", "recreate", "k3s-3"), "the cluster token was rotated")
 	if a := l.mustApply(l.spec, 0); strings.Contains(a.String(), token) {
 		l.t.Errorf("the token is shown: %s", a)
 	}
@@ -59,7 +59,7 @@ func snapshotAfterARotation(l *lab) {
 
 // restoreChecksFirst leaves one of the snapshot's two copies damaged, because one good copy is enough.
 func restoreChecksFirst(l *lab) {
-	l.mustTell(l.mustDo(1, "k3s", "snapshot", "--name", "before"), "already exists")
+	l.mustReport(l.mustDo(1, "k3s", "snapshot", "--name", "before"), "already exists")
 	l.mustSay(l.hlctl("k3s", "restore", "bef", "-f", l.spec), 1, "before?")
 
 	flip := func(host, ext string, at int) {
@@ -75,10 +75,10 @@ func restoreChecksFirst(l *lab) {
 	flip("pve2", ".token", inPassword)
 
 	withoutBinary := l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch}))
-	l.mustTell(l.mustDo(3, append(restoreBefore, "-f", withoutBinary)...), "k3s.source.binary")
+	l.mustReport(l.mustDo(3, append(restoreBefore, "-f", withoutBinary)...), "k3s.source.binary")
 
 	l.mustBeHealthy(guestNames(3)...)
-	l.mustHaveBeenTold("photos", "none")
+	l.mustHaveEtcdValue("photos", "none")
 }
 
 func TestRestoreSurvivesKills(t *testing.T) {
@@ -88,11 +88,11 @@ func TestRestoreSurvivesKills(t *testing.T) {
 			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: hosts})
 			l.mustApply(l.spec, 0)
-			l.tellEtcd("photos", "3000")
+			l.putEtcdValue("photos", "3000")
 			l.mustDo(0, "k3s", "snapshot", "--name", "before")
 			restore := func(name string, run func(*lab)) {
 				l.stage(name, func(l *lab) {
-					l.tellEtcd("photos", "none")
+					l.putEtcdValue("photos", "none")
 					run(l)
 					l.mustBeRestored(hosts)
 				})
@@ -107,7 +107,7 @@ func TestRestoreSurvivesKills(t *testing.T) {
 			}
 			restore("all servers are destroyed", func(l *lab) {
 				l.destroyByHand(guestNames(hosts - 1)...)
-				l.mustTell(l.apply(l.spec), "hlctl k3s restore")
+				l.mustReport(l.apply(l.spec), "hlctl k3s restore")
 				l.mustResume("restore join", restoreBefore...)
 			})
 		})
@@ -122,7 +122,7 @@ func restoreWithoutHlctl(l *lab) {
 
 // restoreWithoutController also crashes a node if the controller dies while the old data is being moved away.
 func restoreWithoutController(l *lab, verb string) {
-	l.killIn(verb, startOfStep(verb+"/"), func(*applying) func(eventDoc) {
+	l.killIn(verb, startOfStep(verb+"/"), func(*activeRun) func(eventDoc) {
 		kill := l.killFunc(l.controllerPID("controller-1"))
 		return func(eventDoc) {
 			kill()

@@ -24,7 +24,7 @@ func (r result) wantExit(t *testing.T, code int) {
 }
 
 // mustExit stops the test unless the run ended with that exit code.
-func (a applied) mustExit(t *testing.T, code int) {
+func (a runResult) mustExit(t *testing.T, code int) {
 	t.Helper()
 	if a.exit != code {
 		t.Fatalf("exit code = %d, want %d\n%s", a.exit, code, a)
@@ -32,7 +32,7 @@ func (a applied) mustExit(t *testing.T, code int) {
 }
 
 // wantExit fails the test unless the run ended with that exit code.
-func (a applied) wantExit(t *testing.T, code int) {
+func (a runResult) wantExit(t *testing.T, code int) {
 	t.Helper()
 	if a.exit != code {
 		t.Errorf("exit code = %d, want %d\n%s", a.exit, code, a)

@@ -22,7 +22,7 @@ func TestRunIsExclusiveAndCanBeInterrupted(t *testing.T) {
 }
 
 // startStuckCreation adds a guest, and returns the apply once its qm hangs.
-func (l *lab) startStuckCreation(guest string) *applying {
+func (l *lab) startStuckCreation(guest string) *activeRun {
 	l.t.Helper()
 	l.changeSpec(withGuestKeys(guest, doc{"host": "pve1", "networks": []string{"lan"}, "clone": "full"}))
 	l.fault("qm-hang", "pve1")
@@ -47,7 +47,7 @@ func runExcludesOthers(l *lab) {
 	second := l.configForController(2)
 	first := l.startStuckCreation("web")
 
-	for _, other := range []*applying{
+	for _, other := range []*activeRun{
 		l.startApply(second, l.spec, nil),
 		l.startRun(second, nil, "guests", "delete", "k3s-1", "--destroy", "k3s-1"),
 		l.startRun(l.config, nil, "guests", "delete", "k3s-1", "--destroy", "k3s-1"),

@@ -57,9 +57,9 @@ func (l *lab) watchProcesses() (stop func() []string) {
 }
 
 // mustNotExposeToken checks that no process and no output of the apply had the secret part of the join token, and returns that part.
-func secretUntold(l *lab, processes []string, a applied) string {
+func mustNotExposeToken(l *lab, processes []string, a runResult) string {
 	l.t.Helper()
-	text, err := written(filepath.Join(l.guestFiles("k3s-1"), "var/lib/rancher/k3s/server/token"))
+	text, err := readSparseFile(filepath.Join(l.guestFiles("k3s-1"), "var/lib/rancher/k3s/server/token"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -84,8 +84,8 @@ func secretUntold(l *lab, processes []string, a applied) string {
 
 // tokenIsNowhere looks for the secret part of the join token in everything that
 // the lab wrote and ran.
-func tokenIsNowhere(l *lab, processes []string, a applied) {
-	secret := secretUntold(l, processes, a)
+func tokenIsNowhere(l *lab, processes []string, a runResult) {
+	secret := mustNotExposeToken(l, processes, a)
 	for _, e := range a.events {
 		if e.Call != nil && strings.Contains(strings.Join(e.Call.Args, " ")+e.Call.Error, secret) || strings.Contains(e.Text, secret) {
 			l.t.Errorf("the event of step %s holds the token", e.Step)
@@ -94,7 +94,7 @@ func tokenIsNowhere(l *lab, processes []string, a applied) {
 
 	guests := 0
 	l.walk(func(path string, info fs.FileInfo) {
-		data, err := written(path)
+		data, err := readSparseFile(path)
 		if err != nil || !bytes.Contains(data, []byte(secret)) {
 			return
 		}

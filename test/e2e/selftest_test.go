@@ -33,7 +33,7 @@ var selftestRow = regexp.MustCompile(`^(\S.*?) +(passed|failed|skipped) `)
 // selftest runs hlctl selftest, which is frozen after each row while ended is called. If that returns false, hlctl is killed.
 func (l *lab) selftest(ended func(row, state string) bool, args ...string) (exit int, output string) {
 	l.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*hangTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", l.config, "selftest", "--yes"}, args...)...)
 	var stdout, stderr bytes.Buffer
@@ -96,7 +96,7 @@ func (l *lab) mustHaveAsBefore(before []string, hosts ...string) {
 func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 	runInParallel(t)
 	l := newLab(t, options{hosts: 1})
-	l.patience = 5 * hangLimit
+	l.runTimeout = 5 * hangTimeout
 	spec := l.withShortTimeouts(l.spec, l.fromTheInternet, func(d doc) {
 		at(d, "hosts", "pve1")["reserve"] = doc{"memory": "12GiB"}
 		at(d, "defaults")["cloudInit"] = doc{"runcmd": []string{"false"}}

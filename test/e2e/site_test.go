@@ -168,7 +168,7 @@ func controlGroups(top string) []string {
 // removeControlGroups removes the control groups of a site that has ended: the kernel keeps them.
 func removeControlGroups(t *testing.T, top string) {
 	for _, group := range controlGroups(top) {
-		deadline := time.Now().Add(hangLimit)
+		deadline := time.Now().Add(hangTimeout)
 		for exec.Command("find", group, "-depth", "-type", "d", "-delete").Run() != nil {
 			if _, err := os.Stat(group); err != nil {
 				break

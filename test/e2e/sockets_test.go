@@ -114,7 +114,7 @@ func procAddress(t *testing.T, s string) string {
 
 // plaintextRequests are what an unauthenticated client sends: HTTP, gRPC without TLS, and memberlist's unencrypted messages
 // (a ping, a state push, and a mistaken join).
-var speeches = [][]byte{
+var plaintextRequests = [][]byte{
 	[]byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
 	[]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"),
 	append([]byte{0}, "\x83\xa5SeqNo\x01\xa4Node\xa4pve1\xa6Source\xa1x"...),
@@ -124,16 +124,16 @@ var speeches = [][]byte{
 }
 
 // responseTimeout is how long such a client waits for an answer.
-const patience = 500 * time.Millisecond
+const responseTimeout = 500 * time.Millisecond
 
 // plaintextResponse returns what a client without TLS receives from a socket, or "".
 func plaintextResponse(s socket) string {
-	for _, speech := range speeches {
-		conn, err := net.DialTimeout(s.net, s.address, patience)
+	for _, speech := range plaintextRequests {
+		conn, err := net.DialTimeout(s.net, s.address, responseTimeout)
 		if err != nil {
 			continue
 		}
-		_ = conn.SetDeadline(time.Now().Add(patience))
+		_ = conn.SetDeadline(time.Now().Add(responseTimeout))
 		_, _ = conn.Write(speech)
 		got, _ := io.ReadAll(io.LimitReader(conn, 1<<16))
 		_ = conn.Close()
@@ -151,17 +151,17 @@ func unauthenticatedResponse(s socket) string {
 	if got := plaintextResponse(s); got != "" || s.net == "udp" {
 		return got
 	}
-	conn, err := net.DialTimeout(s.net, s.address, patience)
+	conn, err := net.DialTimeout(s.net, s.address, responseTimeout)
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = conn.Close() }()
-	_ = conn.SetDeadline(time.Now().Add(patience))
+	_ = conn.SetDeadline(time.Now().Add(responseTimeout))
 	stranger := tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}})
 	if err := stranger.Handshake(); err != nil {
 		return ""
 	}
-	_, _ = stranger.Write(speeches[1])
+	_, _ = stranger.Write(plaintextRequests[1])
 	if got, err := io.ReadAll(io.LimitReader(stranger, 1<<16)); len(got) > 0 || err == nil {
 		return fmt.Sprintf("TLS without a certificate is answered with %q", got)
 	}
@@ -198,10 +198,10 @@ var sockets = map[string][]string{
 	"hl-agent": {"tcp", "tcp", "udp"}, "hl-agent driver": {"unix"}, "hl-controller": {"enrol", "tcp", "tcp", "udp"},
 }
 
-// nothingAnswers finds what the daemons and the driver's plugins listen at, and tries it
+// mustRejectUnauthenticated finds what the daemons and the driver's plugins listen at, and tries it
 // without a certificate and without the gossip's key, over the network and as another
 // user of the machine. It returns how many programs of each kind were tried.
-func (l *lab) nothingAnswers() (tried map[string]int) {
+func (l *lab) mustRejectUnauthenticated() (tried map[string]int) {
 	t := l.t
 	t.Helper()
 	// Another user must be kept out by the daemons' own folders, not by the test's.
@@ -232,7 +232,7 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 			try := unauthenticatedResponse
 			if what == "hl-controller" && s.net == "tcp" && strings.HasSuffix(s.address, ":8402") {
 				nets = append(nets, "enrol")
-				try = enrolsOnly
+				try = enrolPortResponse
 			} else {
 				nets = append(nets, s.net)
 			}
@@ -258,7 +258,7 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 				if s.net != "unix" {
 					return nil
 				}
-				conn, err := net.DialTimeout(s.net, s.address, patience)
+				conn, err := net.DialTimeout(s.net, s.address, responseTimeout)
 				if err == nil {
 					_ = conn.Close()
 					return errors.New("another user is connected")
@@ -283,7 +283,7 @@ func (l *lab) nothingAnswers() (tried map[string]int) {
 
 // enrolPortResponse returns what an unauthenticated client receives from the enrolment port other than a refusal, or "".
 // That port must not answer plaintext requests either.
-func enrolsOnly(s socket) string {
+func enrolPortResponse(s socket) string {
 	if got := plaintextResponse(s); got != "" {
 		return got
 	}
@@ -293,7 +293,7 @@ func enrolsOnly(s socket) string {
 		return err.Error()
 	}
 	defer func() { _ = conn.Close() }()
-	ctx, cancel := context.WithTimeout(context.Background(), hangLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
 
 	tried := 0
@@ -332,6 +332,6 @@ func enrolsOnly(s socket) string {
 func socketsNeedACertificate(l *lab) {
 	hosts := l.hostNames()
 	want := map[string]int{"hl-agent": len(hosts), "hl-agent driver": len(hosts), "hl-controller": 1}
-	expect.DeepEqual(l.t, "programs tried", l.nothingAnswers(), want)
+	expect.DeepEqual(l.t, "programs tried", l.mustRejectUnauthenticated(), want)
 	l.awaitOnline(hosts...)
 }

@@ -113,7 +113,7 @@ func (l *lab) changeSpec(changes ...func(doc)) {
 }
 
 // applyChanges runs changeSpec and an apply, which must succeed.
-func (l *lab) applyChanges(changes ...func(doc)) applied {
+func (l *lab) applyChanges(changes ...func(doc)) runResult {
 	l.t.Helper()
 	l.changeSpec(changes...)
 	return l.mustApply(l.spec, 0)

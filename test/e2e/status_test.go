@@ -103,7 +103,7 @@ type faultCase struct {
 }
 
 // repairableFaults are fixed by the commands that status prints.
-var repairable = []faultCase{
+var repairableFaults = []faultCase{
 	{faults: []string{"guest-stop k3s-2"}, problem: "guest-stopped:k3s-2"},
 	{faults: []string{"guest-crash k3s-3"}, problem: "guest-stopped:k3s-3"},
 	{faults: []string{"guest-pause k3s-1"}, problem: "guest-paused:k3s-1"},
@@ -116,7 +116,7 @@ var repairable = []faultCase{
 }
 
 // externalFaults have a cause that only a person can remove. The commands that status prints fix the rest.
-var outside = []faultCase{
+var externalFaults = []faultCase{
 	{[]string{"agent-kill pve3"}, "agent-gone:pve3", []string{"agent-start pve3"}},
 	{[]string{"pve-cluster-down pve3"}, "pve-cluster-down:pve3", []string{"pve-cluster-down pve3 off"}},
 	{[]string{"corosync-down pve3"}, "pve-no-quorum:pve3", []string{"corosync-down pve3 off"}},
@@ -166,11 +166,11 @@ func TestStatusNamesFaultsAndTheirFixes(t *testing.T) {
 	runInParallel(t)
 	l := newStatusLab(t)
 
-	for _, c := range sample(repairable, 3) {
+	for _, c := range sample(repairableFaults, 3) {
 		l.stage(strings.Join(c.faults, ", "), c.isNamedAndRepaired)
 	}
 	l.stage("sshd is stopped", stoppedSSHIsRepaired)
-	for _, c := range sample(outside, 4) {
+	for _, c := range sample(externalFaults, 4) {
 		l.stage(c.faults[0], c.isNamedAndRepaired)
 	}
 	l.stage("qm fails, and the controller is killed", failedCommandsNameTheirCause)
@@ -285,7 +285,7 @@ func abandonedRebootIsRepaired(l *lab) {
 func TestStatusCasesCoverEveryFaultOfTheLab(t *testing.T) {
 	// These faults do not show in status at once, so they have tests of their own.
 	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "qmrestore", "no-return"}
-	cases := slices.Concat(repairable, outside)
+	cases := slices.Concat(repairableFaults, externalFaults)
 	for _, c := range maintenanceCases {
 		cases = append(cases, c.faultCase)
 	}
@@ -296,7 +296,7 @@ func TestStatusCasesCoverEveryFaultOfTheLab(t *testing.T) {
 	}
 	help := run(t, "hl-lab", "fault", "--help")
 	kinds := regexp.MustCompile(`(?m)^\s*([a-z0-9-]+) +(HOST|GUEST|controller-N)`).FindAllStringSubmatch(help.stdout+help.stderr, -1)
-	if len(kinds) < len(outside) {
+	if len(kinds) < len(externalFaults) {
 		t.Fatalf("no faults in:\n%s", help)
 	}
 	for _, m := range kinds {

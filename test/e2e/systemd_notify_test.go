@@ -56,7 +56,7 @@ func agentNotifiesSystemd(l *lab) {
 
 	hears := func(want string) {
 		t.Helper()
-		_ = systemd.SetReadDeadline(time.Now().Add(hangLimit))
+		_ = systemd.SetReadDeadline(time.Now().Add(hangTimeout))
 		for {
 			buf := make([]byte, 4096)
 			n, err := systemd.Read(buf)

@@ -67,7 +67,7 @@ func hostsShareATemplate(l *lab) {
 			t.Fatalf("templates: %q, want %s", got, want)
 		}
 	}
-	wantText := func(a applied, text string) {
+	wantText := func(a runResult, text string) {
 		t.Helper()
 		if !strings.Contains(a.String(), text) {
 			t.Fatalf("%q is missing\n%s", text, a)

@@ -147,11 +147,11 @@ func guestsAreLinkedClones(l *lab) {
 	template := templates[0].vmid
 	l.qm("pve1", "clone", template, "900", "--name", "theirs")
 	before := l.snapshotVMs(template, "900")
-	who := l.portrait("web-1")
+	who := l.identityOf("web-1")
 
 	a := l.mustDo(0, "guests", "recreate", "web-1", "--destroy", "web-1")
 	l.mustBeHealthy(running...)
-	who.mustBeMadeAnew(l, "web-1", false)
+	who.mustBeRecreated(l, "web-1", false)
 	if text := l.confOf("web-1").text; !strings.Contains(text, "base-"+template+"-disk-0") {
 		t.Errorf("web-1 is no linked clone any more:\n%s", text)
 	}
@@ -164,7 +164,7 @@ func guestsAreLinkedClones(l *lab) {
 	l.mustLeaveNothing()
 
 	// No guest needs the image any more. On pve1, an unmanaged VM is a linked clone of the template.
-	gone := l.specWithImages(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, doc{"rest": standby("pve3", "lab")}, disksOnLocal, noDisks)
+	gone := l.specWithImages(doc{"lab": doc{"url": "file:" + l.path("files/lab.img")}}, doc{"rest": stoppedGuest("pve3", "lab")}, disksOnLocal, noDisks)
 	for name := range guests {
 		l.mustDo(0, "guests", "delete", name, "--destroy", name)
 	}
@@ -210,13 +210,13 @@ func guestsAreLinkedClones(l *lab) {
 }
 
 // cloneKill says when a program is killed: qm at one of its points, or the agent or its driver at the first matching event.
-type cutOff struct {
+type cloneKill struct {
 	point              string // of qm
 	victim, kind, text string
 	step               string // verb
 }
 
-func (c cutOff) String() string {
+func (c cloneKill) String() string {
 	if c.point != "" {
 		return "qm killed at " + c.point
 	}
@@ -227,14 +227,14 @@ func (c cutOff) String() string {
 // nothing of ours is left over, and a VM made by hand stays byte for byte.
 func TestTemplatesAndClonesSurviveKills(t *testing.T) {
 	runInParallel(t)
-	var qm, agents, drivers []cutOff
+	var qm, agents, drivers []cloneKill
 	for _, point := range []string{
 		"create disks", "template marked", "template renamed", "clone reserved", "clone copied", "clone drive", "set begun", "set disks",
 	} {
-		qm = append(qm, cutOff{point: point})
+		qm = append(qm, cloneKill{point: point})
 	}
 
-	for _, c := range []cutOff{
+	for _, c := range []cloneKill{
 		{step: "template", text: "creating VM"}, {step: "template", text: " to a template"},
 		{step: "template", kind: "step-started"}, {step: "template", kind: "step-done"},
 		{step: "create", kind: "step-started"}, {step: "create", kind: "step-done"},
@@ -248,13 +248,13 @@ func TestTemplatesAndClonesSurviveKills(t *testing.T) {
 
 	l := newImageLab(t, options{hosts: 1, real: true})
 	before := l.createManualVM("pve1", "900")
-	for _, moments := range [][]cutOff{qm, agents, drivers} {
+	for _, moments := range [][]cloneKill{qm, agents, drivers} {
 		l.stage(cmp.Or(moments[0].victim, "qm"), thenTearDown(func(l *lab) { l.cloneDespite(sample(moments, 2), before) }))
 	}
 }
 
 // cloneDespite creates a template and two clones for each kill. VM 900 must stay as it was before.
-func (l *lab) cloneDespite(moments []cutOff, before vmSnapshot) {
+func (l *lab) cloneDespite(moments []cloneKill, before vmSnapshot) {
 	t := l.t
 	net := newInternet(t)
 	images := doc{}
@@ -264,7 +264,7 @@ func (l *lab) cloneDespite(moments []cutOff, before vmSnapshot) {
 		content := bootableImage(uint64(200+i), 2*mib)
 		net.serve("/"+image+".img", content)
 		images[image] = doc{"url": net.url("/" + image + ".img"), "sha256": sha256Of(content)}
-		guests[image+"-a"], guests[image+"-b"] = standby("pve1", image), standby("pve1", image)
+		guests[image+"-a"], guests[image+"-b"] = stoppedGuest("pve1", image), stoppedGuest("pve1", image)
 		spec := l.specWithImages(images, guests)
 
 		if c.point != "" {
@@ -274,7 +274,7 @@ func (l *lab) cloneDespite(moments []cutOff, before vmSnapshot) {
 			l.killWhen(spec, c.String(), func(e eventDoc) bool {
 				return strings.HasPrefix(e.Step, c.step+"/pve1/") && (c.kind == "" || e.Kind == c.kind) &&
 					(c.text == "" || strings.Contains(e.Text, c.text) || e.Kind == "step-done")
-			}, func(a *applying) func(eventDoc) {
+			}, func(a *activeRun) func(eventDoc) {
 				shoot := victims[c.victim](l, "pve1", a)
 				return func(eventDoc) { shoot() }
 			})

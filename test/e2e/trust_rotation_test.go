@@ -83,7 +83,7 @@ func (l *lab) expireCertificate(name string) {
 
 // awaitEnrolmentAddress waits until hosts know where to renew their certificates. A lab issues the first certificates itself,
 // so its hosts do not know that yet when the lab is ready.
-func (l *lab) knowsEnrolment(hosts ...string) {
+func (l *lab) awaitEnrolmentAddress(hosts ...string) {
 	l.t.Helper()
 	for _, host := range hosts {
 		l.eventually(host+" to be told where certificates are renewed", func() (bool, string) {
@@ -99,7 +99,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 	spec := l.writeEditedSpec(l.spec, oneServer)
 	l.startApply(l.config, spec, nil).wait().mustExit(t, 0)
 
-	l.knowsEnrolment(pveNames(3)...)
+	l.awaitEnrolmentAddress(pveNames(3)...)
 	old := l.rootsOf("pki", "ca.pem")[0]
 	l.mustBeHealthy(guestNames(3)...)
 	guests := l.guests()
@@ -203,7 +203,7 @@ func TestTrustRotationKeepsHostsAndGuests(t *testing.T) {
 
 func expiredHostReturnsUnlessRevoked(l *lab) {
 	t := l.t
-	l.knowsEnrolment(l.hostNames()...)
+	l.awaitEnrolmentAddress(l.hostNames()...)
 
 	for _, host := range []string{"pve2", "pve3"} {
 		l.fault("agent-kill", host)

@@ -67,7 +67,7 @@ func TestCertificateRenewalsInterruptNoCall(t *testing.T) {
 	runInParallel(t)
 	const life, renewals, callers = 6 * time.Second, 20, 4
 	l := newLab(t, options{hosts: 1})
-	l.knowsEnrolment("pve1")
+	l.awaitEnrolmentAddress("pve1")
 
 	const config = "controllers/controller-1/controller.yaml"
 	mustWrite(t, l.path(config), l.read(config)+"certificateLife: 6s\n")

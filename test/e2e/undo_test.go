@@ -45,12 +45,12 @@ func (l *lab) mustUndo(guest string) {
 
 func undoARecreation(l *lab) {
 	stopWatch := l.watchProcesses()
-	a := l.byName("guests", "recreate", "k3s-2", "--destroy", "k3s-2")
+	a := l.runConfirmed("guests", "recreate", "k3s-2", "--destroy", "k3s-2")
 	processes := stopWatch()
 	a.mustExit(l.t, 0)
-	l.mustTell(a, "retained")
+	l.mustReport(a, "retained")
 	l.mustDo(0, "k3s", "snapshot")
-	secretIsKept(l, processes, a)
+	tokenIsNotLeaked(l, processes, a)
 
 	l.mustUndo("k3s-2")
 	l.mustBeClean(guestNames(3)...)
@@ -80,7 +80,7 @@ func adoptAnOlderCopy(l *lab, guests []string) {
 
 	l.mustDo(0, "guests", "recreate", guest, "--destroy", guest)
 	l.fault("qmrestore", guest)
-	l.mustTell(l.mustApply(l.spec, 3), "hlctl guests adopt "+guest)
+	l.mustReport(l.mustApply(l.spec, 3), "hlctl guests adopt "+guest)
 
 	l.mustDo(0, "guests", "adopt", guest)
 	l.mustBeHealthy(guests...)
@@ -92,12 +92,12 @@ func adoptAnOlderCopy(l *lab, guests []string) {
 	expect.None(l.t, "snippets with a private host key", l.snippetsNamed(host, guest+"-1*"))
 }
 
-// secretIsKept looks for the secret part of the token in everything that the lab
+// tokenIsNotLeaked looks for the secret part of the token in everything that the lab
 // wrote and ran: it may stand in k3s's own folders, in files of guests that root
 // alone reads, and beside the snapshots, which are of no use without it.
-func secretIsKept(l *lab, processes []string, a applied) {
+func tokenIsNotLeaked(l *lab, processes []string, a runResult) {
 	l.t.Helper()
-	secret := secretUntold(l, processes, a)
+	secret := mustNotExposeToken(l, processes, a)
 	for _, command := range [][]string{{"why", "k3s-2"}, {"runs", "show"}, {"k3s", "snapshot", "ls", "-o", "json"}, {"status", "-o", "json"}} {
 		if r := l.hlctl(command...); strings.Contains(r.stdout+r.stderr, secret) {
 			l.t.Errorf("hlctl %q printed the token", command)
@@ -107,7 +107,7 @@ func secretIsKept(l *lab, processes []string, a applied) {
 	beside := 0
 	guests := 0
 	l.walk(func(path string, info fs.FileInfo) {
-		data, err := written(path)
+		data, err := readSparseFile(path)
 		if err != nil || !bytes.Contains(data, []byte(secret)) {
 			return
 		}

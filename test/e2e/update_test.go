@@ -20,7 +20,7 @@ import (
 func TestHostMaintenanceKeepsTheQuorum(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{})
-	l.patience = 10 * time.Minute
+	l.runTimeout = 10 * time.Minute
 	guests := guestNames(3)
 	hosts := sample(l.hostNames(), 1)
 	machines := slices.Clone(hosts)
@@ -65,10 +65,10 @@ func TestHostMaintenanceKeepsTheQuorum(t *testing.T) {
 
 func drainedHostComesBack(l *lab) {
 	l.mustDo(0, "hosts", "drain", "pve3")
-	l.mustTell(l.mustChangeNothing(l.spec), "hlctl hosts undrain pve3")
+	l.mustReport(l.mustChangeNothing(l.spec), "hlctl hosts undrain pve3")
 	second := l.mustDo(3, "hosts", "drain", "pve1")
 	l.mustTouchNothing(second)
-	l.mustTell(second, "--without-quorum")
+	l.mustReport(second, "--without-quorum")
 
 	l.fault("host-off", "pve3")
 	l.fault("host-on", "pve3", "0s", "1h")
@@ -89,7 +89,7 @@ func TestUpdateOfTheOnlyHostCoversTwoSpecs(t *testing.T) {
 	})
 
 	l.mustApply(trial, 0)
-	l.mustTell(l.mustDo(1, "apply", "-f", l.spec), "--new-spec homelab")
+	l.mustReport(l.mustDo(1, "apply", "-f", l.spec), "--new-spec homelab")
 	l.mustDo(0, "apply", "-f", l.spec, "--new-spec", "homelab")
 
 	l.stage("an unsuitable host is refused", updateChecksTheHost)
@@ -105,10 +105,10 @@ func updateChecksTheHost(l *lab) {
 		{"repo-401", "", "401"}, {"repo-down", "", "not updated"}, {"ceph", "", "Ceph"}, {"updates", "release", "major release"},
 	} {
 		l.fault(c.fault, "pve1", strings.Fields(c.value)...)
-		a := l.byName("update", "--hosts")
+		a := l.runConfirmed("update", "--hosts")
 		expect.Equal(l.t, c.fault+" is refused", a.exit != 0, true)
 		l.mustTouchNothing(a)
-		l.mustTell(a, c.cause)
+		l.mustReport(a, c.cause)
 		l.fault(c.fault, "pve1", "off")
 	}
 }
@@ -124,8 +124,8 @@ func updateStopsAtAFailure(l *lab) {
 
 	l.publishUpdates("plain,kernel", "pve1")
 	l.fault("dkms-fails", "pve1")
-	l.mustTell(l.mustDo(3, "update", "pve1"), "DKMS")
-	l.mustTell(l.byName("hosts", "reboot", "pve1"), "DKMS")
+	l.mustReport(l.mustDo(3, "update", "pve1"), "DKMS")
+	l.mustReport(l.runConfirmed("hosts", "reboot", "pve1"), "DKMS")
 	l.mustHaveBooted(boots(), "k3s-1")
 }
 

@@ -27,8 +27,8 @@ var (
 	kubeletScript string
 )
 
-// sharedAddress is the address of all containers of a site.
-const sharedAddress = siteNet + ".254"
+// containerAddress is the address of all containers of a site.
+const containerAddress = siteNet + ".254"
 
 // A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its node. There a
 // real kubelet ends the application, then the storage, and systemd then stops k3s. The node got the product's
@@ -43,18 +43,18 @@ func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	s := newContainerSite(t, "shutdown.tar")
 	first := s.boot("first")
 	second := s.boot("second")
-	member := s.boot("member", "--bind-ro="+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
+	k3sNode := s.boot("member", "--bind-ro="+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
 	logged := func() string {
 		text, _ := os.ReadFile(s.path("shared", "log"))
 		return string(text)
 	}
 
-	member.must(containerdScript)
-	member.must(sh.WithArgs(kubeletScript, sharedAddress))
+	k3sNode.must(containerdScript)
+	k3sNode.must(sh.WithArgs(kubeletScript, containerAddress))
 	s.eventually("both pods run", func() (bool, string) {
-		return strings.Count(logged(), " runs\n") == 2, logged() + member.must("journalctl -n 30 -o cat -u k3s")
+		return strings.Count(logged(), " runs\n") == 2, logged() + k3sNode.must("journalctl -n 30 -o cat -u k3s")
 	})
-	member.getsTheHook()
+	k3sNode.installShutdownHook()
 
 	// Proxmox shuts its guests down, and waits for them. Meanwhile apt forbids a shutdown.
 	second.must(`systemd-run --unit=pve-guests --remain-after-exit -p 'ExecStop=/bin/sh -c "echo >/shared/qm-shutdown; until grep -q k3s /shared/log; do sleep 1; done"' true
@@ -65,16 +65,16 @@ func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	first.must(fmt.Sprintf(ups, 100, "OL"))
 	setUpNUT(t, first, second)
 	s.eventually("both hosts watch the UPS", func() (bool, string) {
-		out, _ := second.try("upsc ups@" + sharedAddress + " ups.status; upsc -c ups@" + sharedAddress)
-		return strings.Contains(out, "OL") && strings.Contains(out, "127.0.0.1") && strings.Contains(out, sharedAddress), out
+		out, _ := second.try("upsc ups@" + containerAddress + " ups.status; upsc -c ups@" + containerAddress)
+		return strings.Contains(out, "OL") && strings.Contains(out, "127.0.0.1") && strings.Contains(out, containerAddress), out
 	})
 
-	member.must(": >/shared/log")
+	k3sNode.must(": >/shared/log")
 	first.must(fmt.Sprintf(ups, 40, "OB"))
-	for _, c := range []*container{first, second, member} {
+	for _, c := range []*container{first, second, k3sNode} {
 		select {
 		case <-c.off:
-		case <-time.After(hangLimit):
+		case <-time.After(hangTimeout):
 			t.Fatalf("%s still runs\n%s", c.name, c.must("journalctl -n 40 -o cat"))
 		}
 	}
@@ -87,8 +87,8 @@ func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	}
 }
 
-// getsTheHook gives a running node the shutdown hook, which must yield to each setting that the kubelet refuses beside it.
-func (c *container) getsTheHook() {
+// installShutdownHook gives a running node the shutdown hook, which must yield to each setting that the kubelet refuses beside it.
+func (c *container) installShutdownHook() {
 	t := c.s.t
 	const process = "systemctl show -p MainPID k3s"
 	before := c.must(process)
@@ -117,7 +117,7 @@ func (c *container) getsTheHook() {
 		})
 	}
 
-	if out := c.must(k3s.GracefulStopScript); !k3s.KubeletEndsPods([]byte(out)) {
+	if out := c.must(k3s.GracefulStopScript); !k3s.KubeletStopsPods([]byte(out)) {
 		t.Errorf("the agent's stop does not see the kubelet's inhibitor: %q", out)
 	}
 	expect.Equal(t, "state of k3s", c.must("systemctl is-active k3s"), "active")
@@ -130,7 +130,7 @@ func setUpNUT(t *testing.T, hosts ...*container) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.NewReplacer("192.0.2.11", sharedAddress, "usbhid-ups", "dummy-ups", "port = auto", "port = ups.dev").Replace(string(page))
+	text := strings.NewReplacer("192.0.2.11", containerAddress, "usbhid-ups", "dummy-ups", "port = auto", "port = ups.dev").Replace(string(page))
 	text = regexp.MustCompile(`(?m)^(off|on)delay = .*\n`).ReplaceAllString(text, "") // dummy-ups has neither
 	blocks := regexp.MustCompile("(?s)```ini\n(.*?)```\n\nThen run `(.*?)`").FindAllStringSubmatch(text, -1)
 	if len(blocks) != len(hosts) {

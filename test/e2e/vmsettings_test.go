@@ -83,7 +83,7 @@ func setOptionsByHand(l *lab) {
 
 func changeEachClass(l *lab) {
 	for _, c := range classes {
-		before := l.portrait("k3s-2")
+		before := l.identityOf("k3s-2")
 		l.changeSpec(withGuestKeys("k3s-2", c.set))
 		args := []string{"apply", "-f", l.spec}
 		if c.args != nil {
@@ -105,7 +105,7 @@ func changeEachClass(l *lab) {
 		l.converge(l.spec)
 		l.mustHave("k3s-2", c.has...)
 		if c.args != nil {
-			before.mustBeMadeAnew(l, "k3s-2", true)
+			before.mustBeRecreated(l, "k3s-2", true)
 		} else {
 			before.mustBeUnchanged(l, "k3s-2")
 		}

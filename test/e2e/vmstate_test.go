@@ -18,7 +18,7 @@ import (
 )
 
 // vmIdentity identifies a guest's VM, as read from its configuration on the host.
-type portrait struct {
+type vmIdentity struct {
 	host, vmid, uuid string
 	macs             []string
 	generation       int
@@ -30,10 +30,10 @@ var (
 	macLine  = regexp.MustCompile(`(?m)^net\d+: \w+=([0-9A-Fa-f:]+)`)
 )
 
-func (l *lab) portrait(guest string) portrait {
+func (l *lab) identityOf(guest string) vmIdentity {
 	l.t.Helper()
 	c := l.confOf(guest)
-	p := portrait{host: c.host, vmid: c.vmid}
+	p := vmIdentity{host: c.host, vmid: c.vmid}
 	if m := uuidLine.FindStringSubmatch(c.text); m != nil {
 		p.uuid = m[1]
 	}
@@ -55,9 +55,9 @@ func (l *lab) portrait(guest string) portrait {
 
 // mustBeRecreated checks that the guest has its old identity in the next generation. With several, it may be a later
 // generation, because a kill can cost one.
-func (p portrait) mustBeMadeAnew(l *lab, guest string, several bool) {
+func (p vmIdentity) mustBeRecreated(l *lab, guest string, several bool) {
 	l.t.Helper()
-	now := l.portrait(guest)
+	now := l.identityOf(guest)
 	if now.host != p.host {
 		l.t.Errorf("%s: now.host = %v, want %v", guest, now.host, p.host)
 	}
@@ -190,7 +190,7 @@ func (l *lab) guestFingerprints(guests ...string) map[string]string {
 			}
 			all["volume "+volid+" on "+c.host] = "there"
 			if strings.Contains(c.text, "scsi1: "+volid) {
-				data, err := written(l.volumeFile(c.host, volid))
+				data, err := readSparseFile(l.volumeFile(c.host, volid))
 				if err != nil {
 					l.t.Fatal(err)
 				}
@@ -202,7 +202,7 @@ func (l *lab) guestFingerprints(guests ...string) map[string]string {
 }
 
 // mustHaveFingerprints checks that the result of guestFingerprints has not changed.
-func (l *lab) mustBeStill(before map[string]string, guests ...string) {
+func (l *lab) mustHaveFingerprints(before map[string]string, guests ...string) {
 	l.t.Helper()
 	now := l.guestFingerprints(guests...)
 	for _, what := range slices.Sorted(maps.Keys(before)) {
@@ -262,7 +262,7 @@ func (l *lab) snapshotVMs(vmids ...string) vmSnapshot {
 				if info.IsDir() {
 					continue // a guest's files, which keep changing
 				}
-				data, err := written(file)
+				data, err := readSparseFile(file)
 				if err != nil {
 					l.t.Fatal(err)
 				}
@@ -325,9 +325,9 @@ func (l *lab) generationOf(guest string) string {
 }
 
 // mustBeUnchanged wants the guest to have the same VM as before.
-func (p portrait) mustBeUnchanged(l *lab, guest string) {
+func (p vmIdentity) mustBeUnchanged(l *lab, guest string) {
 	l.t.Helper()
-	expect.DeepEqual(l.t, "VM of "+guest, l.portrait(guest), p)
+	expect.DeepEqual(l.t, "VM of "+guest, l.identityOf(guest), p)
 }
 
 // mustHavePower wants the VM of a guest to be "running" or "stopped".

@@ -106,7 +106,7 @@ func lostVolumesAreReported(l *lab) {
 	l.inGuest("k3s-1", `echo '{kind: Deployment, metadata: {name: db, namespace: apps},
   spec: {template: {spec: {volumes: [{persistentVolumeClaim: {claimName: early}}]}}}}' | k3s kubectl create -f -`)
 	l.inGuest("k3s-1", "k3s kubectl -n apps annotate deployment db lab.homelab/crash=true") // the lab's pods would start without their volumes
-	l.mustTell(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "local volumes are removed: apps/db", "PersistentVolumeClaim apps/early loses its volume")
+	l.mustReport(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "local volumes are removed: apps/db", "PersistentVolumeClaim apps/early loses its volume")
 	l.mustSay(l.hlctl("status"), 0, "Claim apps/early has lost its volume", "on the old system disk: hlctl guests undo k3s-2")
 
 	l.inGuest("k3s-1", "k3s kubectl -n apps delete pvc early --wait=false")
@@ -172,7 +172,7 @@ func reinstallationKeepsEverything(l *lab) {
 	}
 	expect.Absent(l.t, ends, "killed")
 
-	l.mustTell(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "zigbee=stick")
+	l.mustReport(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "zigbee=stick")
 	l.mustBeTheSameNode("a recreation")
 	l.mustDo(0, restore...) // the snapshot has the old VM's password
 	l.mustChangeNothing(l.spec)

@@ -41,16 +41,16 @@ func (c *cluster) awaitWebhook() {
 	}
 }
 
-var wayPastWebhook = regexp.MustCompile(`(hlctl exec .*Ignore.*)\s+then:\s+hlctl (.*)`)
+var webhookFix = regexp.MustCompile(`(hlctl exec .*Ignore.*)\s+then:\s+hlctl (.*)`)
 
 // getPastWebhook types the commands that a failed run has printed, and then makes the webhook strict again.
 func (c *cluster) getPastWebhook(failed result) {
 	c.t.Helper()
-	way := wayPastWebhook.FindStringSubmatch(failed.stdout)
-	if way == nil {
+	fix := webhookFix.FindStringSubmatch(failed.stdout)
+	if fix == nil {
 		c.t.Fatal("it prints no way past the webhook")
 	}
-	c.must("sh", "-c", way[1])
-	c.hlctl(0, way[2]+" --yes")
-	c.must("sh", "-c", strings.Replace(way[1], "Ignore", "Fail", 1))
+	c.must("sh", "-c", fix[1])
+	c.hlctl(0, fix[2]+" --yes")
+	c.must("sh", "-c", strings.Replace(fix[1], "Ignore", "Fail", 1))
 }

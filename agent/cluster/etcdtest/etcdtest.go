@@ -86,10 +86,10 @@ func (p CA) writeFiles(t *testing.T) (dir string) {
 	return dir
 }
 
-// Server starts a single etcd member with TLS, and returns its client address.
-func Server(t *testing.T, p CA) string {
+// StartServer starts a single etcd member with TLS, and returns its client address.
+func StartServer(t *testing.T, p CA) string {
 	t.Helper()
-	return Cluster(t, p, "127.0.0.1")[0].Client
+	return StartCluster(t, p, "127.0.0.1")[0].Client
 }
 
 // Node is one running etcd member.
@@ -100,8 +100,8 @@ type Node struct {
 	Stop   func() // safe to call more than once
 }
 
-// Cluster starts an etcd cluster with members k3s-1, k3s-2, ... at the given addresses.
-func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
+// StartCluster starts an etcd cluster with members k3s-1, k3s-2, ... at the given addresses.
+func StartCluster(t *testing.T, p CA, hosts ...string) []*Node {
 	t.Helper()
 	dir := p.writeFiles(t)
 	free := func(scheme, host string) url.URL {
@@ -155,8 +155,8 @@ func Cluster(t *testing.T, p CA, hosts ...string) []*Node {
 	return nodes
 }
 
-// Files writes to w the output that k3s.EtcdFilesScript would print.
-func (p CA) Files(w io.Writer) {
+// PrintFiles writes to w the output that k3s.EtcdFilesScript would print.
+func (p CA) PrintFiles(w io.Writer) {
 	var s guesttest.Sections
 	s.Add("name", "k3s-1-0a1b2c3d", "0")
 	s.Add("ca", string(p["ca.crt"]), "0")

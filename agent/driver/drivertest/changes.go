@@ -40,7 +40,7 @@ func stopTwice(c *caller) {
 	wantPower(c, "after the stop", c.must(c.stop(Identity(vmid))), homelabv1.Power_POWER_STOPPED)
 	c.clearEvents()
 	c.must(c.stop(Identity(vmid)))
-	wantPower(c, "of a VM that is gone", c.must(c.stop(Identity(another))), homelabv1.Power_POWER_ABSENT)
+	wantPower(c, "of a VM that is gone", c.must(c.stop(Identity(otherVMID))), homelabv1.Power_POWER_ABSENT)
 	wantList(c, "changing calls", c.mutatingCalls())
 }
 
@@ -91,7 +91,7 @@ func wrongIdentity(c *caller) {
 
 func destroyTwice(c *caller) {
 	c.must(c.create(vmid))
-	c.must(c.create(another))
+	c.must(c.create(otherVMID))
 	kept := c.w.AddVolume(vmid) // not in the VM's configuration, so destroy must not free it
 	wantPower(c, "after the destroy", c.must(c.destroyVM(Identity(vmid))), homelabv1.Power_POWER_ABSENT)
 
@@ -104,7 +104,7 @@ func destroyTwice(c *caller) {
 	wantList(c, "changing calls", c.mutatingCalls())
 
 	seen, observed := c.observeOne()
-	wantEqual(c, "remaining VM", observed.GetVmid(), another)
+	wantEqual(c, "remaining VM", observed.GetVmid(), otherVMID)
 	wantList(c, "leftovers", seen.GetLeftoverVmids(), vmid)
 }
 
@@ -179,13 +179,13 @@ func unreadableHostIsUnknown(c *caller) {
 	wantList(c, "VMs", seen.GetVms())
 	wantEqual(c, "VMIDs of the cluster known", seen.GetClusterVmidsKnown().GetTruth(), homelabv1.Truth_TRUTH_UNKNOWN)
 
-	_, err := c.create(another)
+	_, err := c.create(otherVMID)
 	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.start(Identity(vmid))
 	wantKind(c, err, errdefs.ErrUnavailable)
 	_, err = c.destroyVM(Identity(vmid))
 	wantKind(c, err, errdefs.ErrUnavailable)
-	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(another), HalfBuilt: true})
+	_, err = c.destroy(&driverv1.DestroyRequest{Identity: Identity(otherVMID), HalfBuilt: true})
 	wantKind(c, err, errdefs.ErrUnavailable)
 
 	_, err = c.resetVM(&driverv1.ResetRequest{Identity: Identity(vmid)})
@@ -284,7 +284,7 @@ func execWrongIdentity(c *caller) {
 	id.Mark = "hl1:home:other:1:00"
 	_, err := c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: id, Argv: []string{"true"}})
 	wantRefused(c, err, "201")
-	_, err = c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: Identity(another), Argv: []string{"true"}})
+	_, err = c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: Identity(otherVMID), Argv: []string{"true"}})
 	wantKind(c, err, errdefs.ErrNotFound)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-var aboutClones = []contract{
+var cloneContracts = []contract{
 	{"a template is made once, of an image that is there", templateTwice},
 	{"a template is made over nobody", templateRefused},
 	{"a clone has everything that a create gives, linked and full", clonesAreComplete},
@@ -102,7 +102,7 @@ func templateRefused(c *caller) {
 func clonesAreComplete(c *caller) {
 	c.must(c.createTemplate())
 	was := c.w.Digest(templateID)
-	for id, linked := range map[int32]bool{vmid: true, another: false} {
+	for id, linked := range map[int32]bool{vmid: true, otherVMID: false} {
 		vm := c.must(c.clone(id, linked))
 		want := CloneRequest(c.w, id, linked)
 		wantIdentity(c, vm, want.GetIdentity(), want.GetHardware().GetName())
@@ -142,8 +142,8 @@ func cloneRefused(c *caller) {
 	try(errdefs.ErrRefused, "9000", asIs)
 	c.w.MakeForeign(templateID, "dns")
 	try(errdefs.ErrRefused, "dns", asIs)
-	c.must(c.create(another))
-	try(errdefs.ErrRefused, "no template", func(r *driverv1.CreateRequest) { r.Template = Identity(another) })
+	c.must(c.create(otherVMID))
+	try(errdefs.ErrRefused, "no template", func(r *driverv1.CreateRequest) { r.Template = Identity(otherVMID) })
 	try(errdefs.ErrInvalid, "itself", func(r *driverv1.CreateRequest) { r.Template = Identity(vmid) })
 }
 
@@ -181,19 +181,19 @@ func linkedCloneDestroyed(c *caller) {
 	was := c.w.Digest(templateID)
 	base := volumeIDsAt(c, templateID)
 	c.must(c.clone(vmid, true))
-	c.must(c.clone(another, true))
+	c.must(c.clone(otherVMID, true))
 
 	c.must(c.destroyVM(Identity(vmid)))
 	wantList(c, "remaining volumes", volumeIDsAt(c, vmid))
 	wantEqual(c, "digest of the template", c.w.Digest(templateID), was)
 	wantList(c, "volumes of the template", volumeIDsAt(c, templateID), base...)
-	wantPower(c, "of the other clone", c.must(c.start(Identity(another))), homelabv1.Power_POWER_RUNNING)
+	wantPower(c, "of the other clone", c.must(c.start(Identity(otherVMID))), homelabv1.Power_POWER_RUNNING)
 	c.must(c.clone(vmid, true)) // clone again, as a recreation does
 }
 
 func cdromStays(c *caller) {
 	c.must(c.createTemplate())
-	for id, req := range map[int32]*driverv1.CreateRequest{vmid: Request(c.w, vmid), another: CloneRequest(c.w, another, true)} {
+	for id, req := range map[int32]*driverv1.CreateRequest{vmid: Request(c.w, vmid), otherVMID: CloneRequest(c.w, otherVMID, true)} {
 		req.Cdrom = strings.TrimSuffix(c.w.ISO, ".iso") + "-gone.iso"
 		c.clearEvents()
 		_, err := c.createFrom(req)

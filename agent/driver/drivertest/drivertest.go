@@ -61,9 +61,9 @@ type World struct {
 
 // VMIDs and sizes that the tests use.
 const (
-	vmid    = int32(201)
-	another = int32(202)
-	gib     = int64(1) << 30
+	vmid      = int32(201)
+	otherVMID = int32(202)
+	gib       = int64(1) << 30
 )
 
 // callTimeout is the timeout of one driver call.
@@ -215,11 +215,11 @@ func (c *caller) watch(vmids ...int32) {
 
 // contract is one rule of the driver contract, with its test.
 type contract struct {
-	says string
+	rule string
 	test func(*caller)
 }
 
-var aboutVolumes = []contract{
+var volumeContracts = []contract{
 	{"a created VM has identity, disks and interfaces as asked for", createIsComplete},
 	{"too little space is refused before any change", createTooLarge},
 	{"a destroyed VM is gone with its volumes, also twice", destroyTwice},
@@ -230,7 +230,7 @@ var aboutVolumes = []contract{
 	{"orphans are volumes that nobody names", orphansAreUnnamed},
 }
 
-var aboutTheRest = []contract{
+var basicContracts = []contract{
 	{"creating again changes nothing", createTwice},
 	{"a VMID of somebody else is refused and left alone", createOverForeign},
 	{"a VMID used on another host is refused", createUsedElsewhere},
@@ -253,19 +253,19 @@ var aboutTheRest = []contract{
 // Run tests a driver against the whole contract. newWorld returns a fresh host for each test, and
 // removes it when the test ends.
 func Run(t *testing.T, newWorld func(t *testing.T) World) {
-	run(t, aboutVolumes, newWorld)
-	run(t, aboutTheRest, newWorld)
-	run(t, aboutPowers, newWorld)
-	run(t, aboutClones, newWorld)
+	run(t, volumeContracts, newWorld)
+	run(t, basicContracts, newWorld)
+	run(t, optionalContracts, newWorld)
+	run(t, cloneContracts, newWorld)
 }
 
 // RunVolumes runs only the volume tests. Use it for further storage types, once a driver passes Run
 // on one type.
-func RunVolumes(t *testing.T, newWorld func(t *testing.T) World) { run(t, aboutVolumes, newWorld) }
+func RunVolumes(t *testing.T, newWorld func(t *testing.T) World) { run(t, volumeContracts, newWorld) }
 
 func run(t *testing.T, all []contract, newWorld func(t *testing.T) World) {
 	for _, c := range all {
-		t.Run(strings.ReplaceAll(c.says, " ", "-"), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(c.rule, " ", "-"), func(t *testing.T) {
 			c.test(&caller{t: t, w: newWorld(t)})
 		})
 	}

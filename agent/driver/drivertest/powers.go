@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-var aboutPowers = []contract{
+var optionalContracts = []contract{
 	{"a VM that is reset runs on, and a stopped one is refused", resetVM},
 	{"a paused VM goes on only when it is asked for", resumeVM},
 	{"a paused VM does not shut down, but its power can be cut", stopPaused},
@@ -82,7 +82,7 @@ func resetVM(c *caller) {
 		}
 	}
 
-	req.Identity = Identity(another)
+	req.Identity = Identity(otherVMID)
 	_, err = c.resetVM(req)
 	wantKind(c, err, errdefs.ErrNotFound)
 }
@@ -163,7 +163,7 @@ func adoptRefused(c *caller) {
 	bare := Identity(vmid)
 	bare.Mark = ""
 	wantKind(c, adopt(bare, was.GetDigest()), errdefs.ErrInvalid)
-	gone := Identity(another)
+	gone := Identity(otherVMID)
 	wantKind(c, adopt(gone, ""), errdefs.ErrNotFound)
 	wantNoChange(c)
 
@@ -242,15 +242,15 @@ func moveDiskAndBack(c *caller) {
 
 func moveRefused(c *caller) {
 	c.must(c.create(vmid))
-	c.must(c.create(another))
+	c.must(c.create(otherVMID))
 	c.must(c.createPlaceholder())
 	wrong := Holder()
-	wrong.Uuid = Identity(another).GetUuid()
+	wrong.Uuid = Identity(otherVMID).GetUuid()
 	wrongFrom := Identity(vmid)
-	wrongFrom.Mark = Identity(another).GetMark()
+	wrongFrom.Mark = Identity(otherVMID).GetMark()
 	try := func(from, to *homelabv1.Identity, kind errdefs.Kind, says ...string) {
 		c.t.Helper()
-		c.watch(vmid, another, placeholderID)
+		c.watch(vmid, otherVMID, placeholderID)
 		_, err := c.moveDisk(from, to)
 		wantKind(c, err, kind, says...)
 		wantNoChange(c)
@@ -258,7 +258,7 @@ func moveRefused(c *caller) {
 
 	try(Identity(vmid), wrong, errdefs.ErrRefused, "203")
 	try(wrongFrom, Holder(), errdefs.ErrRefused, "201")
-	try(Identity(vmid), Identity(another), errdefs.ErrRefused, "both")
+	try(Identity(vmid), Identity(otherVMID), errdefs.ErrRefused, "both")
 	try(Identity(vmid), Identity(vmid), errdefs.ErrInvalid)
 	try(Identity(vmid), Identity(204), errdefs.ErrNotFound, "204")
 	try(Identity(204), Holder(), errdefs.ErrNotFound, "204")
@@ -267,8 +267,8 @@ func moveRefused(c *caller) {
 	try(Identity(vmid), Holder(), errdefs.ErrRefused, "runs")
 	c.must(c.stop(Identity(vmid)))
 	c.must(c.moveDisk(Identity(vmid), Holder()))
-	try(Holder(), Identity(another), errdefs.ErrRefused, "both")
-	c.must(c.destroyVM(Identity(another)))
+	try(Holder(), Identity(otherVMID), errdefs.ErrRefused, "both")
+	c.must(c.destroyVM(Identity(otherVMID)))
 
 	unlock := c.w.Lock(placeholderID)
 	wantBusy := func(from, to *homelabv1.Identity) {
@@ -321,14 +321,14 @@ func destroyNamed(c *caller) {
 // destroyInterrupted tests the cleanup after a destroy that was interrupted when the VM was already
 // gone.
 func destroyInterrupted(c *caller) {
-	c.must(c.create(another))
-	before := volumeIDsAt(c, another)
+	c.must(c.create(otherVMID))
+	before := volumeIDsAt(c, otherVMID)
 	old := c.w.AddVolume(vmid)
 	left := c.w.AddVolume(vmid)
 	req := &driverv1.DestroyRequest{Identity: Identity(vmid), HalfBuilt: true, VolumesBefore: []string{old}}
 	wantPower(c, "after the cleanup", c.must(c.destroy(req)), homelabv1.Power_POWER_ABSENT)
 	wantList(c, "volumes after freeing "+left, volumeIDsAt(c, vmid), old)
-	wantList(c, "volumes of another VM", volumeIDsAt(c, another), before...)
+	wantList(c, "volumes of another VM", volumeIDsAt(c, otherVMID), before...)
 
 	c.w.MakeForeign(vmid, "dns")
 	c.watch(vmid)
@@ -347,7 +347,7 @@ func orphansAreUnnamed(c *caller) {
 	c.must(c.moveDisk(Identity(vmid), Holder()))
 	extra := c.w.AddVolume(vmid)
 	lone := c.w.AddVolume(300)
-	c.w.BreakOff(another) // a half-built VM's volume is rolled back, not listed as an orphan
+	c.w.BreakOff(otherVMID) // a half-built VM's volume is rolled back, not listed as an orphan
 	c.clearEvents()
 
 	all := c.orphans()
@@ -428,7 +428,7 @@ func foreignSurvives(c *caller) {
 	wantSurvival("exec", errorOf(c.w.Driver.Exec(c.context(), &driverv1.ExecRequest{Identity: id, Argv: []string{"true"}})))
 	wantSurvival("config", errorOf(c.w.Driver.Config(c.context(), id)))
 
-	clone := CloneRequest(c.w, another, true)
+	clone := CloneRequest(c.w, otherVMID, true)
 	clone.Template = id
 	wantSurvival("clone from it", errorOf(c.createFrom(clone)))
 

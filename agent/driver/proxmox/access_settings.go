@@ -43,7 +43,7 @@ func (d *Driver) accessSettingsPath(vmid int32) string {
 }
 
 func (d *Driver) firewallPath(vmid int32) string {
-	return d.host.PVE("firewall", fmt.Sprintf("%d.fw", vmid))
+	return d.host.PVEPath("firewall", fmt.Sprintf("%d.fw", vmid))
 }
 
 // saveAccessSettings saves the VM's pool, permissions and firewall rules to a file.
@@ -102,15 +102,15 @@ func (d *Driver) savedAccessSettings(id *homelabv1.Identity) (*accessSettings, e
 		return nil, err
 	}
 
-	kept := new(accessSettings)
-	if err := json.Unmarshal(data, kept); err != nil {
+	saved := new(accessSettings)
+	if err := json.Unmarshal(data, saved); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s is damaged: %v\n  the file contained the pool, permissions and firewall rules of VM %d, which you must set again\n  to continue without them, run on the host: rm %s; %v",
 			d.accessSettingsPath(id.GetVmid()), err, id.GetVmid(), d.accessSettingsPath(id.GetVmid()), remediation.Apply.To("then"))
 	}
-	if kept.Fleet != id.GetFleet() || kept.Guest != id.GetGuest() {
+	if saved.Fleet != id.GetFleet() || saved.Guest != id.GetGuest() {
 		return nil, d.deleteAccessSettings(id.GetVmid())
 	}
-	return kept, nil
+	return saved, nil
 }
 
 // withFirewall returns req with the firewall enabled on the interfaces that had it before.
@@ -128,8 +128,8 @@ func (k *accessSettings) withFirewall(req *driverv1.CreateRequest) *driverv1.Cre
 // restoreAccessSettings applies the previous VM's access settings to the new VM. If a part cannot be restored (the
 // pool may be gone), the create still succeeds, and a note gives the command to run.
 func (s *session) restoreAccessSettings(ctx context.Context) error {
-	kept, err := s.d.savedAccessSettings(s.id)
-	if kept == nil || err != nil {
+	saved, err := s.d.savedAccessSettings(s.id)
+	if saved == nil || err != nil {
 		return err
 	}
 
@@ -140,12 +140,12 @@ func (s *session) restoreAccessSettings(ctx context.Context) error {
 	}
 	pool, permissions := parse.Access(users, vmid)
 	var calls []args.Call
-	if kept.Pool != "" && pool == "" {
-		calls = append(calls, args.AddToPool(vmid, kept.Pool))
+	if saved.Pool != "" && pool == "" {
+		calls = append(calls, args.AddToPool(vmid, saved.Pool))
 	}
-	for _, p := range kept.Permissions {
+	for _, p := range saved.Permissions {
 		if !slices.ContainsFunc(permissions, p.Equal) {
-			calls = append(calls, args.Permit(vmid, p.Users, p.Groups, p.Tokens, p.Roles, p.Propagate))
+			calls = append(calls, args.GrantRoles(vmid, p.Users, p.Groups, p.Tokens, p.Roles, p.Propagate))
 		}
 	}
 
@@ -158,8 +158,8 @@ func (s *session) restoreAccessSettings(ctx context.Context) error {
 		}
 	}
 
-	if kept.Rules != "" {
-		if err := s.d.writeFirewallRules(vmid, kept.Rules); err != nil {
+	if saved.Rules != "" {
+		if err := s.d.writeFirewallRules(vmid, saved.Rules); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ import (
 // uses the digest of the configuration that it reads first.
 func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
-	if id.GetVmid() < 100 || !args.Mark(id.GetMark()) {
+	if id.GetVmid() < 100 || !args.IsValidMark(id.GetMark()) {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
 	}
 	return d.withVMLocks(ctx, []int32{id.GetVmid()}, req.GetDeadline().AsDuration(), report, func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
@@ -58,17 +58,17 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 			call, err := args.Rename(vmid, req.GetName(), want, digest)
 			return &call, err
 		}
-		return new(args.Describe(vmid, want, digest)), nil
+		return new(args.SetDescription(vmid, want, digest)), nil
 	})
 	if ctx.Err() != nil && err != nil {
 		return err
 	}
 
 	// The configuration decides whether this succeeded, not qm's exit code.
-	c, lookErr := s.d.host.Config(vmid)
+	c, readErr := s.d.host.Config(vmid)
 	switch {
-	case lookErr != nil:
-		return lookErr
+	case readErr != nil:
+		return readErr
 	case c.UUID() == strings.ToLower(s.id.GetUuid()) && c.Mark() == text && (want == "" || c.Main.Description == want):
 		return nil
 	case errors.Is(err, errdefs.ErrBusy) && c.Digest != digest:
@@ -128,7 +128,7 @@ func (s *session) readAdoptableConfig(digest, replaces string) (*parse.Config, e
 	case !utf8.ValidString(c.Main.Description):
 		return nil, refuse("its description is not UTF-8 and would be changed by writing it again")
 	}
-	if _, ok := c.Pending.Keys["description"]; ok || slices.Contains(c.Deleting(), "description") {
+	if _, ok := c.Pending.Keys["description"]; ok || slices.Contains(c.PendingDeletions(), "description") {
 		return nil, refuse("it has a pending change to its description (qm pending %d)", vmid)
 	}
 	return c, s.checkUnprotected(c)

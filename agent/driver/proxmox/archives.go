@@ -14,14 +14,14 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// answerTime is how long before the caller's deadline a listing gives up.
-const answerTime = 2 * time.Second
+// deadlineMargin is how long before the caller's deadline a listing gives up.
+const deadlineMargin = 2 * time.Second
 
 // ListArchives implements driver.ArchiveLister.
 func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-answerTime))
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-deadlineMargin))
 		defer cancel()
 	}
 
@@ -48,7 +48,7 @@ func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesReq
 }
 
 func (d *Driver) listBackups(ctx context.Context, s parse.StorageConfig) ([]parse.ListedBackup, error) {
-	if d.host.Hangs(s) {
+	if d.host.IsStorageHung(s) {
 		return nil, errors.New("the storage does not respond")
 	}
 	members, err := d.host.Members()

@@ -53,13 +53,13 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 func (d *Driver) whyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) (string, error) {
 	_, waits := c.Pending.Keys[disk.Slot]
 	switch {
-	case waits || slices.Contains(c.Deleting(), disk.Slot):
+	case waits || slices.Contains(c.PendingDeletions(), disk.Slot):
 		return fmt.Sprintf("the disk has a pending change (qm pending %d)", vmid), nil
-	case !disk.Volume() || disk.CDROM:
+	case !disk.IsVolume() || disk.CDROM:
 		return disk.Volid + " is not a disk on a storage", nil
 	case parse.Owner(disk.Volid) != vmid:
 		return fmt.Sprintf("its volume %s belongs to another VM", disk.Volid), nil
-	case disk.SizeBytes == 0 && !parse.Unused(disk.Slot):
+	case disk.SizeBytes == 0 && !parse.IsUnusedSlot(disk.Slot):
 		return fmt.Sprintf("the configuration does not state its size (qm disk rescan --vmid %d)", vmid), nil
 	}
 
@@ -76,7 +76,7 @@ func (d *Driver) whyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) (st
 		return "", err
 	}
 	for _, st := range storages {
-		if st.Name == parse.Storage(disk.Volid) && !st.Renames() {
+		if st.Name == parse.Storage(disk.Volid) && !st.SupportsRename() {
 			return fmt.Sprintf("storage %s, of type %s, cannot rename volumes; move the disk to another storage first: qm disk move %d %s STORAGE --delete 1",
 				st.Name, st.Type, vmid, disk.Slot), nil
 		}

@@ -100,7 +100,7 @@ func (s *session) configureClone(ctx context.Context, req *driverv1.CreateReques
 		}
 
 		drive, ok := c.Drive(slot)
-		if !ok || !drive.Disk() || parse.Owner(drive.Volid) != vmid {
+		if !ok || !drive.IsDisk() || parse.Owner(drive.Volid) != vmid {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was cloned but lacks disk %s of its own (qm config %d)", vmid, slot, vmid)
 		}
 		return new(args.Configure(req, drive.Volid, c.Digest)), nil
@@ -109,11 +109,11 @@ func (s *session) configureClone(ctx context.Context, req *driverv1.CreateReques
 		return nil
 	}
 
-	c, lookErr := s.d.host.Config(vmid)
+	c, readErr := s.d.host.Config(vmid)
 	switch {
-	case lookErr == nil && checkOurs(s.id, c) == nil:
+	case readErr == nil && checkOurs(s.id, c) == nil:
 		return nil
-	case lookErr == nil && begun && isHalfCloned(s.id, c):
+	case readErr == nil && begun && isHalfCloned(s.id, c):
 		// Never return ErrRefused here, because the clone already exists.
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not applied: %w", vmid, err)
 	}
@@ -128,7 +128,7 @@ func isHalfCloned(id *homelabv1.Identity, c *parse.Config) bool {
 	if c.CloneBegun() {
 		return true
 	}
-	likeNewClone := !c.Template() && len(c.Snapshots) == 0 && (c.Lock() == "" || c.Lock() == "clone")
+	likeNewClone := !c.IsTemplate() && len(c.Snapshots) == 0 && (c.Lock() == "" || c.Lock() == "clone")
 	onlyOurMark := id.GetMark() != "" && c.Main.Description == id.GetMark()
 	return likeNewClone && onlyOurMark && c.UUID() != strings.ToLower(id.GetUuid())
 }
@@ -151,7 +151,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 
 	drive, ok := c.Drive(system.GetSlot())
 	switch {
-	case !c.Template():
+	case !c.IsTemplate():
 		return []string{fmt.Sprintf("no template has VMID %d: it is a regular VM", id.GetVmid())}, nil
 	case !ok || !isBaseVolume(drive.Volid):
 		return []string{fmt.Sprintf("template %d has no disk %s that can be cloned", id.GetVmid(), system.GetSlot())}, nil
@@ -159,7 +159,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 
 	var faults []string
 	for _, other := range c.Main.Drives() {
-		if other.Slot != system.GetSlot() && other.Volume() && !parse.ISO(other.Volid) {
+		if other.Slot != system.GetSlot() && other.IsVolume() && !parse.IsISO(other.Volid) {
 			faults = append(faults, fmt.Sprintf("template %d has another disk, %s at %s, which each clone would get too", id.GetVmid(), other.Volid, other.Slot))
 		}
 	}
@@ -176,7 +176,7 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 	switch {
 	case on != system.GetStorage():
 		faults = append(faults, fmt.Sprintf("the system disk must be on storage %s, but a linked clone of template %d is on %s", system.GetStorage(), id.GetVmid(), on))
-	case i >= 0 && !storages[i].Templates():
+	case i >= 0 && !storages[i].SupportsTemplates():
 		faults = append(faults, fmt.Sprintf("storage %s, of type %s, does not support linked clones", on, storages[i].Type))
 	}
 	return faults, nil

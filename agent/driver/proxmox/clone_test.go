@@ -21,16 +21,16 @@ import (
 )
 
 // templateHost is a host with the test template, a foreign VM that is based on it, and an old unreferenced volume of VMID 201.
-type templated struct {
+type templateHost struct {
 	*host
 	d   *proxmox.Driver
 	old string
 }
 
-func newTemplated(t *testing.T) *templated {
+func newTemplateHost(t *testing.T) *templateHost {
 	t.Helper()
 	h := newHost(t)
-	w := &templated{host: h, d: h.driver()}
+	w := &templateHost{host: h, d: h.driver()}
 	if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, "local")), ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
@@ -39,12 +39,12 @@ func newTemplated(t *testing.T) *templated {
 	return w
 }
 
-func (w *templated) clone(linked bool) error {
+func (w *templateHost) clone(linked bool) error {
 	_, err := w.d.Create(w.t.Context(), drivertest.CloneRequest(w.world(nil, "local"), 201, linked), ignoreEvents)
 	return err
 }
 
-func (w *templated) rollBack(change ...func(*driverv1.DestroyRequest)) error {
+func (w *templateHost) rollBack(change ...func(*driverv1.DestroyRequest)) error {
 	req := &driverv1.DestroyRequest{Identity: drivertest.Identity(201), HalfBuilt: true, ClonedFrom: drivertest.Template(),
 		VolumesBefore: []string{w.old}, Deadline: durationpb.New(20 * time.Second)}
 	for _, f := range change {
@@ -81,7 +81,7 @@ func TestKilledCloneIsRolledBackByNameAndRetried(t *testing.T) {
 	for _, point := range []string{"clone reserved", "clone copied", "clone drive", "before set", "set disks"} {
 		for _, linked := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s-linked-%v", strings.ReplaceAll(point, " ", "-"), linked), func(t *testing.T) {
-				w := newTemplated(t)
+				w := newTemplateHost(t)
 				files := w.images()
 				template := w.read(w.configPath(9000))
 				theirs := w.read(w.configPath(300))
@@ -145,7 +145,7 @@ func TestKilledCloneIsRolledBackByNameAndRetried(t *testing.T) {
 
 // qm clone was killed, but the observed state decides.
 func TestCreateContinuesWithCompleteClone(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	w.killAt("clone done")
 	if err := w.clone(true); err != nil {
 		t.Fatal(err)
@@ -163,7 +163,7 @@ func TestCreateContinuesWithCompleteClone(t *testing.T) {
 
 // ErrRefused would claim that nothing was changed.
 func TestCloneConfigurationFailureIsNotRefusal(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	w.wrapProgram("qm", `if [ "$1" = set ]; then echo "unable to create image: No space left on device" >&2; exit 2; fi`)
 	err := w.clone(true)
 	if errdefs.KindOf(err) != errdefs.ErrUnavailable {
@@ -181,28 +181,28 @@ func TestCloneConfigurationFailureIsNotRefusal(t *testing.T) {
 func TestCloneRollbackLeavesWhatMayNotBeOurs(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		change func(w *templated)
+		change func(w *templateHost)
 		says   string
 	}{
-		"a mark among other words": {func(w *templated) {
+		"a mark among other words": {func(w *templateHost) {
 			w.write(w.configPath(201), "#my notes\n"+w.read(w.configPath(201)))
 		}, "uuid"},
-		"another mark": {func(w *templated) {
+		"another mark": {func(w *templateHost) {
 			w.write(w.configPath(201), strings.Replace(w.read(w.configPath(201)), "g-201", "g-202", 1))
 		}, "mark"},
-		"a template":            {func(w *templated) { w.qm("template", "201") }, "uuid"},
-		"one that runs":         {func(w *templated) { w.qm("start", "201") }, "runs"},
-		"one that is protected": {func(w *templated) { w.qm("set", "201", "--protection", "1") }, "protection"},
-		"a volume of before": {func(w *templated) {
+		"a template":            {func(w *templateHost) { w.qm("template", "201") }, "uuid"},
+		"one that runs":         {func(w *templateHost) { w.qm("start", "201") }, "runs"},
+		"one that is protected": {func(w *templateHost) { w.qm("set", "201", "--protection", "1") }, "protection"},
+		"a volume of before": {func(w *templateHost) {
 			w.qm("set", "201", "--scsi5", w.old)
 		}, "existed before"},
-		"a volume that others name": {func(w *templated) {
+		"a volume that others name": {func(w *templateHost) {
 			w.write(w.configPath(300), w.read(w.configPath(300))+"scsi7: local:201/vm-201-disk-1.raw,size=64M\n")
 		}, "other VMs use"},
-		"a lock of another kind": {func(w *templated) { w.qm("set", "201", "--lock", "backup") }, "locked (backup)"},
+		"a lock of another kind": {func(w *templateHost) { w.qm("set", "201", "--lock", "backup") }, "locked (backup)"},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
-			w := newTemplated(t)
+			w := newTemplateHost(t)
 			w.wrapProgram("qm", `if [ "$1" = set ] && [ ! -e $HOST/once ]; then touch $HOST/once; kill -9 $$; fi`)
 			if err := w.clone(false); err == nil {
 				t.Fatal("the set was killed")
@@ -225,7 +225,7 @@ func TestCloneRollbackLeavesWhatMayNotBeOurs(t *testing.T) {
 
 // That includes a base volume of the VMID itself.
 func TestRollbackNeverFreesBaseVolume(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	base := w.path("var/lib/vz/images/201/base-201-disk-7.raw")
 	if err := os.Rename(w.path("var/lib/vz/images", strings.TrimPrefix(w.old, "local:")), base); err != nil {
 		t.Fatal(err)
@@ -365,7 +365,7 @@ func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 
 // All faults are reported at once.
 func TestCloneChecksPreconditionsBeforeAnyChange(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	req := drivertest.CloneRequest(w.world(nil, "local"), 201, true)
 	req.Hardware.SystemDisk.Storage = "local-zfs"
 	req.Hardware.SystemDisk.SizeBytes = 1 << 20
@@ -380,7 +380,7 @@ func TestCloneChecksPreconditionsBeforeAnyChange(t *testing.T) {
 
 // The test uses the space that the storage itself reports.
 func TestLinkedCloneCostsAlmostNothing(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	free := func() int64 {
 		all, err := w.d.Storages(t.Context())
 		if err != nil {
@@ -401,7 +401,7 @@ func TestLinkedCloneCostsAlmostNothing(t *testing.T) {
 // TestLinkedCloneDependsOnTemplateWhereverItMoves: a disk that was moved to a placeholder still keeps the
 // template from being removed.
 func TestLinkedCloneDependsOnTemplateWhereverItMoves(t *testing.T) {
-	w := newTemplated(t)
+	w := newTemplateHost(t)
 	if err := w.clone(true); err != nil {
 		t.Fatal(err)
 	}

@@ -15,9 +15,9 @@ import (
 
 // SetCloudInit implements driver.Volumes. A change of the medium works on every bus, and needs no hotplug.
 func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	edits := []edit{removeEjectedFromBootOrder, insertCloudInit}
+	edits := []configEdit{removeEjectedFromBootOrder, insertCloudInit}
 	if req.GetEject() {
-		edits = []edit{ejectCloudInit, removeEjectedFromBootOrder}
+		edits = []configEdit{ejectCloudInit, removeEjectedFromBootOrder}
 	}
 	return d.changeAndReadVM(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
 		for _, e := range edits {
@@ -30,10 +30,10 @@ func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitReq
 }
 
 // configEdit returns the call for one change of a configuration, or nil if the change is already made.
-type edit func(vmid int32, c *parse.Config) *args.Call
+type configEdit func(vmid int32, c *parse.Config) *args.Call
 
 // applyEdit makes a change, and checks that the configuration has it.
-func (s *session) applyEdit(ctx context.Context, change edit) error {
+func (s *session) applyEdit(ctx context.Context, change configEdit) error {
 	next := func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
@@ -56,7 +56,7 @@ func (s *session) applyEdit(ctx context.Context, change edit) error {
 
 func ejectCloudInit(vmid int32, c *parse.Config) *args.Call {
 	for _, d := range c.Main.Drives() {
-		if d.CloudInit() {
+		if d.IsCloudInit() {
 			return new(args.EjectCloudInit(vmid, d.Slot, c.Digest))
 		}
 	}
@@ -70,7 +70,7 @@ func removeEjectedFromBootOrder(vmid int32, c *parse.Config) *args.Call {
 	if !appended {
 		return nil
 	}
-	return new(args.BootFrom(vmid, strings.Split(before, ";"), c.Digest))
+	return new(args.SetBootOrder(vmid, strings.Split(before, ";"), c.Digest))
 }
 
 func insertCloudInit(vmid int32, c *parse.Config) *args.Call {

@@ -35,7 +35,7 @@ func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentReq
 
 // storageContent returns the content types of a storage, and Proxmox's digest of storage.cfg.
 func (d *Driver) storageContent(storage string) (content []string, digest string, err error) {
-	text, err := os.ReadFile(d.host.PVE("storage.cfg"))
+	text, err := os.ReadFile(d.host.PVEPath("storage.cfg"))
 	if err != nil {
 		return nil, "", errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/storage.cfg: %w", err)
 	}

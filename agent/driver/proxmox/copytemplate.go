@@ -22,11 +22,11 @@ import (
 
 // templateDisk describes the disk that a template boots from. It returns nil for any other VM.
 func templateDisk(vmid int32, c *parse.Config) *homelabv1.TemplateDisk {
-	if !c.Template() {
+	if !c.IsTemplate() {
 		return nil
 	}
 
-	disks := slices.DeleteFunc(c.Main.Drives(), func(d parse.Drive) bool { return !d.Disk() || d.Slot == "efidisk0" || d.Slot == "tpmstate0" })
+	disks := slices.DeleteFunc(c.Main.Drives(), func(d parse.Drive) bool { return !d.IsDisk() || d.Slot == "efidisk0" || d.Slot == "tpmstate0" })
 	boot := bootDisk(c, disks)
 
 	// Proxmox generates the uuid and the vmgenid for each new VM, and records the time in meta. The volume's name is omitted:

@@ -22,11 +22,11 @@ import (
 // Create implements driver.Driver. It runs pvesm status and qm create, and resizes the system disk
 // if the image is smaller.
 func (d *Driver) Create(ctx context.Context, req *driverv1.CreateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	kept, err := d.savedAccessSettings(req.GetIdentity())
+	saved, err := d.savedAccessSettings(req.GetIdentity())
 	if err != nil {
 		return nil, err
 	}
-	req = kept.withFirewall(req)
+	req = saved.withFirewall(req)
 	if req.GetTemplate() != nil {
 		return d.clone(ctx, req, report)
 	}
@@ -72,8 +72,8 @@ func (s *session) createIfMissing(ctx context.Context, call args.Call, how strin
 	}
 
 	// The VMID was taken meanwhile. Check whether an earlier attempt of ours took it.
-	if there, lookErr := isThere(); there || lookErr != nil {
-		return out, lookErr
+	if there, readErr := isThere(); there || readErr != nil {
+		return out, readErr
 	}
 	return out, errdefs.Errorf(errdefs.ErrRefused, "VM %d: %w", s.id.GetVmid(), err)
 }
@@ -89,7 +89,7 @@ func (s *session) existsAsOurs() (bool, error) {
 		return false, err
 	}
 
-	who, err := s.d.host.Elsewhere(s.id.GetVmid())
+	who, err := s.d.host.DescribeOtherGuest(s.id.GetVmid())
 	if err != nil {
 		return false, err
 	}
@@ -129,14 +129,14 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 	hw := req.GetHardware()
 	var missing []string
 	for _, want := range diskslot.AllDisks(hw) {
-		if drive, ok := c.Drive(want.GetSlot()); !ok || !drive.Disk() {
+		if drive, ok := c.Drive(want.GetSlot()); !ok || !drive.IsDisk() {
 			missing = append(missing, "disk "+want.GetSlot())
 		} else if drive.SizeBytes == 0 {
 			missing = append(missing, "a size of disk "+want.GetSlot())
 		}
 	}
 
-	if !slices.ContainsFunc(c.Main.Drives(), parse.Drive.CloudInit) {
+	if !slices.ContainsFunc(c.Main.Drives(), parse.Drive.IsCloudInit) {
 		missing = append(missing, "a cloud-init drive")
 	}
 	if want := req.GetCdrom(); want != "" {
@@ -203,7 +203,7 @@ func (s *session) correctDiskSize(ctx context.Context, want *homelabv1.Disk) err
 		if err != nil {
 			return nil, err
 		}
-		return new(args.Remeasure(s.id.GetVmid(), drive.Slot, c.AtNextStart().Main.Keys[drive.Slot], c.Digest)), nil
+		return new(args.RefreshDiskSize(s.id.GetVmid(), drive.Slot, c.AtNextStart().Main.Keys[drive.Slot], c.Digest)), nil
 	})
 	return err
 }
@@ -215,7 +215,7 @@ func (s *session) readDisk(slot string) (parse.Drive, error) {
 		return parse.Drive{}, err
 	}
 	drive, ok := c.Drive(slot)
-	if !ok || !drive.Disk() {
+	if !ok || !drive.IsDisk() {
 		return parse.Drive{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d has no disk %s", s.id.GetVmid(), slot)
 	}
 	return drive, nil

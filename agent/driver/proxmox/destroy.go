@@ -74,8 +74,8 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 		return err
 	}
 
-	if _, lookErr := s.d.host.Config(vmid); !errors.Is(lookErr, errdefs.ErrNotFound) {
-		if cause := cmp.Or(err, lookErr); cause != nil {
+	if _, readErr := s.d.host.Config(vmid); !errors.Is(readErr, errdefs.ErrNotFound) {
+		if cause := cmp.Or(err, readErr); cause != nil {
 			return cause
 		}
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d still exists after qm destroy: %s", vmid, out.Reason())
@@ -101,7 +101,7 @@ func (s *session) claimForDestroy(ctx context.Context, req *driverv1.DestroyRequ
 			if err := s.checkZFSHolds(c); err != nil {
 				return nil, err
 			}
-			return new(args.Describe(vmid, c.Main.Description, c.Digest)), nil
+			return new(args.SetDescription(vmid, c.Main.Description, c.Digest)), nil
 		})
 		if seen == nil {
 			return nil, err
@@ -160,7 +160,7 @@ func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest
 	}
 
 	if !req.GetPurge() {
-		replicated, err := s.d.host.Replicated()
+		replicated, err := s.d.host.ReplicationJobs()
 		if err != nil {
 			return err
 		}
@@ -190,9 +190,9 @@ func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest
 	}
 
 	switch {
-	case c.Template() && !req.GetTemplate():
+	case c.IsTemplate() && !req.GetTemplate():
 		return refuse("it is a template")
-	case req.GetTemplate() && !c.Template():
+	case req.GetTemplate() && !c.IsTemplate():
 		return refuse("the VMID has a regular VM and no template")
 	case req.GetTemplate() && c.Lock() != "":
 		return errdefs.Errorf(errdefs.ErrBusy, "template %d is locked (%s)", vmid, c.Lock())
@@ -220,7 +220,7 @@ func volumeToKeep(vmid int32, c *parse.Config, req *driverv1.DestroyRequest) str
 	}
 	for _, section := range c.Sections() {
 		for _, drive := range section.Drives() {
-			if slices.Contains(req.GetKeepSlots(), drive.Slot) && !drive.CDROM && !parse.Foreign(drive.Volid, vmid) {
+			if slices.Contains(req.GetKeepSlots(), drive.Slot) && !drive.CDROM && !parse.IsForeign(drive.Volid, vmid) {
 				return fmt.Sprintf("%s at %s", drive.Volid, drive.Slot)
 			}
 		}

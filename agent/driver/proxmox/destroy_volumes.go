@@ -57,7 +57,7 @@ func (s *session) freeRemainingVolumes(ctx context.Context, own, warnings []stri
 	}
 
 	for _, v := range left {
-		why := freeFailure(s.d.programs.Run(ctx, args.Free(v, s.id.GetVmid()), nil, s.report))
+		why := freeFailure(s.d.programs.Run(ctx, args.FreeVolume(v, s.id.GetVmid()), nil, s.report))
 		if why != "" && !strings.Contains(strings.Join(warnings, "\n"), why) {
 			warnings = append(warnings, why)
 		}
@@ -134,7 +134,7 @@ func (s *session) remainingVolumes(ctx context.Context, volumes []string) ([]str
 		}
 		for _, l := range there {
 			for _, v := range volumes {
-				if v == l.Volid || files.NamedAs(map[string]bool{v: true}, l.Volid) {
+				if v == l.Volid || files.HasLinkedCloneName(map[string]bool{v: true}, l.Volid) {
 					left = append(left, v)
 				}
 			}

@@ -23,8 +23,8 @@ const (
 	execGrace = 15 * time.Second
 	// minExecPoll and maxExecPoll are the first and the longest interval between status polls after
 	// execWait. Each poll costs almost a second of CPU time.
-	pollFirst = time.Second
-	pollMost  = 8 * time.Second
+	minExecPoll = time.Second
+	maxExecPoll = 8 * time.Second
 )
 
 // Exec implements driver.Driver. qm guest exec waits for the command and prints its result as JSON.
@@ -47,20 +47,20 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	if err := checkOurs(id, c); err != nil {
 		return nil, err
 	}
-	if !c.Agent() {
+	if !c.HasGuestAgent() {
 		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "VM %d has no guest agent configured", id.GetVmid())
 	}
 
-	limit := req.GetDeadline().AsDuration()
-	if limit <= 0 {
-		limit = guestExecTimeout
+	timeout := req.GetDeadline().AsDuration()
+	if timeout <= 0 {
+		timeout = guestExecTimeout
 	}
-	deadline := time.Now().Add(limit)
+	deadline := time.Now().Add(timeout)
 	// qm exits by itself at its timeout, but needs about a second to start.
-	ctx, cancel := context.WithTimeout(ctx, limit+execGrace)
+	ctx, cancel := context.WithTimeout(ctx, timeout+execGrace)
 	defer cancel()
 
-	wait := min(limit, d.execWait)
+	wait := min(timeout, d.execWait)
 	call := args.GuestExec(id.GetVmid(), int(wait/time.Second), len(req.GetStdin()) > 0, req.GetArgv())
 	var stdin []byte
 	if len(req.GetStdin()) > 0 {
@@ -87,7 +87,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 // retries if the guest agent does not answer, because the command keeps running.
 func (d *Driver) waitForExecResult(ctx context.Context, vmid int32, pid int64, deadline time.Time) (parse.GuestResult, error) {
 	var last error
-	for every := pollFirst; ; every = min(2*every, pollMost) {
+	for every := minExecPoll; ; every = min(2*every, maxExecPoll) {
 		if left := time.Until(deadline); pid == 0 || left <= 0 {
 			break
 		} else if !sleep.For(ctx, min(every, left)) {

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func guestExec(ctx context.Context, d driver.Driver, limit time.Duration, argv ...string) (*driverv1.ExecResponse, error) {
-	return d.Exec(ctx, &driverv1.ExecRequest{Identity: drivertest.Identity(201), Argv: argv, Stdin: []byte("from stdin\n"), Deadline: durationpb.New(limit)})
+func guestExec(ctx context.Context, d driver.Driver, timeout time.Duration, argv ...string) (*driverv1.ExecResponse, error) {
+	return d.Exec(ctx, &driverv1.ExecRequest{Identity: drivertest.Identity(201), Argv: argv, Stdin: []byte("from stdin\n"), Deadline: durationpb.New(timeout)})
 }
 
 func TestExecKeepsArgumentsAndExitCode(t *testing.T) {

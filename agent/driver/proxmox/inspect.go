@@ -40,14 +40,14 @@ func (d *Driver) Inspect(ctx context.Context, vmid int32) (*driverv1.InspectResp
 	named := map[string]bool{}
 	if c, err := d.host.Config(vmid); err == nil {
 		for _, drive := range c.Main.Drives() {
-			if drive.Volume() && !parse.ISO(drive.Volid) {
+			if drive.IsVolume() && !parse.IsISO(drive.Volid) {
 				named[drive.Volid] = true
 				seen.Volumes = append(seen.Volumes, &homelabv1.Volume{Volid: drive.Volid, Slot: drive.Slot, SizeBytes: drive.SizeBytes})
 			}
 		}
 	}
 	for _, v := range listed {
-		if !named[v.Volid] && !files.NamedAs(named, v.Volid) { // a linked clone has a longer name
+		if !named[v.Volid] && !files.HasLinkedCloneName(named, v.Volid) { // a linked clone has a longer name
 			seen.Volumes = append(seen.Volumes, &homelabv1.Volume{Volid: v.Volid, SizeBytes: v.SizeBytes})
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // No file shows the metadata of a thin pool, or the volumes that have no device. So lvs runs beside the observations.
 const (
 	// lvmMaxAge is how long the output of lvs is used on an idle host, and lvmMaxAgeBusy after LVM or Proxmox changed something.
-	lvmLasts, lvmLastsBusy = time.Minute, 10 * time.Second
+	lvmMaxAge, lvmMaxAgeBusy = time.Minute, 10 * time.Second
 	// lvmWait is how long observations wait for lvs, from its start.
 	lvmWait = time.Second
 )
@@ -49,7 +49,7 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 	}
 
 	leftovers := d.host.Leftovers(storages, configs, guests)
-	visible := leftovers(d.host.AllVisible(storages))
+	visible := leftovers(d.host.ListAllVisibleVolumes(storages))
 	var hidden []int32
 	fill := func(l lvmListing) (bad bool) {
 		s.ThinPools = l.thinPools(storages)
@@ -61,7 +61,7 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 	}
 
 	hasLVM := slices.ContainsFunc(storages, func(st parse.StorageConfig) bool { return st.VG != "" })
-	if hasLVM && fill(d.listLVM(lvmLastsBusy)) {
+	if hasLVM && fill(d.listLVM(lvmMaxAgeBusy)) {
 		fill(d.listLVM(0))
 	}
 	all := slices.Concat(visible, hidden)
@@ -70,14 +70,14 @@ func (d *Driver) observeStorages(s *driverv1.ObserveResponse, node string, confi
 }
 
 // listLVM returns a recent listing. One from before a change may have the given age.
-func (d *Driver) listLVM(lastsAfterChange time.Duration) lvmListing {
+func (d *Driver) listLVM(maxAgeAfterChange time.Duration) lvmListing {
 	r := &d.lvm
 	changed := d.host.LVMChanged()
 
 	r.mu.Lock()
 	age := time.Since(r.began)
 	changedSince := !changed.Equal(r.changed)
-	outdated := age >= lvmLasts || (age >= lastsAfterChange && changedSince)
+	outdated := age >= lvmMaxAge || (age >= maxAgeAfterChange && changedSince)
 	if outdated && r.running == nil {
 		r.began = time.Now()
 		r.changed = changed
@@ -151,7 +151,7 @@ func (d *Driver) inactiveVolumesOf(s parse.StorageConfig, vmid int32) []parse.Li
 	among := func(l lvmListing) []parse.ListedVolume {
 		return slices.DeleteFunc(l.inactiveVolumes([]parse.StorageConfig{s}), func(v parse.ListedVolume) bool { return v.VMID != vmid })
 	}
-	if s.VG == "" || len(among(d.listLVM(lvmLastsBusy))) == 0 {
+	if s.VG == "" || len(among(d.listLVM(lvmMaxAgeBusy))) == 0 {
 		return nil
 	}
 	return among(d.readLVM()) // they may just have been destroyed

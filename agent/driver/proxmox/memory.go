@@ -14,7 +14,7 @@ import (
 // A VM with a mark is never idle, because a new one has yet to touch its memory. Nor is a running guest that pvestatd has
 // not measured, or one whose memory is pinned.
 func (d *Driver) guestMemory(vms []*homelabv1.VirtualMachine, node string, guests []parse.ClusterGuest) (limits, idle int64) {
-	text, _ := os.ReadFile(d.host.PVE(".rrd")) // without it, no guest is measured
+	text, _ := os.ReadFile(d.host.PVEPath(".rrd")) // without it, no guest is measured
 	measured := parse.RunningGuests(text)
 	addIdle := func(vmid int32, limit int64, runs bool) {
 		if !runs {
@@ -25,12 +25,12 @@ func (d *Driver) guestMemory(vms []*homelabv1.VirtualMachine, node string, guest
 	}
 
 	for _, vm := range vms {
-		if !space.Counted(vm) {
+		if !space.CountsMemory(vm) {
 			continue
 		}
 		limits += vm.GetMemoryBytes()
-		if hw := vm.GetHardware(); vm.GetMark() == "" && !space.Pinned(hw) {
-			addIdle(vm.GetVmid(), vm.GetMemoryBytes()-space.Balloon(hw), vm.GetPower() != homelabv1.Power_POWER_STOPPED)
+		if hw := vm.GetHardware(); vm.GetMark() == "" && !space.HasPinnedMemory(hw) {
+			addIdle(vm.GetVmid(), vm.GetMemoryBytes()-space.BalloonBytes(hw), vm.GetPower() != homelabv1.Power_POWER_STOPPED)
 		}
 	}
 

@@ -50,8 +50,8 @@ func (s *session) migrate(ctx context.Context, to *homelabv1.Destination) error 
 		return err
 	}
 
-	if _, lookErr := s.d.host.Config(vmid); !errors.Is(lookErr, errdefs.ErrNotFound) {
-		if cause := cmp.Or(err, lookErr); cause != nil {
+	if _, readErr := s.d.host.Config(vmid); !errors.Is(readErr, errdefs.ErrNotFound) {
+		if cause := cmp.Or(err, readErr); cause != nil {
 			return cause
 		}
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still on this host after the migration: %s", vmid, out.Reason())

@@ -32,11 +32,11 @@ func (d *Driver) finishMoves(ctx context.Context, vmids []int32, report driver.R
 		}
 
 		result, err := m.finish(ctx, r)
-		switch sameWay := slices.Equal(vmids, []int32{r.From.VMID, r.To.VMID}); {
+		switch sameDirection := slices.Equal(vmids, []int32{r.From.VMID, r.To.VMID}); {
 		case err != nil:
 		case result == notMoved:
 			err = durable.Remove(d.movePath(r))
-		case result == movedNow && r.From.isPlaceholder() && !sameWay:
+		case result == movedNow && r.From.isPlaceholder() && !sameDirection:
 			if placeholder, _ := d.configOf(r.From); placeholder != nil {
 				err = d.newMove(r.To.identity(), r.From.identity(), r.ToSlot, report).run(ctx)
 			}

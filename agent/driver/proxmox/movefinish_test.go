@@ -15,18 +15,18 @@ import (
 	"github.com/homeiac/homelab/lab/pve/node"
 )
 
-// moving is a host with guest 201, its placeholder 203, and a disk that is moved between them.
-type moving struct {
+// moveFixture is a host with guest 201, its placeholder 203, and a disk that is moved between them.
+type moveFixture struct {
 	*host
 	d                  *proxmox.Driver
 	guest, placeholder *homelabv1.Identity
 	slot               string
 }
 
-func newMoving(t *testing.T, storage, slot string) *moving {
+func newMoveFixture(t *testing.T, storage, slot string) *moveFixture {
 	t.Helper()
 	h := newHost(t)
-	w := &moving{host: h, d: h.driver(), guest: drivertest.Identity(201), placeholder: drivertest.Holder(), slot: slot}
+	w := &moveFixture{host: h, d: h.driver(), guest: drivertest.Identity(201), placeholder: drivertest.Holder(), slot: slot}
 	if slot == "scsi0" {
 		if _, err := w.d.CreateTemplate(t.Context(), drivertest.TemplateRequest(h.world(nil, storage)), ignoreEvents); err != nil {
 			t.Fatal(err)
@@ -44,13 +44,13 @@ func newMoving(t *testing.T, storage, slot string) *moving {
 	return w
 }
 
-func (w *moving) move(from, to *homelabv1.Identity) error {
+func (w *moveFixture) move(from, to *homelabv1.Identity) error {
 	_, err := w.d.MoveDisk(w.t.Context(), &driverv1.MoveDiskRequest{From: from, To: to, Slot: w.slot, Boots: w.slot == "scsi0" && to == w.guest}, ignoreEvents)
 	return err
 }
 
 // interruptAt leaves a move as a power cut at that point does, with a new driver.
-func (w *moving) interruptAt(point string, from, to *homelabv1.Identity) {
+func (w *moveFixture) interruptAt(point string, from, to *homelabv1.Identity) {
 	w.t.Helper()
 	source := w.read(w.configPath(from.GetVmid()))
 	w.killAt("reassign " + point)
@@ -65,21 +65,21 @@ func (w *moving) interruptAt(point string, from, to *homelabv1.Identity) {
 	w.d = w.driver()
 }
 
-func (w *moving) failVerbs(verbs ...string) {
+func (w *moveFixture) failVerbs(verbs ...string) {
 	if err := w.pve.Update(func(c *node.Config) { c.Faults.Fail = verbs }); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
 // slotLine returns the line of the disk's slot in a VM's configuration.
-func (w *moving) slotLine(id *homelabv1.Identity) string {
+func (w *moveFixture) slotLine(id *homelabv1.Identity) string {
 	_, rest, _ := strings.Cut(w.read(w.configPath(id.GetVmid())), "\n"+w.slot+": ")
 	value, _, _ := strings.Cut(rest, "\n")
 	return value
 }
 
 // shownIn returns the VMIDs in which an observation shows the disk.
-func (w *moving) shownIn(t *testing.T) (vmids []int32) {
+func (w *moveFixture) shownIn(t *testing.T) (vmids []int32) {
 	for _, vm := range observe(t, w.d).GetVms() {
 		if !vm.GetTemplate() && slices.ContainsFunc(vm.GetDisks(), func(d *homelabv1.Disk) bool { return d.GetSlot() == w.slot }) {
 			vmids = append(vmids, vm.GetVmid())
@@ -89,19 +89,19 @@ func (w *moving) shownIn(t *testing.T) (vmids []int32) {
 }
 
 func TestKilledMoveIsFinishedAtOnce(t *testing.T) {
-	w := newMoving(t, "local-lvm", "scsi5")
+	w := newMoveFixture(t, "local-lvm", "scsi5")
 	for _, point := range []string{"renamed", "removed"} {
-		for _, way := range [][2]*homelabv1.Identity{{w.guest, w.placeholder}, {w.placeholder, w.guest}} {
+		for _, direction := range [][2]*homelabv1.Identity{{w.guest, w.placeholder}, {w.placeholder, w.guest}} {
 			w.killAt("reassign " + point)
-			err := w.move(way[0], way[1])
+			err := w.move(direction[0], direction[1])
 			if err != nil {
-				t.Fatalf("%s, to VM %d: %v", point, way[1].GetVmid(), err)
+				t.Fatalf("%s, to VM %d: %v", point, direction[1].GetVmid(), err)
 			}
-			if got := w.slotLine(way[0]); got != "" {
-				t.Fatalf("%s, to VM %d: disk of the source = %q, want none", point, way[1].GetVmid(), got)
+			if got := w.slotLine(direction[0]); got != "" {
+				t.Fatalf("%s, to VM %d: disk of the source = %q, want none", point, direction[1].GetVmid(), got)
 			}
-			if got, want := w.slotLine(way[1]), "discard=on"; !strings.Contains(got, want) {
-				t.Fatalf("%s, to VM %d: disk of the target = %q, want it to contain %q", point, way[1].GetVmid(), got, want)
+			if got, want := w.slotLine(direction[1]), "discard=on"; !strings.Contains(got, want) {
+				t.Fatalf("%s, to VM %d: disk of the target = %q, want it to contain %q", point, direction[1].GetVmid(), got, want)
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func TestInterruptedMoveIsFinishedByNextCall(t *testing.T) {
 	for _, c := range [][2]string{{"local-lvm", "scsi5"}, {"local-zfs", "scsi0"}, {"local", "scsi0"}} {
 		t.Run(c[0], func(t *testing.T) {
 			t.Parallel()
-			w := newMoving(t, c[0], c[1])
+			w := newMoveFixture(t, c[0], c[1])
 			before := w.read(w.configPath(201))
 			for _, point := range []string{"begun", "renamed", "removed"} {
 				for _, back := range []bool{false, true} {
@@ -149,7 +149,7 @@ func TestInterruptedMoveIsFinishedByNextCall(t *testing.T) {
 }
 
 func TestDiskMovingBackIsNotDestroyedWithGuest(t *testing.T) {
-	w := newMoving(t, "local-lvm", "scsi5")
+	w := newMoveFixture(t, "local-lvm", "scsi5")
 	if err := w.move(w.guest, w.placeholder); err != nil {
 		t.Fatal(err)
 	}
@@ -167,11 +167,11 @@ func TestDiskMovingBackIsNotDestroyedWithGuest(t *testing.T) {
 }
 
 func TestVolumeIsNotTakenForMovedDiskWithoutProof(t *testing.T) {
-	for name, spoil := range map[string]func(*moving){
-		"a second one of its size": func(w *moving) { w.alloc("local-lvm", 203) },
-		"no record":                func(w *moving) { _ = os.RemoveAll(filepath.Join(w.lab, "state", "moves")) },
+	for name, spoil := range map[string]func(*moveFixture){
+		"a second one of its size": func(w *moveFixture) { w.alloc("local-lvm", 203) },
+		"no record":                func(w *moveFixture) { _ = os.RemoveAll(filepath.Join(w.lab, "state", "moves")) },
 	} {
-		w := newMoving(t, "local-lvm", "scsi5")
+		w := newMoveFixture(t, "local-lvm", "scsi5")
 		w.interruptAt("renamed", w.guest, w.placeholder)
 		spoil(w)
 

@@ -61,7 +61,7 @@ func (v recordedVM) identity() *homelabv1.Identity {
 
 // isPlaceholder reports whether the VM is a placeholder for data disks, or retains an old system disk.
 func (v recordedVM) isPlaceholder() bool {
-	_, kept := mark.KeptOf(v.Guest)
+	_, kept := mark.ParseRetainedDisk(v.Guest)
 	return kept || strings.HasPrefix(v.Guest, placeholderPrefix)
 }
 
@@ -217,8 +217,8 @@ func configAsObserved(shown []shownSlot, vmid int32, c *parse.Config) *parse.Con
 
 // An observation waits volumeCheckTimeout for pvesm's answer whether a volume exists, and uses that answer for volumeCheckMaxAge.
 const (
-	goneWait  = 3 * time.Second
-	goneLasts = 30 * time.Second
+	volumeCheckTimeout = 3 * time.Second
+	volumeCheckMaxAge  = 30 * time.Second
 )
 
 // goneAnswer is an entry of Driver.goneVolumes.
@@ -234,14 +234,14 @@ func (d *Driver) isVolumeGone(ctx context.Context, r moveRecord) bool {
 	if err != nil {
 		return false
 	}
-	if _, visible := findVolume(d.host.AllVisible([]parse.StorageConfig{storage}), r.Volid); visible {
+	if _, visible := findVolume(d.host.ListAllVisibleVolumes([]parse.StorageConfig{storage}), r.Volid); visible {
 		return false
 	}
-	if last, ok := d.goneVolumes.Load(r.Volid); ok && time.Since(last.(goneAnswer).at) < goneLasts {
+	if last, ok := d.goneVolumes.Load(r.Volid); ok && time.Since(last.(goneAnswer).at) < volumeCheckMaxAge {
 		return last.(goneAnswer).gone
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, goneWait)
+	ctx, cancel := context.WithTimeout(ctx, volumeCheckTimeout)
 	defer cancel()
 	listed, err := d.volumesOn(ctx, storage, r.From.VMID, discardEvent)
 	_, exists := findVolume(listed, r.Volid)

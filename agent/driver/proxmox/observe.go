@@ -76,8 +76,8 @@ func (d *Driver) observe(ctx context.Context, now bool) *driverv1.ObserveRespons
 	if _, err := d.host.Members(); err != nil {
 		return &driverv1.ObserveResponse{VmsKnown: fact.Unknownf("%v", err), ClusterVmidsKnown: fact.Unknownf("%v", err)}
 	}
-	d.host.Sweep()
-	d.qemu.Forget(configs)
+	d.host.SweepCache()
+	d.qemu.PruneCache(configs)
 	return s
 }
 
@@ -95,7 +95,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 	if err != nil {
 		return nil, fact.Unknownf("%v", err)
 	}
-	replicated, err := d.host.Replicated()
+	replicated, err := d.host.ReplicationJobs()
 	if err != nil {
 		return nil, fact.Unknownf("%v", err)
 	}
@@ -118,7 +118,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 		}
 
 		configs[id] = c
-		if w := atWork[id]; c.Lock() == "clone" && len(w.Names) == 0 && d.host.Locked(id) {
+		if w := atWork[id]; c.Lock() == "clone" && len(w.Names) == 0 && d.host.IsLocked(id) {
 			// Proxmox lists a clone task under the template's VMID.
 			w.Names = []string{"another program holds its lock file"}
 			atWork[id] = w
@@ -152,7 +152,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 	}
 
 	d.addPools(there...)
-	d.host.LastStops(there)
+	d.host.FillLastStops(there)
 	sort.Slice(there, func(i, j int) bool { return there[i].Vmid < there[j].Vmid })
 	return there, fact.Yes("")
 }
@@ -181,7 +181,7 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m parse.Members) ([
 		s.ClusterVmids = append(s.ClusterVmids, v)
 	}
 
-	if err := d.host.Quorate(m); err != nil {
+	if err := d.host.CheckQuorum(m); err != nil {
 		return guests, fact.Unknownf("%v", err)
 	}
 	return guests, fact.Yes("")

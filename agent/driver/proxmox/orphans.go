@@ -43,7 +43,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 	}
 
 	// Without a quorum, the other nodes' configurations may be stale.
-	if err := d.host.Quorate(members); err != nil {
+	if err := d.host.CheckQuorum(members); err != nil {
 		return unknown(err), nil
 	}
 	// pmxcfs may have stopped during the scan.

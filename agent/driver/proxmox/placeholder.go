@@ -19,7 +19,7 @@ import (
 
 // CreateHolder implements driver.Optional. It creates a placeholder VM.
 func (d *Driver) CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	call, err := args.CreateHolder(req)
+	call, err := args.CreatePlaceholder(req)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (d *Driver) checkWritable() error {
 	if err != nil {
 		return err
 	}
-	return d.host.Quorate(m)
+	return d.host.CheckQuorum(m)
 }
 
 // MoveDisk implements driver.Optional with qm disk move, which renames the volume for its new VM.
@@ -57,7 +57,7 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 			return nil, err
 		}
 	}
-	isSlot := args.Slot(slot) || args.UnusedSlot(slot)
+	isSlot := args.IsDiskSlot(slot) || args.IsUnusedSlot(slot)
 	if from.GetVmid() == to.GetVmid() || !isSlot {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "disk %q of VM %d cannot be moved to VM %d", slot, from.GetVmid(), to.GetVmid())
 	}
@@ -181,14 +181,14 @@ func (s *session) addToBootOrder(ctx context.Context, slot string) error {
 		if slices.Contains(order, slot) || legacy {
 			return nil, nil
 		}
-		return new(args.BootFrom(s.id.GetVmid(), append([]string{slot}, order...), c.Digest)), nil
+		return new(args.SetBootOrder(s.id.GetVmid(), append([]string{slot}, order...), c.Digest)), nil
 	})
 	return err
 }
 
 // targetSlot returns the slot that a disk gets in the target VM.
 func targetSlot(slot string, target *parse.Config) string {
-	for n := 0; parse.Unused(slot); n++ {
+	for n := 0; parse.IsUnusedSlot(slot); n++ {
 		if free := fmt.Sprint("unused", n); target.Main.Keys[free] == "" {
 			return free
 		}
@@ -216,9 +216,9 @@ func (m *move) checkMovable() (source, target *parse.Config, done bool, err erro
 		m.disk, has = source.Drive(m.slot)
 	}
 
-	arrived := taken && there.Disk()
+	arrived := taken && there.IsDisk()
 	switch {
-	case !has && (arrived || parse.Unused(m.slot)):
+	case !has && (arrived || parse.IsUnusedSlot(m.slot)):
 		return nil, nil, true, nil
 	case !has && gone:
 		return nil, nil, false, err

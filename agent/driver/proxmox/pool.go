@@ -15,7 +15,7 @@ import (
 // The driver treats a VM's resource pool as one of its options. Proxmox keeps it in user.cfg, and qm set does not take it.
 
 func (d *Driver) readUsers() ([]byte, error) {
-	text, err := os.ReadFile(d.host.PVE("user.cfg"))
+	text, err := os.ReadFile(d.host.PVEPath("user.cfg"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/user.cfg: %w", err)
 	}

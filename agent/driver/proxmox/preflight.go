@@ -29,7 +29,7 @@ func (d *Driver) preflight(ctx context.Context, req *driverv1.CreateRequest, rep
 	}
 	linked := req.GetTemplate() != nil && req.GetLinked()
 	needed := func(of func(string) homelabv1.Provisioning) map[string]int64 {
-		return space.OfVM(req.GetHardware(), linked, content, of)
+		return space.NeededByVM(req.GetHardware(), linked, content, of)
 	}
 	node, faults, storages, err := d.storageCheck(ctx, needed, report)
 	if err != nil {
@@ -73,7 +73,7 @@ func (d *Driver) storageCheck(ctx context.Context, needed func(of func(string) h
 	if err != nil {
 		return "", nil, nil, err
 	}
-	if err := d.host.Quorate(m); err != nil {
+	if err := d.host.CheckQuorum(m); err != nil {
 		return "", nil, nil, err
 	}
 	if storages, err = d.host.Storages(m.NodeName); err != nil {
@@ -165,7 +165,7 @@ func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []parse.St
 		}
 
 		vmid := req.GetIdentity().GetVmid()
-		all, err := stall.Call(d.host.Path(path), stall.LongTimeout, func() ([]parse.ListedVolume, error) { return d.host.Visible(s, vmid) })
+		all, err := stall.Call(d.host.Path(path), stall.LongTimeout, func() ([]parse.ListedVolume, error) { return d.host.ListVisibleVolumes(s, vmid) })
 		if err != nil {
 			return fmt.Sprintf("storage %s cannot be checked: %v", s.Name, err)
 		}

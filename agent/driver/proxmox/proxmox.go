@@ -91,8 +91,8 @@ const (
 	defaultDeadline = 5 * time.Minute
 	// pollInterval is the polling interval during a wait.
 	pollInterval = 200 * time.Millisecond
-	// tellAgain is the interval between progress messages about the same wait.
-	tellAgain = 5 * time.Second
+	// progressInterval is the interval between progress messages about the same wait.
+	progressInterval = 5 * time.Second
 )
 
 // New returns a driver. It does no I/O.
@@ -115,4 +115,4 @@ func New(c Config) *Driver {
 
 // BeginShutdown starts the driver's shutdown. No new programs start, and waiting calls return, except those
 // whose program is already running. It is idempotent.
-func (d *Driver) End() { d.programs.End() }
+func (d *Driver) BeginShutdown() { d.programs.BeginShutdown() }

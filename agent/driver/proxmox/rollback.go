@@ -56,10 +56,10 @@ func (s *session) rollback(ctx context.Context, req *driverv1.DestroyRequest) er
 		return err
 	}
 
-	c, lookErr := s.readHalfBuiltConfig(req)
+	c, readErr := s.readHalfBuiltConfig(req)
 	switch {
-	case lookErr != nil:
-		return lookErr
+	case readErr != nil:
+		return readErr
 	case c != nil && err != nil:
 		return err
 	case c != nil:
@@ -75,7 +75,7 @@ func (s *session) readHalfBuiltConfig(req *driverv1.DestroyRequest) (*parse.Conf
 	c, err := s.d.host.Config(vmid)
 	switch {
 	case errors.Is(err, errdefs.ErrNotFound):
-		who, err := s.d.host.Elsewhere(vmid)
+		who, err := s.d.host.DescribeOtherGuest(vmid)
 		if err != nil {
 			return nil, err
 		}
@@ -100,7 +100,7 @@ func (s *session) readHalfBuiltConfig(req *driverv1.DestroyRequest) (*parse.Conf
 // isHalfTemplate reports whether a VM was left by a killed qm template: it is marked as a template, but its
 // configuration has no base volume yet.
 func isHalfTemplate(id *homelabv1.Identity, c *parse.Config) bool {
-	return checkOurs(id, c) == nil && c.Template() && !slices.ContainsFunc(c.Volumes(), isBaseVolume)
+	return checkOurs(id, c) == nil && c.IsTemplate() && !slices.ContainsFunc(c.Volumes(), isBaseVolume)
 }
 
 // checkRemovable refuses a half-built VM if qm destroy would remove a volume that the interrupted create
@@ -180,7 +180,7 @@ func (s *session) freeNewVolumes(ctx context.Context, req *driverv1.DestroyReque
 			if err != nil {
 				return nil, err
 			}
-			return new(args.Free(v, vmid)), nil
+			return new(args.FreeVolume(v, vmid)), nil
 		})
 		if err != nil {
 			return err

@@ -91,18 +91,18 @@ func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.D
 
 	for _, vmid := range slices.Compact(locked) {
 		d.mu.Lock()
-		turn, ok := d.vmLocks[vmid]
+		vmLock, ok := d.vmLocks[vmid]
 		if !ok {
-			turn = make(chan struct{}, 1)
-			d.vmLocks[vmid] = turn
+			vmLock = make(chan struct{}, 1)
+			d.vmLocks[vmid] = vmLock
 		}
 		d.mu.Unlock()
 
 		select {
-		case turn <- struct{}{}:
-			defer func() { <-turn }()
+		case vmLock <- struct{}{}:
+			defer func() { <-vmLock }()
 		case <-ctx.Done():
-			if cause := context.Cause(ctx); errors.Is(cause, programs.ErrEnding) {
+			if cause := context.Cause(ctx); errors.Is(cause, programs.ErrShuttingDown) {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was not changed: %w", vmid, cause)
 			}
 			return nil, errdefs.Errorf(errdefs.ErrBusy, "VM %d: the host agent is already working on it: %w", vmid, ctx.Err())
@@ -117,7 +117,7 @@ func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.D
 
 // checkIdentity rejects an incomplete identity, which could match another VM.
 func checkIdentity(id *homelabv1.Identity) error {
-	if id.GetVmid() < 100 || id.GetUuid() == "" || !args.Mark(id.GetMark()) {
+	if id.GetVmid() < 100 || id.GetUuid() == "" || !args.IsValidMark(id.GetMark()) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
 	}
 	return nil
@@ -135,7 +135,7 @@ func (s *session) awaitIdle(ctx context.Context) error {
 		if why, err = s.whyBusy(vmid); why == "" {
 			return true
 		}
-		if why != toldWhy || time.Since(told) >= tellAgain {
+		if why != toldWhy || time.Since(told) >= progressInterval {
 			told = time.Now()
 			toldWhy = why
 			s.report(programs.Progress("waiting", fmt.Sprintf("waiting for VM %d: %s", vmid, why), timeLeft(ctx)))
@@ -174,7 +174,7 @@ func (s *session) whyBusy(vmid int32) (string, error) {
 // shutdown.
 func (s *session) busyError(ctx context.Context, format string, a ...any) error {
 	switch cause := context.Cause(ctx); {
-	case errors.Is(cause, programs.ErrEnding):
+	case errors.Is(cause, programs.ErrShuttingDown):
 		return errdefs.Errorf(errdefs.ErrUnavailable, format+": %w", append(a, cause)...)
 	case errors.Is(cause, context.Canceled):
 		return fmt.Errorf(format+": %w", append(a, cause)...)
@@ -302,7 +302,7 @@ func (s *session) checkUnprotected(c *parse.Config) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because Proxmox HA manages it (to remove it from HA: ha-manager remove vm:%d)", vmid, vmid)
 	case c.Protection():
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because it is protected (to change that: qm set %d --protection 0)", vmid, vmid)
-	case c.Template():
+	case c.IsTemplate():
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is a template", vmid)
 	}
 	return nil

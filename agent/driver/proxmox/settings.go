@@ -37,7 +37,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		}
 		for _, name := range req.GetSettings() {
 			slot := setting.ParseName(name).Device
-			if d, ok := c.Drive(slot); ok && parse.Foreign(d.Volid, vmid) {
+			if d, ok := c.Drive(slot); ok && parse.IsForeign(d.Volid, vmid) {
 				return nil, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, parse.Owner(d.Volid))
 			}
 		}
@@ -74,7 +74,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 	}
 	has := c.AtNextStart().Main.Keys
 	wanted := left.Values()
-	missing := slices.DeleteFunc(left.Keys(), func(key string) bool { return parse.Same(key, has[key], wanted[key]) })
+	missing := slices.DeleteFunc(left.Keys(), func(key string) bool { return parse.SameValue(key, has[key], wanted[key]) })
 	if len(missing) > 0 {
 		why = cmp.Or(why, "qm reported no error, but stored another name or value; compare the Spec with: qm config "+strconv.Itoa(int(vmid)))
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s", vmid, strings.Join(missing, ", "), why)

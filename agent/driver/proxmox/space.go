@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// spaceLasts is how long creations share one pvesm status. Proxmox's own figures are up to that old.
-const spaceLasts = 10 * time.Second
+// spaceMaxAge is how long creations share one pvesm status. Proxmox's own figures are up to that old.
+const spaceMaxAge = 10 * time.Second
 
 // recentSpace is the latest answer of pvesm status, and what creations have claimed since.
 type recentSpace struct {
@@ -56,17 +56,17 @@ func (d *Driver) storageStatus(ctx context.Context, report driver.Report) (statu
 		return nil, "", err
 	}
 
-	call := args.Storages()
+	call := args.ListStorages()
 	content := []string{"backup", "import", "iso", "rootdir", "snippets", "vztmpl"}
 	for _, s := range storages {
 		isBackupServer := s.Type == "pbs" || (s.Shared && slices.Equal(s.Content, []string{"backup"}))
-		hangs := !isBackupServer && d.host.Hangs(s)
+		hangs := !isBackupServer && d.host.IsStorageHung(s)
 		if hangs {
 			status = append(status, parse.StorageStatus{Name: s.Name, Type: s.Type, Status: "not responding"})
 		}
 		if isBackupServer || hangs {
 			content = slices.DeleteFunc(content, s.Allows)
-			call = args.StoragesFor(append(content, "images"))
+			call = args.ListStoragesFor(append(content, "images"))
 		}
 	}
 
@@ -86,7 +86,7 @@ func (d *Driver) claimSpace(ctx context.Context, need map[string]int64, storages
 	}
 	defer r.unlock()
 
-	if time.Since(r.at) < spaceLasts {
+	if time.Since(r.at) < spaceMaxAge {
 		total := maps.Clone(need)
 		for name := range total {
 			total[name] += r.claimed[name]

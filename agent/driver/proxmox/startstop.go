@@ -76,7 +76,7 @@ func (s *session) start(ctx context.Context, resume bool) error {
 	}
 
 	// The VM's state decides whether this succeeded, not qm's exit code.
-	now, lookErr := s.waitForPower(ctx, homelabv1.Power_POWER_RUNNING, err)
+	now, readErr := s.waitForPower(ctx, homelabv1.Power_POWER_RUNNING, err)
 	if now.Power == homelabv1.Power_POWER_RUNNING && paused != "" {
 		now = s.confirmStillRunning(ctx, now)
 	}
@@ -88,8 +88,8 @@ func (s *session) start(ctx context.Context, resume bool) error {
 			vmid, now.Reason, paused, vmid)
 	case err != nil:
 		return err
-	case lookErr != nil:
-		return lookErr
+	case readErr != nil:
+		return readErr
 	}
 
 	why := cmp.Or(out.Reason(), ran.Command()+" printed no error")
@@ -124,13 +124,13 @@ func (s *session) confirmStillRunning(ctx context.Context, now qemu.State) qemu.
 // waitForPower polls the VM until it has the wanted power state. failed is the error of the preceding
 // program; if it is set, the timeout is shorter.
 func (s *session) waitForPower(ctx context.Context, want homelabv1.Power, failed error) (qemu.State, error) {
-	limit := powerTimeout
+	timeout := powerTimeout
 	if failed != nil {
-		limit = powerTimeoutAfterFailure
+		timeout = powerTimeoutAfterFailure
 	}
 
 	var now qemu.State
-	ended := wait.Until(ctx, pollInterval, limit, func() bool {
+	ended := wait.Until(ctx, pollInterval, timeout, func() bool {
 		now = s.d.qemu.State(ctx, s.id.GetVmid())
 		// An exited QEMU process does not restart by itself.
 		exited := want == homelabv1.Power_POWER_RUNNING && now.Power == homelabv1.Power_POWER_STOPPED
@@ -190,7 +190,7 @@ func (s *session) stop(ctx context.Context, force bool) error {
 		return err
 	}
 
-	now, lookErr := s.waitForPower(ctx, homelabv1.Power_POWER_STOPPED, err)
+	now, readErr := s.waitForPower(ctx, homelabv1.Power_POWER_STOPPED, err)
 	unexplained := err != nil && errdefs.KindOf(err) == ""
 	switch {
 	case now.Power == homelabv1.Power_POWER_STOPPED:
@@ -199,8 +199,8 @@ func (s *session) stop(ctx context.Context, force bool) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d did not shut down and is still running (process %d): %w (to force it off: qm stop %d)", vmid, now.PID, err, vmid)
 	case err != nil:
 		return err
-	case lookErr != nil:
-		return lookErr
+	case readErr != nil:
+		return readErr
 	}
 	return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d is still running (process %d): %s", vmid, now.PID, out.Reason())
 }

@@ -375,12 +375,12 @@ func stoppingDriverWaitsOnlyForItsQM(t *testing.T, h *host) {
 	}()
 	<-waits
 
-	other.End()
+	other.BeginShutdown()
 	err := <-second
 	expect.ErrorOf(t, "the call that waits", err, errdefs.ErrUnavailable, "the host agent is shutting down")
 
-	d.End()
-	d.End()
+	d.BeginShutdown()
+	d.BeginShutdown()
 	select {
 	case err := <-first:
 		t.Fatalf("the call with a qm at work ended: %v", err)

@@ -24,7 +24,7 @@ func (d *Driver) CreateTemplate(ctx context.Context, req *driverv1.CreateTemplat
 	}
 
 	return d.changeAndReadVM(ctx, "creating", req, report, func(ctx context.Context, s *session) error {
-		_, err := s.createIfMissing(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.templatePreflight(ctx, req, report) })
+		_, err := s.createIfMissing(ctx, call, "from "+req.GetImagePath(), s.existsAsOurs, func() error { return d.checkTemplateRequest(ctx, req, report) })
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func (s *session) growTemplate(ctx context.Context, req *driverv1.CreateTemplate
 		return err
 	}
 	thin := slices.ContainsFunc(storages, func(st parse.StorageConfig) bool { return st.Name == req.GetStorage() && st.Thin })
-	if c, err := s.readConvertibleConfig(); err != nil || c.Template() || !thin {
+	if c, err := s.readConvertibleConfig(); err != nil || c.IsTemplate() || !thin {
 		return nil //nolint:nilerr // convertToTemplate reports it
 	}
 	return s.growDisk(ctx, &homelabv1.Disk{Slot: args.SystemSlot, SizeBytes: req.GetSizeBytes()})
@@ -57,14 +57,14 @@ func (s *session) convertToTemplate(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return nil, err
-		case !c.Template():
+		case !c.IsTemplate():
 			s.progressf(ctx, "converting VM %d to a template", vmid)
-			return new(args.Template(vmid)), nil
+			return new(args.ConvertToTemplate(vmid)), nil
 		}
 		if hasBaseDisk(c) {
 			return nil, nil
 		}
-		return new(args.TemplateDisk(vmid, args.SystemSlot)), nil
+		return new(args.ConvertDiskToTemplate(vmid, args.SystemSlot)), nil
 	})
 	if ctx.Err() != nil && failed != nil {
 		return failed
@@ -76,7 +76,7 @@ func (s *session) convertToTemplate(ctx context.Context) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "qm create reported success, but there is no VM %d", vmid)
 	case err != nil:
 		return err
-	case c.Template() && hasBaseDisk(c):
+	case c.IsTemplate() && hasBaseDisk(c):
 		return nil
 	case failed != nil:
 		return failed
@@ -91,7 +91,7 @@ func (s *session) readConvertibleConfig() (*parse.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if drive, ok := c.Drive(args.SystemSlot); !ok || !drive.Disk() || drive.SizeBytes == 0 {
+	if drive, ok := c.Drive(args.SystemSlot); !ok || !drive.IsDisk() || drive.SizeBytes == 0 {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d was created but lacks disk %s (qm config %d)", vmid, args.SystemSlot, vmid)
 	}
 	switch pid, _, err := s.d.qemu.AnyPID(vmid); {
@@ -118,9 +118,9 @@ func isBaseVolume(volid string) bool {
 	return strings.HasPrefix(name, "base-") || strings.HasPrefix(name, "basevol-")
 }
 
-// templatePreflight checks the image and the storage before a template is created, and lists all
+// checkTemplateRequest checks the image and the storage before a template is created, and lists all
 // faults at once.
-func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) error {
+func (d *Driver) checkTemplateRequest(ctx context.Context, req *driverv1.CreateTemplateRequest, report driver.Report) error {
 	size, fault := d.inspectImage(req.GetImagePath())
 	node, faults, storages, err := d.storageCheck(ctx, func(func(string) homelabv1.Provisioning) map[string]int64 {
 		return map[string]int64{req.GetStorage(): size}
@@ -133,7 +133,7 @@ func (d *Driver) templatePreflight(ctx context.Context, req *driverv1.CreateTemp
 		faults = append(faults, fault)
 	}
 	for _, s := range storages {
-		if s.Name == req.GetStorage() && !s.Templates() { // qm template would still report success
+		if s.Name == req.GetStorage() && !s.SupportsTemplates() { // qm template would still report success
 			faults = append(faults, fmt.Sprintf("storage %s, of type %s, does not support templates", s.Name, s.Type))
 		}
 	}

@@ -34,7 +34,7 @@ func (d *Driver) TryStorages(ctx context.Context, req *driverv1.TryStoragesReque
 // tryStorage allocates a volume and frees it. Its name comes from the VM's mark, which proves that a volume of that name
 // is left from an interrupted trial.
 func (s *session) tryStorage(ctx context.Context, st parse.StorageConfig) error {
-	if !st.Renames() {
+	if !st.SupportsRename() {
 		return nil // a third-party plugin may have its own rules for names
 	}
 
@@ -49,7 +49,7 @@ func (s *session) tryStorage(ctx context.Context, st parse.StorageConfig) error 
 
 	run := func(call args.Call) (programs.Output, error) { return s.d.programs.Run(ctx, call, nil, s.report) }
 	alloc := args.AllocSmall(st.Name, vmid, name)
-	free := args.Free(volid, 0)
+	free := args.FreeVolume(volid, 0)
 	out, err := run(alloc)
 	if errors.Is(err, errdefs.ErrExists) {
 		_, _ = run(free) // the next call fails if this one has

@@ -26,7 +26,7 @@ func (s *session) unlinkClone(ctx context.Context, slot string) error {
 		}
 
 		d, _ := c.Drive(slot)
-		if !d.Disk() || parse.Base(d.Volid) == "" {
+		if !d.IsDisk() || parse.Base(d.Volid) == "" {
 			return nil, nil
 		}
 		clone = d
@@ -45,7 +45,7 @@ func (s *session) copyCall(c *parse.Config, d parse.Drive) (args.Call, error) {
 	vmid := s.id.GetVmid()
 	storage := parse.Storage(d.Volid)
 	switch {
-	case parse.Foreign(d.Volid, vmid):
+	case parse.IsForeign(d.Volid, vmid):
 		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "%s belongs to another VMID", d.Volid)
 	case len(c.Snapshots) > 0:
 		return args.Call{}, errdefs.Errorf(errdefs.ErrRefused, "VM %d has snapshots (qm listsnapshot %[1]d)", vmid)
@@ -74,12 +74,12 @@ func (s *session) freeClone(ctx context.Context, clone parse.Drive) error {
 		if err != nil {
 			return nil, err
 		}
-		if d, _ := c.Drive(clone.Slot); !d.Disk() || parse.Base(d.Volid) != "" || d.SizeBytes < clone.SizeBytes {
+		if d, _ := c.Drive(clone.Slot); !d.IsDisk() || parse.Base(d.Volid) != "" || d.SizeBytes < clone.SizeBytes {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)", s.id.GetVmid(), orNone(d.Volid))
 		}
 
 		drives := c.Main.Drives()
-		i := slices.IndexFunc(drives, func(d parse.Drive) bool { return d.Volid == clone.Volid && parse.Unused(d.Slot) })
+		i := slices.IndexFunc(drives, func(d parse.Drive) bool { return d.Volid == clone.Volid && parse.IsUnusedSlot(d.Slot) })
 		if i < 0 {
 			return nil, nil
 		}

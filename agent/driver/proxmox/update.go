@@ -37,7 +37,7 @@ func (d *Driver) Update(ctx context.Context, req *driverv1.UpdateRequest, report
 			if cpus == (args.CPUs{}) && memory == 0 {
 				return nil, nil
 			}
-			return new(args.Set(s.id.GetVmid(), cpus, memory, c.Digest)), nil
+			return new(args.SetCPUsAndMemory(s.id.GetVmid(), cpus, memory, c.Digest)), nil
 		})
 		if err != nil {
 			return err
@@ -99,9 +99,9 @@ func unsupportedChanges(vmid int32, c *parse.Config, hw *homelabv1.Hardware) str
 	for _, disk := range diskslot.AllDisks(hw) {
 		drive, ok := c.Drive(disk.GetSlot())
 		switch {
-		case !ok || !drive.Disk():
+		case !ok || !drive.IsDisk():
 			add(true, "disk %s cannot be added", disk.GetSlot())
-		case parse.Foreign(drive.Volid, vmid):
+		case parse.IsForeign(drive.Volid, vmid):
 			add(true, "disk %s is not changed, because its volume %s belongs to another VMID", disk.GetSlot(), drive.Volid)
 		case parse.Storage(drive.Volid) != disk.GetStorage():
 			add(true, "disk %s cannot be moved from %s to %s", disk.GetSlot(), parse.Storage(drive.Volid), disk.GetStorage())

@@ -26,7 +26,7 @@ func absentVM(vmid int32) *homelabv1.VirtualMachine {
 func describeVM(vmid int32, c *parse.Config, p qemu.Probe, ha parse.HAState, tasks []string) *homelabv1.VirtualMachine {
 	vm := &homelabv1.VirtualMachine{
 		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Mark: c.Mark(), Digest: c.Digest,
-		Power: p.State.Power, PowerReason: p.State.Reason, Lock: c.Lock(), Template: c.Template(),
+		Power: p.State.Power, PowerReason: p.State.Reason, Lock: c.Lock(), Template: c.IsTemplate(),
 		Protection: c.Protection(), HaManaged: ha != parse.NotInHA, HaIgnored: ha == parse.IgnoredByHA, MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(),
 		HalfBuilt: c.HalfBuilt() || c.CloneBegun(), PendingChanges: len(c.Pending.Keys) > 0, Snapshots: c.SnapshotNames(),
 		GuestAgent: p.Agent, Addresses: p.Addresses, Onboot: c.OnBoot(), Tags: c.Tags(), Tasks: tasks, Readable: fact.Yes(""),
@@ -50,7 +50,7 @@ func describeVM(vmid int32, c *parse.Config, p qemu.Probe, ha parse.HAState, tas
 	vm.OtherSettings = hardware.OtherSettings(c, vm.GetHardware())
 
 	for _, drive := range c.Main.Drives() {
-		if hardware.OwnDisk(vmid, drive) {
+		if hardware.IsOwnDisk(vmid, drive) {
 			vm.Disks = append(vm.Disks, &homelabv1.Disk{Slot: drive.Slot, Storage: parse.Storage(drive.Volid), SizeBytes: drive.SizeBytes})
 		}
 		if parse.Base(drive.Volid) != "" || strings.HasPrefix(parse.VolumeName(drive.Volid), "base-") {
@@ -71,7 +71,7 @@ func dataVolumes(c *parse.Config) []*homelabv1.Volume {
 	add := func(prefix string, drives []parse.Drive) {
 		for _, d := range drives {
 			listed := prefix != "" && slices.ContainsFunc(all, func(v *homelabv1.Volume) bool { return v.GetVolid() == d.Volid })
-			if d.Volume() && !parse.ISO(d.Volid) && !d.CloudInit() && !listed {
+			if d.IsVolume() && !parse.IsISO(d.Volid) && !d.IsCloudInit() && !listed {
 				all = append(all, &homelabv1.Volume{Volid: d.Volid, Slot: prefix + d.Slot, SizeBytes: d.SizeBytes})
 			}
 		}
@@ -145,7 +145,7 @@ func (d *Driver) readVM(ctx context.Context, vmid int32) (*homelabv1.VirtualMach
 	if err != nil {
 		return nil, err
 	}
-	replicated, err := d.host.Replicated()
+	replicated, err := d.host.ReplicationJobs()
 	if err != nil {
 		return nil, err
 	}
@@ -160,13 +160,13 @@ func (d *Driver) readVM(ctx context.Context, vmid int32) (*homelabv1.VirtualMach
 		return nil, err
 	}
 	d.addPools(vm)
-	d.host.LastStops([]*homelabv1.VirtualMachine{vm})
+	d.host.FillLastStops([]*homelabv1.VirtualMachine{vm})
 	return vm, nil
 }
 
 // pendingSettings returns the names of the settings that are pending until the VM's next start.
 func pendingSettings(c *parse.Config) []string {
-	keys := c.Deleting()
+	keys := c.PendingDeletions()
 	for key := range c.Pending.Keys {
 		if key != "delete" {
 			keys = append(keys, key)

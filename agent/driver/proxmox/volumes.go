@@ -58,14 +58,14 @@ func joinUnlistedReasons(unlisted map[string]string, matter ...string) string {
 
 // volumesOn lists the disk images of a VMID (or all, if vmid is 0) on one storage.
 func (d *Driver) volumesOn(ctx context.Context, s parse.StorageConfig, vmid int32, report driver.Report) ([]parse.ListedVolume, error) {
-	if d.host.Hangs(s) {
+	if d.host.IsStorageHung(s) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s does not respond", s.Name, s.Path)
 	}
 	if s.Type == "dir" && s.MountPoint == "" {
 		return stall.Call(d.host.Path(s.Path), stall.LongTimeout, func() ([]parse.ListedVolume, error) { return d.filesOn(s, vmid) })
 	}
 
-	out, err := d.programs.Run(ctx, args.Volumes(s.Name, vmid), nil, report)
+	out, err := d.programs.Run(ctx, args.ListVolumes(s.Name, vmid), nil, report)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: %w", s.Name, err)
 	}
@@ -85,7 +85,7 @@ func (d *Driver) filesOn(s parse.StorageConfig, vmid int32) ([]parse.ListedVolum
 	if info, err := os.Stat(d.host.Path(s.Path)); err != nil || !info.IsDir() {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: its folder %s does not exist", s.Name, s.Path)
 	}
-	all, err := d.host.Visible(s, vmid)
+	all, err := d.host.ListVisibleVolumes(s, vmid)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "storage %s: %w", s.Name, err)
 	}

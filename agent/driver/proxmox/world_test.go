@@ -193,7 +193,7 @@ func (h *host) calls() []string {
 func (h *host) driver() *proxmox.Driver {
 	d := proxmox.New(proxmox.Config{Root: h.path(), Proc: "/proc", State: filepath.Join(h.lab, "state"),
 		Log: slog.New(slog.NewTextHandler(testWriter{h.t}, nil))})
-	h.t.Cleanup(d.End)
+	h.t.Cleanup(d.BeginShutdown)
 	return d
 }
 

@@ -35,8 +35,8 @@ func (s *Sections) Add(name, text string, exit string) {
 	s.WriteString("@@hl begin " + name + "\n" + text + "\n@@hl end " + name + " " + exit + "\n")
 }
 
-// Of returns only the sections that the script requests.
-func (s *Sections) Of(script string) []byte {
+// RequestedBy returns only the sections that the script requests.
+func (s *Sections) RequestedBy(script string) []byte {
 	var out []byte
 	for _, section := range strings.Split("\n"+s.String(), "\n@@hl begin ")[1:] {
 		name, _, _ := strings.Cut(section, "\n")
@@ -47,8 +47,8 @@ func (s *Sections) Of(script string) []byte {
 	return out
 }
 
-// Parse parses a PEM private key, and fails the test on error.
-func Parse(t testing.TB, private string) ssh.Signer {
+// ParseKey parses a PEM private key, and fails the test on error.
+func ParseKey(t testing.TB, private string) ssh.Signer {
 	t.Helper()
 	signer, err := ssh.ParsePrivateKey([]byte(private))
 	if err != nil {
@@ -59,7 +59,7 @@ func Parse(t testing.TB, private string) ssh.Signer {
 
 // WithCachedShells wraps run so that it also serves the open shells of Shell.EnableReuse. run gets each of their
 // scripts as a command.
-func Keeping(run func(sshtest.Command) int) func(sshtest.Command) int {
+func WithCachedShells(run func(sshtest.Command) int) func(sshtest.Command) int {
 	return func(c sshtest.Command) int {
 		_, end, kept := strings.Cut(c.Line, "; done' hl-agent ")
 		if !kept {

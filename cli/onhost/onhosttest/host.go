@@ -34,8 +34,8 @@ type Host struct {
 	Files, Modes   map[string]string // by path
 	Units          map[string]*Unit
 	// Installed is the package's version, or empty. HalfInstalled means that dpkg did not finish installing it.
-	Installed string
-	Half      bool
+	Installed     string
+	HalfInstalled bool
 	// Off means that the host has no power.
 	Off bool
 	// Calls are the commands that ran on the host. An upload is recorded as put PATH MODE, and dpkg without its wrapper script.
@@ -47,9 +47,9 @@ type Host struct {
 	// Fails maps the first words of a command line to an error message. Such a command fails and changes nothing.
 	Fails map[string]string
 	// BrokenVersions are versions whose daemons fail permanently at startup (exit code 78).
-	Sick map[string]bool
+	BrokenVersions map[string]bool
 	// DisconnectAt cuts the connection after the command with these first words has run. See also PowerFails.
-	CutAt string
+	DisconnectAt string
 	// Before is called before each program, without the lock.
 	Before func(argv []string)
 	// Enrol stands in for the controller that issues certificates.
@@ -69,7 +69,7 @@ func Start(t testing.TB, hostname string) *Host {
 	h := &Host{
 		Server: remotetest.Start(t), Hostname: hostname, Arch: "amd64", Files: map[string]string{}, Modes: map[string]string{},
 		Units: map[string]*Unit{onhost.AgentService: {}, onhost.ControllerService: {}},
-		Fails: map[string]string{}, Sick: map[string]bool{}, journal: map[string][]string{},
+		Fails: map[string]string{}, BrokenVersions: map[string]bool{}, journal: map[string][]string{},
 	}
 	h.Lock()
 	defer h.Unlock()
@@ -78,10 +78,10 @@ func Start(t testing.TB, hostname string) *Host {
 }
 
 // Target returns root@IP:PORT.
-func (h *Host) Target() string { return "root@" + h.At() }
+func (h *Host) Target() string { return "root@" + h.Address() }
 
 // AddToKnownHosts adds the host's key to known_hosts in a home folder.
-func (h *Host) Know(t testing.TB, home string) {
+func (h *Host) AddToKnownHosts(t testing.TB, home string) {
 	t.Helper()
 	file := filepath.Join(home, ".ssh", "known_hosts")
 	err := os.MkdirAll(filepath.Dir(file), 0o700)
@@ -90,7 +90,7 @@ func (h *Host) Know(t testing.TB, home string) {
 		known, err = os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	}
 	if err == nil {
-		_, err = fmt.Fprintln(known, knownhosts.Line([]string{h.At()}, h.HostKey()))
+		_, err = fmt.Fprintln(known, knownhosts.Line([]string{h.Address()}, h.HostKey()))
 		_ = known.Close()
 	}
 	if err != nil {
@@ -110,15 +110,15 @@ func (h *Host) PowerOff() {
 func Deb(version string) string { return "!<arch>\nhomelab " + version }
 
 // ProgramVersion returns the version that the programs of a package report.
-func Program(version string) string { return "v" + version }
+func ProgramVersion(version string) string { return "v" + version }
 
 // InstallAgent installs the package of a version, and starts an agent with the host's name.
-func (h *Host) Have(version string) {
+func (h *Host) InstallAgent(version string) {
 	h.Lock()
 	defer h.Unlock()
-	kept := onhost.KeptAt(version)
-	h.Files[kept] = Deb(version)
-	_, _ = h.dpkg("--install", kept)
+	packagePath := onhost.PackagePath(version)
+	h.Files[packagePath] = Deb(version)
+	_, _ = h.dpkg("--install", packagePath)
 	h.done = nil
 	h.Files[onhost.AgentConfig] = "name: " + h.Hostname + "\n"
 	h.Files["/var/lib/hl-agent/ssh_key"] = "a key"
@@ -126,7 +126,7 @@ func (h *Host) Have(version string) {
 }
 
 // InstallController configures and starts a controller on the host.
-func (h *Host) HaveController(name string) {
+func (h *Host) InstallController(name string) {
 	h.Lock()
 	defer h.Unlock()
 	h.Files[onhost.ControllerConfig] = "name: " + name + "\nadvertise: 127.0.0.1\n"
@@ -142,26 +142,26 @@ func (h *Host) Daemon(service string) (d Daemon) {
 	defer h.Unlock()
 	role := strings.TrimSuffix(strings.TrimPrefix(service, "hl-"), ".service")
 	_ = yaml.Unmarshal([]byte(h.Files["/etc/homelab/"+role+".yaml"]), &d)
-	if cert, _ := onhost.CertificateIn(h.Files[stateDir(role)+role+".crt"]); cert != nil {
+	if cert, _ := onhost.ParseCertificate(h.Files[stateDir(role)+role+".crt"]); cert != nil {
 		d.Serial = pki.Serial(cert)
 	}
 	if h.Units[service].Active && !h.Off {
-		d.Version = Program(h.Installed)
+		d.Version = ProgramVersion(h.Installed)
 	}
 	return d
 }
 
 // TakeMutatingCalls returns the mutating commands that ran since its last call.
-func (h *Host) Ran() (list []string) {
+func (h *Host) TakeMutatingCalls() (list []string) {
 	h.Lock()
 	defer h.Unlock()
-	looks := []string{
+	readOnly := []string{
 		"hostname", "dpkg --print-architecture", "dpkg --compare-versions", "dpkg-deb", "dpkg-query", "pveversion", "sh -c command -v qm",
 		"systemctl show", "systemctl is-active", "systemctl --version", "cat", "ls", "sha256sum", "journalctl", "test", "/usr/sbin/hl-agent version", "/usr/sbin/hl-agent ports",
 	}
 	for _, argv := range h.Calls {
 		line := strings.Join(argv, " ")
-		if !slices.ContainsFunc(looks, func(l string) bool { return strings.HasPrefix(line, l) }) {
+		if !slices.ContainsFunc(readOnly, func(l string) bool { return strings.HasPrefix(line, l) }) {
 			list = append(list, line)
 		}
 	}
@@ -170,7 +170,7 @@ func (h *Host) Ran() (list []string) {
 }
 
 // TakePackageChanges returns what happened to the package since its last call, including whether the daemons were disabled.
-func (h *Host) Done() string {
+func (h *Host) TakePackageChanges() string {
 	h.Lock()
 	defer h.Unlock()
 	text := strings.Join(h.done, ", ")
@@ -179,7 +179,7 @@ func (h *Host) Done() string {
 }
 
 // DumpCallsAndFiles returns all commands that the host received, and the contents of all its files.
-func (h *Host) Everything() string {
+func (h *Host) DumpCallsAndFiles() string {
 	h.Lock()
 	defer h.Unlock()
 	return fmt.Sprint(h.Calls, h.Files)
@@ -205,27 +205,27 @@ func (h *Host) run(c remotetest.Command) int {
 	h.Lock()
 	h.Calls = append(h.Calls, argv)
 	line := strings.Join(argv, " ")
-	cut := h.CutAt != "" && strings.HasPrefix(line, h.CutAt)
+	cut := h.DisconnectAt != "" && strings.HasPrefix(line, h.DisconnectAt)
 	out, err := h.answer(line, argv, string(input))
-	if _, _, size, ok := c.Put(); ok && err == nil && fmt.Sprint(len(input)) == size {
+	if _, _, size, ok := c.ParsePut(); ok && err == nil && fmt.Sprint(len(input)) == size {
 		h.Files[argv[1]] = string(input)
 		h.Modes[argv[1]] = argv[2]
 	} else if ok {
-		err = fault{1, "it is not all of it"}
+		err = exitError{1, "it is not all of it"}
 	}
 	h.Unlock()
 
 	if cut {
-		h.Cut()
+		h.CloseConnections()
 	}
 	fmt.Fprint(c.Stdout, out)
 	if err == nil {
 		return 0
 	}
 
-	var f fault
+	var f exitError
 	if !errors.As(err, &f) {
-		f = fault{1, err.Error()}
+		f = exitError{1, err.Error()}
 	}
 	to := c.Stderr
 	if argv[0] == "dpkg" {
@@ -236,17 +236,17 @@ func (h *Host) run(c remotetest.Command) int {
 }
 
 // exitError is a program's failure with an exit code other than 1.
-type fault struct {
+type exitError struct {
 	code int
 	text string
 }
 
-func (f fault) Error() string { return f.text }
+func (f exitError) Error() string { return f.text }
 
 // commandWords returns a command line in the form of Calls. It returns an error for a command that depends on the host's locale, and for
 // a dpkg that would not survive a lost connection.
 func commandWords(c remotetest.Command) ([]string, error) {
-	if file, mode, _, ok := c.Put(); ok {
+	if file, mode, _, ok := c.ParsePut(); ok {
 		return []string{"put", file, mode}, nil
 	}
 
@@ -269,13 +269,13 @@ func commandWords(c remotetest.Command) ([]string, error) {
 func (h *Host) answer(line string, argv []string, input string) (string, error) {
 	for first, text := range h.Fails {
 		if strings.HasPrefix(line, first) && argv[0] == "dpkg" {
-			return "", fault{2, text}
+			return "", exitError{2, text}
 		} else if strings.HasPrefix(line, first) {
-			return "", fault{1, text}
+			return "", exitError{1, text}
 		}
 	}
 	if slices.Contains(h.Missing, argv[0]) || slices.Contains(h.Missing, strings.TrimPrefix(line, "sh -c command -v ")) {
-		return "", fault{127, "env: '" + argv[0] + "': No such file or directory"}
+		return "", exitError{127, "env: '" + argv[0] + "': No such file or directory"}
 	}
 	return h.runProgram(line, argv, input)
 }

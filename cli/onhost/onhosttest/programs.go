@@ -77,7 +77,7 @@ func (h *Host) runProgram(line string, argv []string, input string) (string, err
 	case argv[0] == "dpkg-deb":
 		version, ok := strings.CutPrefix(h.Files[argv[2]], Deb(""))
 		if !ok {
-			return "", fault{2, "dpkg-deb: error: failed to read archive"}
+			return "", exitError{2, "dpkg-deb: error: failed to read archive"}
 		}
 		return "Package: homelab\nVersion: " + version + "\n", nil
 	case strings.HasPrefix(line, "dpkg --compare-versions "):
@@ -89,18 +89,18 @@ func (h *Host) runProgram(line string, argv []string, input string) (string, err
 		return h.dpkg(argv[1], last)
 
 	case h.Installed != "" && line == "/usr/sbin/hl-agent version":
-		return Program(h.Installed) + "\n", nil
+		return ProgramVersion(h.Installed) + "\n", nil
 	case h.Installed != "" && strings.HasPrefix(line, "/usr/sbin/hl-agent ports "):
 		return h.PortsClosed, nil
 	case h.Installed != "" && strings.HasPrefix(argv[0], "/usr/sbin/hl-") && argv[1] == "enrol":
 		return h.enrol(strings.TrimPrefix(argv[0], "/usr/sbin/hl-"), argv[2:], strings.TrimSpace(input))
 	}
-	return "", fault{127, "sh: " + argv[0] + ": not found, or not simulated: " + line}
+	return "", exitError{127, "sh: " + argv[0] + ": not found, or not simulated: " + line}
 }
 
 func (h *Host) query() (string, error) {
 	switch {
-	case h.Half:
+	case h.HalfInstalled:
 		return "half-configured " + h.Installed, nil
 	case h.Installed != "":
 		return "installed " + h.Installed, nil
@@ -117,10 +117,10 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 	case "--install":
 		version, ok := strings.CutPrefix(h.Files[what], Deb(""))
 		if !ok {
-			return "", fault{2, "dpkg: error: cannot access archive '" + what + "'"}
+			return "", exitError{2, "dpkg: error: cannot access archive '" + what + "'"}
 		}
 		h.Installed = version
-		h.Half = false
+		h.HalfInstalled = false
 		h.leftovers = ""
 		said = "Setting up homelab (" + version + ") ...\n"
 
@@ -140,13 +140,13 @@ func (h *Host) dpkg(verb, what string) (string, error) {
 			h.leftovers = h.Installed
 		}
 		h.Installed = ""
-		h.Half = false
+		h.HalfInstalled = false
 		if verb == "--purge" {
 			h.leftovers = ""
 			said = h.purge()
 		}
 	default:
-		return "", fault{2, "dpkg: error: unknown option " + verb}
+		return "", exitError{2, "dpkg: error: unknown option " + verb}
 	}
 
 	h.done = append(h.done, strings.TrimPrefix(verb, "--")+" "+path.Base(what))
@@ -187,7 +187,7 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 		case verb == "show":
 			return "ActiveState=" + state + "\nUnitFileState=" + map[bool]string{true: "enabled", false: "disabled"}[u.Enabled] + "\n", nil
 		case verb == "is-active" && !u.Active:
-			return state + "\n", fault{3, ""}
+			return state + "\n", exitError{3, ""}
 		case verb == "is-active":
 			return state + "\n", nil
 		case h.Installed == "":
@@ -215,13 +215,13 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 // startService starts a service, or restarts it.
 func (h *Host) startService(name string) error {
 	u := h.Units[name]
-	u.Failed = h.Sick[h.Installed]
+	u.Failed = h.BrokenVersions[h.Installed]
 	u.Active = !u.Failed
 	program := strings.TrimSuffix(name, ".service")
 	say := func(text string) {
 		h.journal[name] = append(h.journal[name], "2026-03-01T14:02:00+00:00 "+h.Hostname+" "+program+"[12]: "+text+"\n")
 	}
-	say("\x1b[1m" + Program(h.Installed) + " begins")
+	say("\x1b[1m" + ProgramVersion(h.Installed) + " begins")
 	if u.Active {
 		return nil
 	}
@@ -253,7 +253,7 @@ func (h *Host) enrol(role string, args []string, token string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("hl-%s: enrol: %w", role, err)
 	}
-	if h.CutAt == PowerFails {
+	if h.DisconnectAt == PowerFails {
 		return "", errors.New("the lights went out")
 	}
 

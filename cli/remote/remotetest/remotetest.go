@@ -45,7 +45,7 @@ func Start(t testing.TB, keys ...ssh.Signer) *Server {
 }
 
 // NewIdentityFile writes a new private key file, and authorizes the key on the server. passphrase may be empty.
-func (s *Server) Identity(t testing.TB, passphrase string) (file string) {
+func (s *Server) NewIdentityFile(t testing.TB, passphrase string) (file string) {
 	t.Helper()
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *Server) run(c sshtest.Command) int {
 
 // ParsePut reports whether a command is an upload by Host.Put, and returns its arguments. The command's input is the file's content,
 // which has size bytes if the upload is complete.
-func (c Command) Put() (path, mode, size string, ok bool) {
+func (c Command) ParsePut() (path, mode, size string, ok bool) {
 	if len(c.Argv) != 7 || c.Argv[0] != "sh" || !strings.Contains(c.Argv[2], ".hlctl.XXXXXXXX") {
 		return "", "", "", false
 	}
@@ -149,8 +149,8 @@ func splitShellWords(line string) ([]string, error) {
 // NewKey makes an ed25519 key.
 func NewKey(t testing.TB) ssh.Signer { return sshtest.NewKey(t) }
 
-// Line formats a key as in authorized_keys.
-func Line(key ssh.PublicKey) string { return sshtest.Line(key) }
+// AuthorizedKeyLine formats a key as in authorized_keys.
+func AuthorizedKeyLine(key ssh.PublicKey) string { return sshtest.AuthorizedKeyLine(key) }
 
 // Fingerprint returns a key's SHA-256 fingerprint.
-func Print(key ssh.PublicKey) string { return ssh.FingerprintSHA256(key) }
+func Fingerprint(key ssh.PublicKey) string { return ssh.FingerprintSHA256(key) }

@@ -19,7 +19,7 @@ type probe struct {
 	node  string
 	args  []string
 	cause string
-	fix   remediation.Way
+	fix   remediation.Fix
 }
 
 // tryNetwork runs the probes, and stops at the first that fails.
@@ -48,7 +48,7 @@ func (k Kubectl) tryNetwork(ctx context.Context, pods []k3s.PodState, dnsNode st
 // over the network of the Nodes.
 func podUnreachableResult(node string, err error) Result {
 	result := kubectlFailureResult("run a command in the pod on "+node, err)
-	result.WayOut = remediation.Manual("check that the server can reach that node, including with full-size packets (networks.NAME.mtu)")
+	result.Fix = remediation.Manual("check that the server can reach that node, including with full-size packets (networks.NAME.mtu)")
 	return *result
 }
 
@@ -73,14 +73,14 @@ func probes(pods []k3s.PodState, mtu int, service, dnsNode string) []probe {
 		})
 
 		// A DNS query that stays on its Node does not cross the VXLAN.
-		way := remediation.Manual("allow UDP between the pods; if it is allowed, suspect wrong checksums, and try in each guest: ethtool -K flannel.1 tx-checksum-ip-generic off")
+		fix := remediation.Manual("allow UDP between the pods; if it is allowed, suspect wrong checksums, and try in each guest: ethtool -K flannel.1 tx-checksum-ip-generic off")
 		if p.Node == dnsNode {
-			way = remediation.Manual("check that no firewall in the guest's image blocks the networks of pods and Services")
+			fix = remediation.Manual("check that no firewall in the guest's image blocks the networks of pods and Services")
 		}
 		dns = append(dns, probe{
 			p.Node, k3s.ResolveInPod(p.Name, service),
 			fmt.Sprintf("pods reach each other, but the pod on %s cannot resolve %s through the DNS Service\nCoreDNS is ready, on %s", p.Node, service, dnsNode),
-			way,
+			fix,
 		})
 	}
 	return slices.Concat(small, large, dns)

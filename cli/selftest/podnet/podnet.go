@@ -31,8 +31,8 @@ const (
 type Result struct {
 	Verdict Verdict
 	// Text is one or two plain lines: what was shown, the cause, or the reason for a skip.
-	Text   string
-	WayOut remediation.Way
+	Text string
+	Fix  remediation.Fix
 }
 
 // callTimeout bounds one kubectl command.

@@ -156,8 +156,8 @@ func TestEachOutcomeHasItsCauseAndLeavesNoPod(t *testing.T) {
 				if !strings.Contains(got.Text, c.text) {
 					t.Errorf("text = %q, want %q in it", got.Text, c.text)
 				}
-				if !strings.Contains(got.WayOut.String(), c.way) {
-					t.Errorf("fix = %q, want %q in it", got.WayOut, c.way)
+				if !strings.Contains(got.Fix.String(), c.way) {
+					t.Errorf("fix = %q, want %q in it", got.Fix, c.way)
 				}
 
 				if len(c.cluster.pods) > 0 {
@@ -187,7 +187,7 @@ func TestEachPodTalksToTheNextAndAsksDNS(t *testing.T) {
 	}
 }
 
-func TestOneNodeProvesNothing(t *testing.T) {
+func TestCheckIsSkippedWithOneNode(t *testing.T) {
 	c := cluster{dns: running, pod: running}
 	if got := Check(t.Context(), c.kubectl, []string{"a"}); got.Verdict != Skipped {
 		t.Errorf("got %+v", got)
@@ -208,7 +208,7 @@ func TestInterruptedCheckDeletesItsPods(t *testing.T) {
 	})
 }
 
-func TestPodsThatStayAreAFailure(t *testing.T) {
+func TestCheckFailsIfItsPodsAreNotDeleted(t *testing.T) {
 	c := cluster{dns: running, pod: running, fails: "delete", say: "refused"}
 	got := Check(t.Context(), c.kubectl, []string{"a", "b"})
 	if got.Verdict != Failed {

@@ -39,7 +39,7 @@ func (k Kubectl) awaitPods(ctx context.Context, what string, list []string, want
 	case len(waiting) == 0:
 		return nil, &Result{Failed, fmt.Sprintf("%s does not exist after %.0f minutes", what, startTimeout.Minutes()), remediation.Manual("look for the cause in the log of k3s")}
 	default:
-		return nil, k.whyNotReady(ctx, what, waiting[0])
+		return nil, k.notReadyResult(ctx, what, waiting[0])
 	}
 }
 
@@ -60,7 +60,7 @@ func (k Kubectl) listPods(ctx context.Context, list []string) (ready, waiting []
 }
 
 // notReadyResult returns the result for a pod that was not ready before the timeout.
-func (k Kubectl) whyNotReady(ctx context.Context, what string, p k3s.PodState) *Result {
+func (k Kubectl) notReadyResult(ctx context.Context, what string, p k3s.PodState) *Result {
 	warnings, _ := k.run(ctx, nil, k3s.PodWarnings(p.Namespace, p.Name)) // without them, the pod's state is still a cause
 	detail := p.Message + " " + string(warnings)
 	// The pull of the sandbox's image shows in no state of the pod.

@@ -21,7 +21,7 @@ type UsedAddresses struct {
 func findUsedAddresses(st *State) {
 	for _, agents := range []bool{false, true} {
 		for _, g := range st.Guests {
-			if g.Want.IsAgent() == agents {
+			if g.Want.IsWorker() == agents {
 				g.Uses = usedAddresses(st, g)
 			}
 		}
@@ -32,10 +32,10 @@ func usedAddresses(st *State, g *Guest) (u UsedAddresses) {
 	if !g.Record.Lifecycle().InCluster() || g.Situation != Booted || !g.Want.IsK3sNode() || st.Spec.K3s == nil {
 		return u
 	}
-	own, server := k3s.Uses(g.Look.GetK3S().GetConfigYaml())
+	own, server := k3s.ConfigAddresses(g.Probe.GetK3S().GetConfigYaml())
 	u.Server = server
 	u.Old, u.Why = earlierAddress(st, g, own)
-	if u.Why == "" && g.Want.IsAgent() && server != "" && !mayServeAt(st, server) {
+	if u.Why == "" && g.Want.IsWorker() && server != "" && !mayServeAt(st, server) {
 		u.Why = fmt.Sprintf("k3s uses the server at %s, but no server has that address now", server)
 	}
 	return u
@@ -44,7 +44,7 @@ func usedAddresses(st *State, g *Guest) (u UsedAddresses) {
 // earlierAddress returns an address that the guest no longer has, but that its k3s or etcd still uses.
 func earlierAddress(st *State, g *Guest, own []string) (old, why string) {
 	var now []string
-	for _, a := range g.Look.GetAddresses() {
+	for _, a := range g.Probe.GetAddresses() {
 		a, _, _ = strings.Cut(a, "/")
 		if a != st.Spec.K3s.VIP.String() {
 			now = append(now, a)
@@ -61,7 +61,7 @@ func earlierAddress(st *State, g *Guest, own []string) (old, why string) {
 	if !g.Want.IsServer() || len(now) == 0 {
 		return "", ""
 	}
-	e := st.Cluster.Member(g.Want.NodeName(), nil)
+	e := st.Cluster.EtcdMember(g.Want.NodeName(), nil)
 	if len(e.GetPeerUrls()) > 0 && !e.GetLearner() && !(cluster.Guest{Addresses: now}).HasPeer(e) {
 		peer := k3s.AddressIn(e.GetPeerUrls()[0]) // k3s has the new address, but etcd does not yet
 		return peer, fmt.Sprintf("the address changed to %s, but etcd still uses %s", now[0], peer)
@@ -72,7 +72,7 @@ func earlierAddress(st *State, g *Guest, own []string) (old, why string) {
 // mayServeAt reports whether the cluster may be reachable at an address. It is true while any server cannot
 // be observed.
 func mayServeAt(st *State, address string) bool {
-	if slices.ContainsFunc(st.Servers, func(s *Guest) bool { return s.Stated.NICs[0].Address.Addr().String() == address }) {
+	if slices.ContainsFunc(st.Servers, func(s *Guest) bool { return s.SpecEntry.NICs[0].Address.Addr().String() == address }) {
 		return true
 	}
 	c := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.Config}
@@ -89,7 +89,7 @@ func mayServeAt(st *State, address string) bool {
 		}
 	}
 	return slices.ContainsFunc(st.Servers, func(s *Guest) bool {
-		return !fact.IsYes(s.Look.GetSsh()) || slices.Contains(s.Addresses(), address)
+		return !fact.IsYes(s.Probe.GetSsh()) || slices.Contains(s.Addresses(), address)
 	})
 }
 
@@ -99,10 +99,10 @@ func vipOwner(st *State) (owner string) {
 		return ""
 	}
 
-	if NewVIP(st.Spec, st.Desired.Guests) {
+	if IsNewVIP(st.Spec, st.Desired.Guests) {
 		owner = st.OtherAddressOwner(st.Spec.K3s.VIP)
 	}
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		if h.Want.Address == st.Spec.K3s.VIP {
 			owner = "host " + h.Name
 		}

@@ -20,12 +20,12 @@ import (
 func (dr Drift) appliesChange(c *homelabv1.Change) bool {
 	key := setting.Parse(c).Key.TopLevel()
 	ofSystemDisk := key == "disk" || key == "backup"
-	return dr.g.Want.States(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
+	return dr.g.Want.SetsKey(key) && (!ofSystemDisk || dr.g.VM.GetHardware().GetSystemDisk() != nil)
 }
 
-// LeftOut describes what apply does not change in an adopted VM, each with the fix that changes it.
-func (dr Drift) LeftOut() []blocker.Reason {
-	want := dr.g.Stated
+// SkippedChanges describes what apply does not change in an adopted VM, each with the fix that changes it.
+func (dr Drift) SkippedChanges() []blocker.Reason {
+	want := dr.g.SpecEntry
 	if !dr.g.Adopted() || want == nil || dr.g.VM.GetHardware() == nil {
 		return nil
 	}
@@ -45,8 +45,8 @@ func (dr Drift) LeftOut() []blocker.Reason {
 			wanted = a.String()
 		}
 		if has := nic.GetAddress(); has != "" && has != wanted {
-			named[change.AddressOf(i)] = true
-			all = append(all, blocker.Info(fmt.Sprintf("%s %s -> %s is not applied to an adopted VM", change.AddressOf(i), has, wanted)).With(
+			named[change.AddressSetting(i)] = true
+			all = append(all, blocker.Info(fmt.Sprintf("%s %s -> %s is not applied to an adopted VM", change.AddressSetting(i), has, wanted)).With(
 				dr.readoptFix(fmt.Sprintf("change it in Proxmox (VM %d, Cloud-Init, IP Config) and restart the VM", dr.g.VM.GetVmid()))))
 		}
 	}
@@ -54,7 +54,7 @@ func (dr Drift) LeftOut() []blocker.Reason {
 	inVM, inGuest := dr.changedSinceAdoption(want)
 	if len(inVM) > 0 {
 		all = append(all, blocker.Info(strings.Join(inVM, ", ")+": changed in the Spec, but an adopted VM uses only the values in its own entry").With(
-			dr.st.Edit("guests."+dr.g.Name, "set the value in guests.%s", dr.g.Name)))
+			dr.st.EditKeyFix("guests."+dr.g.Name, "set the value in guests.%s", dr.g.Name)))
 	}
 	inGuest = slices.DeleteFunc(inGuest, func(name string) bool { return named[name] })
 	if len(inGuest) > 0 {
@@ -64,7 +64,7 @@ func (dr Drift) LeftOut() []blocker.Reason {
 }
 
 // readoptFix returns the fix that changes an adopted VM by hand and records the change.
-func (dr Drift) readoptFix(byHand string) remediation.Way {
+func (dr Drift) readoptFix(byHand string) remediation.Fix {
 	return remediation.Manual(byHand).Then(remediation.Adopt, dr.g.Name, "-f", dr.st.File())
 }
 
@@ -81,14 +81,14 @@ func (dr Drift) skippedSystemDiskChanges() []blocker.Reason {
 	var all []blocker.Reason
 	for _, c := range change.DiffSystemDisk(want, have) {
 		option := setting.Parse(c).Option
-		stated := g.Want.Own["disk"]
+		explicit := g.Want.Own["disk"]
 		if option == "backup" {
-			stated = g.Want.Own["backup"] || g.Want.DiskBackup != ""
+			explicit = g.Want.Own["backup"] || g.Want.DiskBackup != ""
 		}
 
 		reason := blocker.Info(action.ChangeText(c) + " is not applied, because the system disk is not at scsi0")
 		switch {
-		case !stated:
+		case !explicit:
 		case c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED:
 			all = append(all, reason.And(ExplainRefusal(g, c)))
 		case option == "":
@@ -108,7 +108,7 @@ func (dr Drift) changedSinceAdoption(want *spec.Guest) (inVM, inGuest []string) 
 	changed := func(name string) bool { return then[name] != "" && then[name] != now[name] }
 
 	for _, c := range dr.differences() {
-		if key := setting.Parse(c).Key.TopLevel(); !want.States(key) && (changed(key) || !setting.Parse(c).HasNewValue()) {
+		if key := setting.Parse(c).Key.TopLevel(); !want.SetsKey(key) && (changed(key) || !setting.Parse(c).HasNewValue()) {
 			inVM = append(inVM, key)
 		}
 	}

@@ -18,7 +18,7 @@ const (
 
 // InstancesToAwait returns the running VMs and containers of a host that only Proxmox starts again after a reboot. The record
 // of the host's drain lists the other guests.
-func (st *State) ToAwait(host string) (all []records.Awaited) {
+func (st *State) InstancesToAwait(host string) (all []records.AwaitedVM) {
 	h := st.Fleet.Hosts[host]
 	if h == nil || h.Obs.GetBootId() == "" {
 		return nil
@@ -30,10 +30,10 @@ func (st *State) ToAwait(host string) (all []records.Awaited) {
 			continue
 		}
 		within += r.Up + timePerStart
-		weStartIt := st.InAnySpec(r) && !st.PowerProtection(host, r.VMID, r.VM).Blocks()
+		weStartIt := st.InAnySpec(r) && !st.CheckPowerProtection(host, r.VMID, r.VM).Blocks()
 		canBeSeen := !r.Container || h.Obs.GetUptimes() != nil
 		if r.Runs && canBeSeen && !weStartIt {
-			all = append(all, records.Awaited{VMID: r.VMID, Name: r.Name, Container: r.Container, BootID: h.Obs.GetBootId(), Up: r.Up})
+			all = append(all, records.AwaitedVM{VMID: r.VMID, Name: r.Name, Container: r.Container, BootID: h.Obs.GetBootId(), Up: r.Up})
 		}
 	}
 
@@ -58,12 +58,12 @@ type ReturnStatus struct {
 
 // ReturnStatusOf returns the status of a VM or container that ran on a host. It searches the whole PVE cluster, because HA may
 // have moved the instance.
-func (st *State) ReturnOf(host string, a records.Awaited) ReturnStatus {
+func (st *State) ReturnStatusOf(host string, a records.AwaitedVM) ReturnStatus {
 	h := st.Fleet.Hosts[host]
 	if h == nil || h.Obs == nil {
 		return ReturnStatus{Missing: true}
 	}
-	for _, on := range st.Fleet.Order {
+	for _, on := range st.Fleet.SortedHosts {
 		if vm := on.VMs[a.VMID]; vm != nil && (on == h || st.Fleet.SamePVE(on, h)) {
 			return returnStatusOf(vm, a.Up, st.Now)
 		}
@@ -91,11 +91,11 @@ func withoutReturned(st *State, host string, m records.Maintenance) records.Main
 	if h == nil || h.Obs == nil || drained {
 		return m
 	}
-	sameBoot := func(a records.Awaited) bool { return a.BootID == h.Obs.GetBootId() }
+	sameBoot := func(a records.AwaitedVM) bool { return a.BootID == h.Obs.GetBootId() }
 	if m.State != records.Rebooting && !fact.IsYes(h.Obs.GetShuttingDown()) {
 		m.StopAwaiting(sameBoot)
 	}
-	allBack := !slices.ContainsFunc(m.Awaited, func(a records.Awaited) bool { return sameBoot(a) || st.ReturnOf(host, a) != ReturnStatus{} })
-	m.StopAwaiting(func(records.Awaited) bool { return allBack })
+	allBack := !slices.ContainsFunc(m.Awaited, func(a records.AwaitedVM) bool { return sameBoot(a) || st.ReturnStatusOf(host, a) != ReturnStatus{} })
+	m.StopAwaiting(func(records.AwaitedVM) bool { return allBack })
 	return m
 }

@@ -9,25 +9,25 @@ import (
 )
 
 // BlockedUpdate holds the package versions of an update from which a machine has not come back.
-type Block struct {
+type BlockedUpdate struct {
 	By     records.Machine
 	Update records.PackageSet
 	// Awaited is true if the machine may still come back in time.
 	Awaited bool
 }
 
-// Blocks returns the blocked package versions of all Specs.
-func (st *State) Blocks() []Block { return st.blocks() }
+// BlockedUpdates returns the blocked package versions of all Specs.
+func (st *State) BlockedUpdates() []BlockedUpdate { return st.blockedUpdates() }
 
-func findBlocks(st *State) (all []Block) {
+func findBlockedUpdates(st *State) (all []BlockedUpdate) {
 	for _, machine := range slices.Sorted(maps.Keys(st.Desired.Maintenance)) {
 		m := st.Maintenance(machine)
-		blocked := m.Held()
+		blocked := m.BlockedVersions()
 		if isCheckedFirst(st, machine) {
 			blocked = m.Suspect
 		}
 		if !blocked.IsZero() {
-			all = append(all, Block{By: machine, Update: blocked, Awaited: m.State == records.Rebooting})
+			all = append(all, BlockedUpdate{By: machine, Update: blocked, Awaited: m.State == records.Rebooting})
 		}
 	}
 	return all
@@ -43,9 +43,9 @@ func isCheckedFirst(st *State, machine records.Machine) bool {
 }
 
 // PackagesAwaitingBoot returns the packages that a machine has installed, and that take effect only at its next boot.
-func (st *State) AfterBoot(machine records.Machine, pk *homelabv1.Packages) records.PackageSet {
+func (st *State) PackagesAwaitingBoot(machine records.Machine, pk *homelabv1.Packages) records.PackageSet {
 	if m := st.Maintenance(machine); m.State == records.Installed {
-		return m.Trial.And(records.AtNextBoot(pk))
+		return m.Trial.Merge(records.KernelAtNextBoot(pk))
 	}
-	return records.AtNextBoot(pk)
+	return records.KernelAtNextBoot(pk)
 }

@@ -20,7 +20,7 @@ import (
 func CheckBridges(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetBridgesKnown()) {
-		f.Unknown("the bridges of %s are unknown%s", h.Name, blocker.Because(h.Obs.GetBridgesKnown()))
+		f.Unknown("the bridges of %s are unknown%s", h.Name, blocker.ReasonSuffix(h.Obs.GetBridgesKnown()))
 		return
 	}
 
@@ -28,27 +28,27 @@ func CheckBridges(st *State, g *Guest, f *blocker.Reasons) {
 		key := "hosts." + h.Name + ".bridges." + nic.Network
 		name, ok := h.Want.Bridge(nic.Network)
 		if !ok {
-			f.Refuse("network %q is not mapped to a bridge on %s", nic.Network, h.Name).Offer(st.Correct(key))
+			f.Refuse("network %q is not mapped to a bridge on %s", nic.Network, h.Name).AddFixes(st.CorrectKeyFix(key))
 			continue
 		}
 
 		var fault string
 		if b := h.Bridges[name]; b == nil {
 			fault = "does not exist"
-		} else if why := bridge.Refusal(b, wantedNIC(st, nic), i == 0); why != "" {
+		} else if why := bridge.WhyRefused(b, wantedNIC(st, nic), i == 0); why != "" {
 			fault = "of " + h.Name + " " + why
 		} else {
 			checkSecondTag(g, b, wantedNIC(st, nic), f)
 			continue
 		}
 		f.AddOnce(blocker.Refused(fmt.Sprintf("bridge %s %s\n  network %q of host %s is mapped to %s; the host has %s",
-			name, fault, nic.Network, h.Name, name, bridge.List(h.Obs.GetBridges()))).With(st.Correct(key)))
+			name, fault, nic.Network, h.Name, name, bridge.List(h.Obs.GetBridges()))).With(st.CorrectKeyFix(key)))
 	}
 }
 
 // checkSecondTag refuses a tag that the bridge adds itself, unless the guest may have it there already.
 func checkSecondTag(g *Guest, b *homelabv1.Bridge, want *homelabv1.Nic, f *blocker.Reasons) {
-	why := bridge.TagsTwice(b, int(want.GetVlan()))
+	why := bridge.WhyDoubleTagged(b, int(want.GetVlan()))
 	if why == "" {
 		return
 	}
@@ -81,11 +81,11 @@ func BridgeWarnings(st *State, g *Guest) (warnings []string) {
 		switch b := g.Host.Bridges[name]; {
 		case fact.IsNo(b.GetUp()):
 			text = "is down\nto bring it up, on " + g.Host.Name + ": ifup " + name
-		case !bridge.Isolated(b) && fact.IsNo(b.GetCarrier()):
+		case !bridge.IsIsolated(b) && fact.IsNo(b.GetCarrier()):
 			text = "has no connected port"
 		case hostsVLAN(b, st.Spec.Networks[nic.Network]) != 0:
 			text = fmt.Sprintf("has this subnet in VLAN %d, but the guest has no VLAN tag\nif the guest needs the tag, set networks.%s.vlan: %[1]d", hostsVLAN(b, st.Spec.Networks[nic.Network]), nic.Network)
-		case !bridge.Isolated(b) || i > 0:
+		case !bridge.IsIsolated(b) || i > 0:
 		case fact.IsNo(b.GetRouted()):
 			text = "has no port, and the host has no address on it\nthe host agent can reach the guest only through a router"
 		case g.Want.IsK3sNode() && spansHosts(st, g):

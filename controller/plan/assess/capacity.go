@@ -25,14 +25,14 @@ func (st *State) Capacity() *Capacity {
 	return &Capacity{VMIDs: st.capacity.VMIDs.clone(), st: st, account: st.capacity.account.Clone()}
 }
 
-// claimCapacity reserves memory and storage for the guests that must be created or started, and sets what they lack.
-func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
+// reserveCapacity reserves memory and storage for the guests that must be created or started, and sets what they lack.
+func reserveCapacity(st *State, vmids *VMIDPool) *Capacity {
 	cp := &Capacity{VMIDs: vmids, st: st, account: capacity.New()}
-	ExpectOthers(cp.account, st.Desired.Others, st.Desired.Guests, st.Fleet.Hosts)
+	ReserveForOtherSpecs(cp.account, st.Desired.Others, st.Desired.Guests, st.Fleet.Hosts)
 	cp.reserveTemplates()
-	for turn := range lastClaimOrder + 1 {
+	for order := range lastReservationOrder + 1 {
 		for _, g := range st.Guests {
-			if claimOrder(g) == turn {
+			if reservationOrder(g) == order {
 				cp.reserveForGuest(g)
 			}
 		}
@@ -40,14 +40,14 @@ func claimCapacity(st *State, vmids *VMIDPool) *Capacity {
 	return cp
 }
 
-const lastClaimOrder = 2
+const lastReservationOrder = 2
 
 // reservationOrder orders the reservations, so that the guests' names do not matter if all guests fit. A standby needs no
 // memory, and comes first. A percentage of memory refers to what the other guests leave.
-func claimOrder(g *Guest) int {
+func reservationOrder(g *Guest) int {
 	switch {
 	case g.Want.Memory.Percent > 0 && g.Record.MemoryBytes == 0:
-		return lastClaimOrder
+		return lastReservationOrder
 	case TakesMemory(g.Want):
 		return 1
 	}
@@ -71,7 +71,7 @@ func (cp *Capacity) reserveForGuest(g *Guest) {
 		g.Memory = cp.checkNewVM(g, nil, &f)
 		memory = g.Memory
 	case Stopped, Unfinished:
-		if g.Want.Standby() || g.VM.GetPower() != homelabv1.Power_POWER_STOPPED {
+		if g.Want.IsStandby() || g.VM.GetPower() != homelabv1.Power_POWER_STOPPED {
 			return
 		}
 		CheckBridges(cp.st, g, &f)
@@ -108,7 +108,7 @@ func (cp *Capacity) checkNewVM(g *Guest, freed capacity.StorageBytes, f *blocker
 		CheckPool(cp.st, g, f)
 	}
 	checkCloudInit(g, f)
-	f.Add(MayMount(g))
+	f.Add(CheckMountSupport(g))
 	CheckProcessor(cp.st, g, f)
 	cp.checkStorages(g, cp.spaceNeededByNewVM(g), freed, f)
 	return cp.checkMemory(g, f)
@@ -118,7 +118,7 @@ func (cp *Capacity) checkNewVM(g *Guest, freed capacity.StorageBytes, f *blocker
 // bytes. The new VM may use what the old one frees.
 func (cp *Capacity) CheckRecreation(g *Guest, f *blocker.Reasons) int64 {
 	old := g.Disks().System()
-	return cp.checkNewVM(g, capacity.StorageBytes{old.GetStorage(): space.Freed(g.Host.Storages[old.GetStorage()], g.VM, old)}, f)
+	return cp.checkNewVM(g, capacity.StorageBytes{old.GetStorage(): space.FreedByDisk(g.Host.Storages[old.GetStorage()], g.VM, old)}, f)
 }
 
 // ReserveRecreation reserves what a guest needs that is created again, on its host or its Target.
@@ -156,15 +156,15 @@ func (cp *Capacity) CheckMigration(r *Migration, f *blocker.Reasons) {
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		checkStorage(cp.st, next.Host, name, kindOf(next.Host, name), f)
 	}
-	cp.checkRoom(g, here, nil, f)
-	cp.checkRoom(next, there, nil, f)
+	cp.checkSpace(g, here, nil, f)
+	cp.checkSpace(next, there, nil, f)
 }
 
 // ReserveMigration reserves what a guest needs on its Target.
 func (cp *Capacity) ReserveMigration(r *Migration) {
-	if space.Counted(r.g.VM) {
-		cp.account.TakeMemory(r.g.Target, capacity.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
+	if space.CountsMemory(r.g.VM) {
+		cp.account.ReserveMemory(r.g.Target, capacity.Memory{Needs: max(r.g.VM.GetMemoryBytes(), r.g.Want.Memory.Bytes)})
 	}
 	_, there := r.spaceNeeded()
-	cp.account.Take(r.g.Target, there)
+	cp.account.ReserveSpace(r.g.Target, there)
 }

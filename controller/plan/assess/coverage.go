@@ -59,9 +59,9 @@ func (g *Guest) hasLostVM() bool { return g.Situation == Absent || (g.Host != ni
 
 // hasLostDisk reports whether the disk of a slot is neither in the guest's VM, nor detached, nor in a placeholder VM.
 func (g *Guest) hasLostDisk(slot string) bool {
-	mayBeDetached := slices.ContainsFunc(g.VM.GetVolumes(), func(v *homelabv1.Volume) bool { return parse.Unused(v.GetSlot()) })
+	mayBeDetached := slices.ContainsFunc(g.VM.GetVolumes(), func(v *homelabv1.Volume) bool { return parse.IsUnusedSlot(v.GetSlot()) })
 	absent := g.hasLostVM() || slices.Contains(g.Disks().Lacking(), slot)
-	return absent && !mayBeDetached && !DiskIn(g.Disks().InHolder(), slot)
+	return absent && !mayBeDetached && !HasDiskAt(g.Disks().InPlaceholder(), slot)
 }
 
 // judgeCoverage completes the status of a volume whose disk is known.

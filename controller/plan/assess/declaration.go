@@ -19,14 +19,14 @@ func (st *State) K3sOf(g *Guest) (*homelabv1.K3SInstallation, *homelabv1.K3SLook
 	if k := st.Desired.Inspection.K3s[g.Name]; k != nil {
 		return k.GetInstallation(), k
 	}
-	return g.Installation(), g.Look.GetK3S()
+	return g.Installation(), g.Probe.GetK3S()
 }
 
 // CheckDeclaration refuses a node whose entry lacks its role or Node name, or has another. For a k3s that is not part of
 // the Spec's cluster, it returns a warning.
 func (st *State) CheckDeclaration(g *Guest) blocker.Reason {
-	in, look := st.K3sOf(g)
-	hasNoData := LacksK3s(look) || (in != nil && in.GetCaHash() == "")
+	in, probe := st.K3sOf(g)
+	hasNoData := LacksK3s(probe) || (in != nil && in.GetCaHash() == "")
 	mayHaveOtherDataDir := len(in.GetObstacles()) > 0
 	if (in == nil && !g.Adopted()) || (hasNoData && !mayHaveOtherDataDir) {
 		return blocker.Reason{}
@@ -46,8 +46,8 @@ func (st *State) CheckDeclaration(g *Guest) blocker.Reason {
 		return blocker.Reason{}
 	case other != "":
 		return blocker.Refused(fmt.Sprintf("%s is the node %s in the cluster of Spec %s", g.Name, name, other)).With(
-			st.Edit("guests."+g.Name, "move its entry to that Spec, with k3s: {role: %s, name: %s}", role, name))
-	case !st.isOwnCluster(g, in, look):
+			st.EditKeyFix("guests."+g.Name, "move its entry to that Spec, with k3s: {role: %s, name: %s}", role, name))
+	case !st.isOwnCluster(g, in, probe):
 		return blocker.Warning(fmt.Sprintf("%s runs a k3s %s that is not part of this Spec's cluster; homelab does not drain it before a restart", g.Name, role))
 	case fact.IsYes(st.Cluster.API) && st.Cluster.Node(name) == nil:
 		return blocker.Reason{} // it was removed from the cluster
@@ -60,7 +60,7 @@ func (st *State) CheckDeclaration(g *Guest) blocker.Reason {
 	if name == g.Name {
 		entry = fmt.Sprintf("{role: %s}", role)
 	}
-	fix := remediation.Edit("guests."+g.Name+".k3s", entry, fmt.Sprintf(`write "k3s: %s" into guests.%s (%s)`, entry, g.Name, st.At("guests."+g.Name)))
+	fix := remediation.Edit("guests."+g.Name+".k3s", entry, fmt.Sprintf(`write "k3s: %s" into guests.%s (%s)`, entry, g.Name, st.KeyPosition("guests."+g.Name)))
 	return blocker.Refused(fmt.Sprintf("%s runs k3s as %s with the node name %s, but the Spec does not say so", g.Name, roleWord(role == k3s.Server), name)).With(fix)
 }
 
@@ -97,7 +97,7 @@ func (st *State) otherSpecWithCA(caHash string) string {
 
 // isOwnCluster reports whether an installation belongs to the cluster that the Spec means. A Spec without servers names
 // none. A restart then harms any k3s that has an etcd member, or that several of its guests share.
-func (st *State) isOwnCluster(g *Guest, in *homelabv1.K3SInstallation, look *homelabv1.K3SLook) bool {
+func (st *State) isOwnCluster(g *Guest, in *homelabv1.K3SInstallation, probe *homelabv1.K3SLook) bool {
 	unknown := in.GetCaHash() == "" // any cluster may be the one
 	if recorded := st.Desired.Cluster.GetCaHash(); recorded != "" {
 		return unknown || recorded == in.GetCaHash()
@@ -111,5 +111,5 @@ func (st *State) isOwnCluster(g *Guest, in *homelabv1.K3SInstallation, look *hom
 	}
 
 	shared := slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Name != g.Name && sameCluster(other) })
-	return g.Adopted() && (shared || look.GetDatastore() == homelabv1.Datastore_DATASTORE_ETCD)
+	return g.Adopted() && (shared || probe.GetDatastore() == homelabv1.Datastore_DATASTORE_ETCD)
 }

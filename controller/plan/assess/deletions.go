@@ -22,7 +22,7 @@ func (st *State) Deletes(name string) bool {
 
 // isUnwanted reports whether a name is that of a guest which neither this nor another Spec needs.
 func (st *State) isUnwanted(name string) bool {
-	return st.Spec.Guests[name] == nil && !st.Desired.OfOthers[name] && !IsAuxiliaryVM(name) && !st.formerNames[name]
+	return st.Spec.Guests[name] == nil && !st.Desired.GuestsOfOtherSpecs[name] && !IsAuxiliaryVM(name) && !st.formerNames[name]
 }
 
 // Deletions returns the guests that an apply deletes, in that order: servers last, and otherwise the highest number first.
@@ -31,7 +31,7 @@ func (st *State) Deletions() []*Guest {
 		return nil
 	}
 
-	names := slices.AppendSeq(slices.Clone(st.left), maps.Keys(st.Fleet.Ours))
+	names := slices.AppendSeq(slices.Clone(st.droppedNames), maps.Keys(st.Fleet.Ours))
 	names = slices.DeleteFunc(names, func(name string) bool { return !st.Deletes(name) })
 	slices.SortFunc(names, func(a, b string) int { return compareNumbered(b, a) })
 
@@ -62,7 +62,7 @@ func compareNumbered(a, b string) int {
 // ObsoleteRecords returns the deleted guests whose records are no longer needed: neither a host nor the cluster has
 // anything of them. A retained system disk needs the recorded MACs for its network.
 func (st *State) ObsoleteRecords() (guests []*Guest) {
-	for _, name := range st.left {
+	for _, name := range st.droppedNames {
 		r := st.Desired.Guests[name]
 		if deleted := r.Lifecycle().VM == records.VMDeleted || st.Deletes(name); r.UUID == "" || !st.isUnwanted(name) || !deleted {
 			continue
@@ -70,10 +70,10 @@ func (st *State) ObsoleteRecords() (guests []*Guest) {
 
 		g := st.Guest(name)
 		lostForGood := g.Lost != nil && !g.Lost.HostRuns
-		if gone := g.Situation == Absent || lostForGood; !gone || len(st.Fleet.Unseen) > 0 || len(st.KeptOf(name)) > 0 {
+		if gone := g.Situation == Absent || lostForGood; !gone || len(st.Fleet.Unseen) > 0 || len(st.RetainedDisksOf(name)) > 0 {
 			continue
 		}
-		if l, reason := st.Leaving(g); !l.Any() && (!reason.Blocks() || !g.Record.Lifecycle().InCluster()) {
+		if l, reason := st.CheckLeave(g); !l.Any() && (!reason.Blocks() || !g.Record.Lifecycle().InCluster()) {
 			guests = append(guests, g)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // DespiteName returns the value of --despite that means a machine. If a storage has the same name, the plain name means the storage.
 func (st *State) DespiteName(machine records.Machine) string {
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		if slices.ContainsFunc(h.Obs.GetStorages(), func(s *homelabv1.Storage) bool { return s.GetName() == machine.Name() }) {
 			return string(machine)
 		}
@@ -25,7 +25,7 @@ func (st *State) IsOverridden(machine records.Machine) bool {
 
 // IsWaived reports whether --despite ends the wait for a VM or container of a host. The host's name stands for all of them, unless
 // the host blocks package versions. Then its name only lifts that block.
-func (st *State) IsWaived(host records.Machine, a records.Awaited) bool {
-	wholeHost := st.IsOverridden(host) && st.Maintenance(host).Held().IsZero()
+func (st *State) IsWaived(host records.Machine, a records.AwaitedVM) bool {
+	wholeHost := st.IsOverridden(host) && st.Maintenance(host).BlockedVersions().IsZero()
 	return wholeHost || a.IsAmong(st.Desired.Operation.Overrides())
 }

@@ -23,13 +23,13 @@ func CheckDevices(st *State, g *Guest, f *blocker.Reasons) {
 	for _, d := range g.Want.PCI {
 		for _, a := range spec.DeviceAddresses(d) {
 			if !hasPCI(h.Obs, a) {
-				f.Refuse("PCI device %s does not exist on %s", a, h.Name).Offer(st.Correct(key + ".pci"))
+				f.Refuse("PCI device %s does not exist on %s", a, h.Name).AddFixes(st.CorrectKeyFix(key + ".pci"))
 			}
 		}
 	}
 	if !h.Obs.GetFollowsQmStart() {
 		for _, id := range UnpluggedUSB(g) {
-			f.Refuse("USB device %s is not plugged into %s, and the host agent is too old to start a VM without it", id, h.Name).Offer(remediation.UpgradeHosts.To("plug it in, or upgrade the host agent", h.Name))
+			f.Refuse("USB device %s is not plugged into %s, and the host agent is too old to start a VM without it", id, h.Name).AddFixes(remediation.UpgradeHosts.To("plug it in, or upgrade the host agent", h.Name))
 		}
 	}
 	checkMappings(g, "pci", g.Want.PCI, f)
@@ -78,13 +78,13 @@ func checkCPUs(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
 	key := "guests." + g.Name
 	if limit := h.Want.Limits.CPUs; limit > 0 && g.Want.CPUs > limit {
-		f.Refuse("%d CPUs needed, but %s allows %d per guest (hosts.%s.limits.cpus)", g.Want.CPUs, h.Name, limit, h.Name).Offer(st.Correct(key + ".cpus"))
+		f.Refuse("%d CPUs needed, but %s allows %d per guest (hosts.%s.limits.cpus)", g.Want.CPUs, h.Name, limit, h.Name).AddFixes(st.CorrectKeyFix(key + ".cpus"))
 	}
 	switch there := int(h.Obs.GetCpus()) - h.Want.Reserve.CPUs; {
 	case h.Obs.GetCpus() == 0:
 		f.Unknown("the number of CPUs of %s is unknown", h.Name)
 	case g.Want.CPUs > there:
-		f.Refuse("%d CPUs needed, but %s has %d, with %d reserved for the host", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs).Offer(st.Correct(key + ".cpus"))
+		f.Refuse("%d CPUs needed, but %s has %d, with %d reserved for the host", g.Want.CPUs, h.Name, h.Obs.GetCpus(), h.Want.Reserve.CPUs).AddFixes(st.CorrectKeyFix(key + ".cpus"))
 	}
 }
 
@@ -93,7 +93,7 @@ func checkCloudInit(g *Guest, f *blocker.Reasons) {
 	ignores := g.Want.CloudInit != "" && !g.Host.Obs.GetTakesCloudInit()
 	refuses := g.Want.CloudInitNeedsNewerAgent && !g.Host.Obs.GetTakesSshSettings()
 	if ignores || refuses {
-		f.Add(OldAgent(g.Host.Name, "for cloudInit"))
+		f.Add(ExplainOldAgent(g.Host.Name, "for cloudInit"))
 	}
 }
 
@@ -106,12 +106,12 @@ func checkHookScript(st *State, g *Guest, f *blocker.Reasons) {
 	switch {
 	case g.Want.HookScript == "":
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
-		f.Refuse("hook script %s: there is no storage %s on %s", name, storage, h.Name).Offer(st.Correct("guests." + g.Name + ".hookscript"))
+		f.Refuse("hook script %s: there is no storage %s on %s", name, storage, h.Name).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".hookscript"))
 	case fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name):
 		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
 		key := "guests." + g.Name + ".hookscript"
-		f.Refuse("hook script %s is not in storage %s of %s, or is not executable", name, storage, h.Name).Offer(
-			remediation.Manual("copy it to "+file).FollowedBy(remediation.OnHost(h.Name, "then", "chmod +x %s", file)), st.Edit(key, "or set %s to another value", key).Then(remediation.Plan))
+		f.Refuse("hook script %s is not in storage %s of %s, or is not executable", name, storage, h.Name).AddFixes(
+			remediation.Manual("copy it to "+file).FollowedBy(remediation.OnHost(h.Name, "then", "chmod +x %s", file)), st.EditKeyFix(key, "or set %s to another value", key).Then(remediation.Plan))
 	}
 }
 
@@ -134,7 +134,7 @@ func checkMappings(g *Guest, kind string, devices []string, f *blocker.Reasons) 
 	}
 	for _, d := range devices {
 		if name := parse.Options(d, "host")["mapping"]; name != "" && !slices.Contains(g.Host.Obs.GetMappings(), kind+":"+name) {
-			f.Refuse("%s mapping %s has no device on %s", strings.ToUpper(kind), name, g.Host.Name).Offer(
+			f.Refuse("%s mapping %s has no device on %s", strings.ToUpper(kind), name, g.Host.Name).AddFixes(
 				remediation.Manual("add one in Proxmox, under Datacenter > Resource Mappings").Then(remediation.Plan))
 		}
 	}
@@ -143,6 +143,6 @@ func checkMappings(g *Guest, kind string, devices []string, f *blocker.Reasons) 
 // CheckHostCPUs refuses more CPUs than the host has: Proxmox accepts the setting, and then does not start the VM.
 func CheckHostCPUs(st *State, g *Guest, f *blocker.Reasons) {
 	if has := int(g.Host.Obs.GetCpus()); has > 0 && g.Want.CPUs > has {
-		f.Refuse("%s has only %d CPUs", g.Host.Name, has).Offer(st.Correct("guests." + g.Name + ".cpus"))
+		f.Refuse("%s has only %d CPUs", g.Host.Name, has).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".cpus"))
 	}
 }

@@ -30,12 +30,12 @@ func (ds Disks) System() *homelabv1.Disk {
 	return DiskAt(ds.g.VM.GetDisks(), diskslot.System)
 }
 
-// InHolder returns the disks that were seen in the guest's placeholder VM.
-func (ds Disks) InHolder() []*homelabv1.Disk {
-	if len(ds.g.Holders) != 1 {
+// InPlaceholder returns the disks that were seen in the guest's placeholder VM.
+func (ds Disks) InPlaceholder() []*homelabv1.Disk {
+	if len(ds.g.Placeholders) != 1 {
 		return nil
 	}
-	return ds.g.Holders[0].VM.GetDisks()
+	return ds.g.Placeholders[0].VM.GetDisks()
 }
 
 // Wanted returns the slots of the data disks in the Spec.
@@ -79,13 +79,13 @@ func (ds Disks) Data() []string {
 
 // Has reports whether the VM owns a disk in a slot.
 func (ds Disks) Has(slot string) bool {
-	return DiskIn(ds.g.VM.GetDisks(), slot) && ds.ForeignAt(slot) == nil
+	return HasDiskAt(ds.g.VM.GetDisks(), slot) && ds.ForeignAt(slot) == nil
 }
 
 // Outgoing returns the slots of the disks that go to the placeholder VM before the VM is destroyed: data disks, and
 // detached disks that Proxmox can reassign.
 func (ds Disks) Outgoing() []string {
-	if ds.GoWithVM() {
+	if ds.AreDestroyedWithVM() {
 		return nil
 	}
 	slots := slices.DeleteFunc(ds.Data(), func(slot string) bool { return !ds.Has(slot) })
@@ -93,41 +93,41 @@ func (ds Disks) Outgoing() []string {
 		return slots
 	}
 	for _, v := range loss.Of(ds.g.VM).GetVolumes() {
-		if parse.Unused(v.GetSlot()) && ds.CanReassign(parse.Storage(v.GetVolid())) {
+		if parse.IsUnusedSlot(v.GetSlot()) && ds.CanReassign(parse.Storage(v.GetVolid())) {
 			slots = append(slots, v.GetSlot())
 		}
 	}
 	return slots
 }
 
-// GoWithVM reports whether the data disks are destroyed with the VM, without a placeholder VM. Proxmox gives no disk that a
+// AreDestroyedWithVM reports whether the data disks are destroyed with the VM, without a placeholder VM. Proxmox gives no disk that a
 // snapshot uses to another VM.
-func (ds Disks) GoWithVM() bool { return ds.g.dropsData && len(ds.g.VM.GetSnapshots()) > 0 }
+func (ds Disks) AreDestroyedWithVM() bool { return ds.g.dropsData && len(ds.g.VM.GetSnapshots()) > 0 }
 
 // CanReassign reports whether a storage of the guest's host can give a disk to another VM.
 func (ds Disks) CanReassign(storage string) bool {
-	return parse.StorageConfig{Type: ds.g.Host.Storages[storage].GetType()}.Renames()
+	return parse.StorageConfig{Type: ds.g.Host.Storages[storage].GetType()}.SupportsRename()
 }
 
-// HeldAfterwards returns the slots that the placeholder VM uses once the Outgoing disks have arrived.
-func (ds Disks) HeldAfterwards() []string {
-	slots := append(ds.Outgoing(), SlotsOf(ds.InHolder())...)
+// PlaceholderSlotsAfterDetach returns the slots that the placeholder VM uses once the Outgoing disks have arrived.
+func (ds Disks) PlaceholderSlotsAfterDetach() []string {
+	slots := append(ds.Outgoing(), SlotsOf(ds.InPlaceholder())...)
 	slices.Sort(slots)
 	return slices.Compact(slots)
 }
 
 // Returning returns the slots of the disks that a recreated VM gets from the placeholder VM.
 func (ds Disks) Returning() []string {
-	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !ds.Has(slot) && !DiskIn(ds.InHolder(), slot) })
+	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !ds.Has(slot) && !HasDiskAt(ds.InPlaceholder(), slot) })
 }
 
 // Waiting returns the slots of the Spec's data disks that are in the placeholder VM now.
 func (ds Disks) Waiting() []string {
-	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !DiskIn(ds.InHolder(), slot) })
+	return slices.DeleteFunc(ds.Wanted(), func(slot string) bool { return !HasDiskAt(ds.InPlaceholder(), slot) })
 }
 
-// Missed reports whether the VM is on while data disks wait in the placeholder VM.
-func (ds Disks) Missed() bool {
+// RunsWithoutDataDisks reports whether the VM is on while data disks wait in the placeholder VM.
+func (ds Disks) RunsWithoutDataDisks() bool {
 	return ds.g.VM != nil && ds.g.NotStopped() && len(ds.Waiting()) > 0
 }
 
@@ -148,24 +148,24 @@ func (ds Disks) Lacking() []string {
 		return nil
 	}
 	return slices.DeleteFunc(ds.Expected(), func(slot string) bool {
-		return DiskIn(g.VM.GetDisks(), slot) || ds.ForeignAt(slot) != nil || g.Pending(slot)
+		return HasDiskAt(g.VM.GetDisks(), slot) || ds.ForeignAt(slot) != nil || g.Pending(slot)
 	})
 }
 
 // HadNoData reports whether the guest has never booted and has no placeholder VM, so that its data disks were empty.
 func (g *Guest) HadNoData() bool {
-	return g.Record.Made && g.Record.MachineID == "" && g.Record.Holder.UUID == ""
+	return g.Record.TrackedSinceCreation && g.Record.MachineID == "" && g.Record.Placeholder.UUID == ""
 }
 
-// HolderEmpty reports whether the guest has a placeholder VM without disks.
-func (ds Disks) HolderEmpty() bool {
-	return len(ds.g.Holders) == 1 && len(ds.InHolder())+len(ds.g.Holders[0].VM.GetVolumes()) == 0
+// IsPlaceholderEmpty reports whether the guest has a placeholder VM without disks.
+func (ds Disks) IsPlaceholderEmpty() bool {
+	return len(ds.g.Placeholders) == 1 && len(ds.InPlaceholder())+len(ds.g.Placeholders[0].VM.GetVolumes()) == 0
 }
 
 // ForeignAt returns the volume in a slot if it belongs to another VMID, or nil. Such a volume is never ours.
 func (ds Disks) ForeignAt(slot string) *homelabv1.Volume {
 	for _, v := range ds.g.VM.GetVolumes() {
-		if v.GetSlot() == slot && parse.Foreign(v.GetVolid(), ds.g.VM.GetVmid()) {
+		if v.GetSlot() == slot && parse.IsForeign(v.GetVolid(), ds.g.VM.GetVmid()) {
 			return v
 		}
 	}
@@ -177,11 +177,11 @@ func (ds Disks) Unknown() []string {
 	var all []string
 	for _, v := range loss.Of(ds.g.VM, slices.Concat(StandardSlots, ds.Outgoing())...).GetVolumes() {
 		switch {
-		case parse.Unused(v.GetSlot()):
+		case parse.IsUnusedSlot(v.GetSlot()):
 			all = append(all, fmt.Sprintf("the VM has the detached disk %s (%s)", v.GetVolid(), v.GetSlot()))
-		case ds.GoWithVM() && slices.Contains(ds.Data(), v.GetSlot()):
+		case ds.AreDestroyedWithVM() && slices.Contains(ds.Data(), v.GetSlot()):
 		case ds.g.Adopted() && v.GetSlot() == ds.adoptedSystemSlot():
-		case ds.g.Adopted() && parse.Owner(v.GetVolid()) == 0 && !DiskIn(ds.g.VM.GetDisks(), v.GetSlot()):
+		case ds.g.Adopted() && parse.Owner(v.GetVolid()) == 0 && !HasDiskAt(ds.g.VM.GetDisks(), v.GetSlot()):
 		default:
 			all = append(all, fmt.Sprintf("the VM has volume %s (%s), which is not in the Spec", v.GetVolid(), v.GetSlot()))
 		}
@@ -220,8 +220,8 @@ func DiskAt(disks []*homelabv1.Disk, slot string) *homelabv1.Disk {
 	return nil
 }
 
-// DiskIn reports whether one of the disks is in the slot.
-func DiskIn(disks []*homelabv1.Disk, slot string) bool { return DiskAt(disks, slot) != nil }
+// HasDiskAt reports whether one of the disks is in the slot.
+func HasDiskAt(disks []*homelabv1.Disk, slot string) bool { return DiskAt(disks, slot) != nil }
 
 // SlotsOf returns the sorted slots of the disks.
 func SlotsOf(disks []*homelabv1.Disk) []string {

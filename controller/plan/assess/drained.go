@@ -12,8 +12,8 @@ import (
 // The guests of a drained host stay off until the host has booted again, or a person ends the drain. It is
 // not enough that the host answers again: somebody may still be working on it.
 
-// Drained returns the hosts whose guests stay off, and the drained hosts that are back.
-func Drained(want Desired, seen Observed, now time.Time) (off map[string]records.Drain, back []string) {
+// DrainedHosts returns the hosts whose guests stay off, and the drained hosts that are back.
+func DrainedHosts(want Desired, seen Observed, now time.Time) (off map[string]records.Drain, back []string) {
 	off = map[string]records.Drain{}
 	if len(want.Drained) == 0 {
 		return off, nil
@@ -40,7 +40,7 @@ func hasRebooted(h *inventory.Host, d records.Drain, now time.Time) bool {
 
 // markDrained blocks all changes on drained hosts, except for the operation that drains or undrains the host.
 func markDrained(st *State, seen Observed) {
-	off, _ := Drained(st.Desired, seen, st.Now)
+	off, _ := DrainedHosts(st.Desired, seen, st.Now)
 	for name := range off {
 		if st.Desired.Operation.Maintains(name) {
 			continue
@@ -64,7 +64,7 @@ func explainDrained(st *State, g *Guest) blocker.Reason {
 		return drainedReason(g.Host).As(blocker.Refused)
 	}
 	if g.Target != nil {
-		return drainedReason(g.Host).After("the guest cannot move to " + g.Target.Name + " yet: ")
+		return drainedReason(g.Host).WithPrefix("the guest cannot move to " + g.Target.Name + " yet: ")
 	}
 	return drainedReason(g.Host).As(blocker.Info)
 }

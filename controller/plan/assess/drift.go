@@ -71,7 +71,7 @@ func settingGroup(c *homelabv1.Change) string {
 
 func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
 	complete := dr.g.VM.GetHardware() != nil && !dr.g.VM.GetHalfBuilt() && fact.IsYes(dr.g.VM.GetReadable())
-	if !complete || dr.g.Stated == nil {
+	if !complete || dr.g.SpecEntry == nil {
 		return nil
 	}
 	want, err := change.Hardware(dr.st.Spec, dr.g.Host.Want, dr.g.Want, dr.g.Record.MACs, dr.g.Record.MemoryBytes)
@@ -84,21 +84,21 @@ func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
 	})
 }
 
-// Inside returns the settings inside the guest that differ, as far as the record shows them.
-func (dr Drift) Inside() []*homelabv1.Change {
-	want := dr.g.Stated
+// GuestSettings returns the settings inside the guest that differ, as far as the record shows them.
+func (dr Drift) GuestSettings() []*homelabv1.Change {
+	want := dr.g.SpecEntry
 	if want == nil || dr.g.VM == nil || dr.g.VM.GetHalfBuilt() || dr.g.Record.UUID != dr.g.VM.GetUuid() {
 		return nil
 	}
 
-	got := dr.g.Record.Inside
+	got := dr.g.Record.GuestSettings
 	if hw := dr.g.VM.GetHardware(); hw != nil {
-		got = change.Unplugged(got, len(hw.GetNics()))
+		got = change.WithoutRemovedNICs(got, len(hw.GetNics()))
 	}
 	all := change.DiffGuestSettings(change.GuestSettings(dr.st.Spec, want), got)
 	if has := dr.g.Record.Packages; has != nil {
 		all = slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
-			return setting.Parse(c).Is(setting.CloudInit) && has.IsPartOf(want.Packages)
+			return setting.Parse(c).Is(setting.CloudInit) && has.IsSubsetOf(want.Packages)
 		})
 		if missing := has.Missing(want.Packages); len(missing) > 0 {
 			all = append(all, &homelabv1.Change{Setting: string(setting.Packages), To: strings.Join(missing, " "), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
@@ -119,23 +119,23 @@ func (dr Drift) Inside() []*homelabv1.Change {
 	})
 }
 
-// NewAddress reports whether the Spec gives the guest another address at its next start.
-func (dr Drift) NewAddress() bool {
-	return slices.ContainsFunc(dr.Inside(), func(c *homelabv1.Change) bool {
+// HasNewAddress reports whether the Spec gives the guest another address at its next start.
+func (dr Drift) HasNewAddress() bool {
+	return slices.ContainsFunc(dr.GuestSettings(), func(c *homelabv1.Change) bool {
 		return setting.Parse(c).IsAddress() && c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART
 	})
 }
 
 // Pending lists the settings that wait in Proxmox for the VM's next start: those from the Spec, and others.
 func (dr Drift) Pending() (ofSpec, others string) {
-	if !dr.g.NotStopped() || dr.g.Stated == nil {
+	if !dr.g.NotStopped() || dr.g.SpecEntry == nil {
 		return "", ""
 	}
 
 	var names, rest []string
 	reverted := dr.revertibleSettings()
 	for _, key := range dr.g.VM.GetPending() {
-		switch name := change.OfSpec(key, dr.g.Want); {
+		switch name := change.SettingOfProxmoxKey(key, dr.g.Want); {
 		case name == "" || dr.g.Adopted():
 			rest = append(rest, key)
 		case !slices.Contains(names, name) && !reverted[name]:
@@ -143,9 +143,9 @@ func (dr Drift) Pending() (ofSpec, others string) {
 		}
 	}
 
-	if dr.g.Record.UUID == dr.g.VM.GetUuid() && change.Waits(dr.g.Record.Inside) {
-		want := dr.g.Stated
-		names = append(names, change.Waiting(change.GuestSettings(dr.st.Spec, want), dr.g.Record.Inside)...)
+	if dr.g.Record.UUID == dr.g.VM.GetUuid() && change.HasPendingAddress(dr.g.Record.GuestSettings) {
+		want := dr.g.SpecEntry
+		names = append(names, change.PendingAddresses(change.GuestSettings(dr.st.Spec, want), dr.g.Record.GuestSettings)...)
 	}
 	return strings.Join(names, ", "), strings.Join(rest, ", ")
 }
@@ -193,7 +193,7 @@ func (dr Drift) Unmanaged() []string {
 	slices.Sort(has)
 	slices.Sort(wanted)
 	if !dr.g.Adopted() || w.Own["tags"] {
-		differs("tags", List(has), List(slices.Compact(wanted)))
+		differs("tags", JoinOrNone(has), JoinOrNone(slices.Compact(wanted)))
 	}
 	if vm.GetOnboot() != w.OnBoot {
 		differs("onboot", fmt.Sprint(vm.GetOnboot()), fmt.Sprint(w.OnBoot))
@@ -210,7 +210,7 @@ func ExplainRefusal(g *Guest, c *homelabv1.Change) blocker.Reason {
 	stays := blocker.Refused("homelab does not move a data disk to another storage")
 	switch {
 	case parsed.Option == "backup":
-		return OldAgent(g.Host.Name, "for that")
+		return ExplainOldAgent(g.Host.Name, "for that")
 	case !moves:
 		return blocker.Refused("a disk cannot shrink").With(remediation.Edit(key, "", "set the current size in the Spec: "+strings.ReplaceAll(c.GetFrom(), " ", "")))
 	case g.Target != nil:

@@ -45,16 +45,16 @@ func droppedGuest(st *State, name string) *Guest {
 		g.Want.Host = there[0].Host
 	}
 	if r.Role != "" {
-		g.Want.K3s = &spec.Member{Role: r.Role, Name: r.NodeName}
+		g.Want.K3s = &spec.K3sNode{Role: r.Role, Name: r.NodeName}
 	} else if role := observedRole(st, name); r.NodeName == "" && role != "" {
-		g.Want.K3s = &spec.Member{Role: role} // without a record, assume that the Node has the guest's name
+		g.Want.K3s = &spec.K3sNode{Role: role} // without a record, assume that the Node has the guest's name
 	}
 
 	g.Host = st.Fleet.Hosts[g.Want.Host]
 	findLost(st, g)
 	findPlaceholder(st, g)
 	classifyGuest(st, g)
-	if r.Stale || (!r.Made && !g.Adopted()) {
+	if r.Stale || (!r.TrackedSinceCreation && !g.Adopted()) {
 		g.assumeDataDisks()
 	}
 	g.Uses = usedAddresses(st, g)
@@ -65,7 +65,7 @@ func droppedGuest(st *State, name string) *Guest {
 func observedRole(st *State, name string) spec.Role {
 	node := st.Cluster.Node(name)
 	switch {
-	case node.GetServer() || st.Cluster.Member(name, nil) != nil:
+	case node.GetServer() || st.Cluster.EtcdMember(name, nil) != nil:
 		return spec.RoleServer
 	case node != nil:
 		return spec.RoleAgent
@@ -77,11 +77,11 @@ func observedRole(st *State, name string) spec.Role {
 // observed counts as present. On a removed host, it counts only until it has left the cluster.
 func (st *State) DroppedHosts() map[string]string {
 	hosts := map[string]string{}
-	for _, name := range st.left {
+	for _, name := range st.droppedNames {
 		r := st.Desired.Guests[name]
 		switch h := st.Fleet.Hosts[r.Host]; {
-		case r.VMID == 0 || r.Lifecycle().VM == records.VMDeleted || st.DroppedHalfBuilt(name):
-		case st.Desired.Removed[r.Host] && r.Lifecycle().InCluster(), !st.Desired.Removed[r.Host] && h != nil && !st.Fleet.Shows(h):
+		case r.VMID == 0 || r.Lifecycle().VM == records.VMDeleted || st.IsDroppedAndHalfBuilt(name):
+		case st.Desired.Removed[r.Host] && r.Lifecycle().InCluster(), !st.Desired.Removed[r.Host] && h != nil && !st.Fleet.ShowsAllVMs(h):
 			hosts[name] = r.Host
 		}
 	}
@@ -91,7 +91,7 @@ func (st *State) DroppedHosts() map[string]string {
 			hosts[name] = there[0].Host
 		}
 	}
-	maps.DeleteFunc(hosts, func(name, _ string) bool { return st.formerNames[name] || st.Desired.OfOthers[name] })
+	maps.DeleteFunc(hosts, func(name, _ string) bool { return st.formerNames[name] || st.Desired.GuestsOfOtherSpecs[name] })
 	return hosts
 }
 
@@ -105,8 +105,8 @@ func formerNames(st *State) map[string]bool {
 	return names
 }
 
-// DroppedHalfBuilt reports whether an interrupted creation is all that is left of a dropped guest.
-func (st *State) DroppedHalfBuilt(name string) bool {
+// IsDroppedAndHalfBuilt reports whether an interrupted creation is all that is left of a dropped guest.
+func (st *State) IsDroppedAndHalfBuilt(name string) bool {
 	onlyIntent := len(st.Work.Intents[name]) > 0 && len(st.Fleet.Ours[name]) == 0
 	return onlyIntent && !IsAuxiliaryVM(name) && st.InNoSpec(name)
 }
@@ -134,7 +134,7 @@ func (st *State) Dropped() map[string]string {
 	}
 	for _, g := range st.Guests {
 		if st.AwaitsRename(g) {
-			reasons[g.Want.Was] = st.Advise(remediation.Textf("the Spec renames it to %s, which is not done yet; %v", g.Name, remediation.Plan.See())).Words
+			reasons[g.Want.Was] = st.AddSpecToFixes(remediation.Textf("the Spec renames it to %s, which is not done yet; %v", g.Name, remediation.Plan.See())).Words
 		}
 	}
 	return reasons
@@ -151,9 +151,9 @@ func (st *State) DroppedAt(address string) string { return st.droppedAt[address]
 
 func addressesOfDropped(st *State) map[string]string {
 	at := map[string]string{}
-	for _, name := range st.left {
+	for _, name := range st.droppedNames {
 		there := st.Fleet.Ours[name]
-		if len(there) == 0 || st.Desired.OfOthers[name] || there[0].VM.GetPower() != homelabv1.Power_POWER_RUNNING {
+		if len(there) == 0 || st.Desired.GuestsOfOtherSpecs[name] || there[0].VM.GetPower() != homelabv1.Power_POWER_RUNNING {
 			continue
 		}
 		for _, address := range st.Desired.Guests[name].Addresses {
@@ -163,9 +163,9 @@ func addressesOfDropped(st *State) map[string]string {
 	return at
 }
 
-// LeftBehind returns the VMs that still retain disks of a guest under the name in its key "was". It omits a placeholder VM whose
+// DisksUnderFormerName returns the VMs that still retain disks of a guest under the name in its key "was". It omits a placeholder VM whose
 // disks would compete with those that the guest has by now.
-func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, placeholders []inventory.Place) {
+func (st *State) DisksUnderFormerName(g *Guest) (retained []RetainedDisk, placeholders []inventory.Place) {
 	was := g.Want.Was
 	if was == "" || !st.InNoSpec(was) {
 		return nil, nil
@@ -173,19 +173,19 @@ func (st *State) LeftBehind(g *Guest) (kept []KeptDisk, placeholders []inventory
 	if nameInUse := len(st.Fleet.Ours[was]) > 0 && !st.AwaitsRename(g); nameInUse {
 		return nil, nil
 	}
-	for _, p := range st.Fleet.Ours[HolderName(was)] {
-		taken := slices.ContainsFunc(p.VM.GetDisks(), func(d *homelabv1.Disk) bool { return DiskIn(g.VM.GetDisks(), d.GetSlot()) })
-		if !taken && len(st.Fleet.Ours[HolderName(g.Name)]) == 0 {
+	for _, p := range st.Fleet.Ours[PlaceholderName(was)] {
+		taken := slices.ContainsFunc(p.VM.GetDisks(), func(d *homelabv1.Disk) bool { return HasDiskAt(g.VM.GetDisks(), d.GetSlot()) })
+		if !taken && len(st.Fleet.Ours[PlaceholderName(g.Name)]) == 0 {
 			placeholders = append(placeholders, p)
 		}
 	}
-	return st.KeptOf(was), placeholders
+	return st.RetainedDisksOf(was), placeholders
 }
 
 // DroppedWithNode returns the dropped guest that still has a VM which has joined as that Node, or "".
 func (st *State) DroppedWithNode(node string) string {
-	for _, name := range st.left {
-		if r := st.Desired.Guests[name]; r.NodeName == node && r.Lifecycle().InCluster() && len(st.Fleet.Ours[name]) > 0 && !st.Desired.OfOthers[name] {
+	for _, name := range st.droppedNames {
+		if r := st.Desired.Guests[name]; r.NodeName == node && r.Lifecycle().InCluster() && len(st.Fleet.Ours[name]) > 0 && !st.Desired.GuestsOfOtherSpecs[name] {
 			return name
 		}
 	}
@@ -194,5 +194,5 @@ func (st *State) DroppedWithNode(node string) string {
 
 // InNoSpec reports whether neither this Spec nor another one has a guest of that name.
 func (st *State) InNoSpec(name string) bool {
-	return st.Spec.Guests[name] == nil && !st.Desired.OfOthers[name]
+	return st.Spec.Guests[name] == nil && !st.Desired.GuestsOfOtherSpecs[name]
 }

@@ -13,10 +13,10 @@ import (
 // Failures counts the unhealthy guests and unreachable hosts, for the safety limit. Guests and hosts that are off
 // on purpose do not count.
 type Failures struct {
-	Unhealthy []string // the unhealthy guests, sorted, of Guests in all
-	Guests    int
-	Silent    []string // the hosts that do not answer, of Hosts in all
-	Hosts     int
+	Unhealthy   []string // the unhealthy guests, sorted, of Guests in all
+	Guests      int
+	Unreachable []string // the hosts that do not answer, of Hosts in all
+	Hosts       int
 }
 
 func countFailures(st *State) (f Failures) {
@@ -24,7 +24,7 @@ func countFailures(st *State) (f Failures) {
 		if !g.HostInService() {
 			continue
 		}
-		if offOnPurpose := g.Host.Drained || g.Want.Standby() || g.Record.Lifecycle().Stop.IsRecorded(); offOnPurpose {
+		if offOnPurpose := g.Host.Drained || g.Want.IsStandby() || g.Record.Lifecycle().Stop.IsRecorded(); offOnPurpose {
 			continue
 		}
 		f.Guests++
@@ -33,13 +33,13 @@ func countFailures(st *State) (f Failures) {
 		}
 	}
 
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		if !h.InService() || h.Drained {
 			continue
 		}
 		f.Hosts++
 		if h.Obs == nil {
-			f.Silent = append(f.Silent, h.Name)
+			f.Unreachable = append(f.Unreachable, h.Name)
 		}
 	}
 	return f
@@ -59,7 +59,7 @@ func hasFailed(g *Guest) bool {
 	case Unhealthy:
 		return isFault(g, c.Signal)
 	case Unknown, Booting:
-		if c.Health == Booting && (g.Look != nil || g.VM == nil) {
+		if c.Health == Booting && (g.Probe != nil || g.VM == nil) {
 			return false
 		}
 		return g.Situation != Absent && slices.ContainsFunc(g.History, func(s Symptom) bool { return isFault(g, s.Signal) })
@@ -70,15 +70,15 @@ func hasFailed(g *Guest) bool {
 
 // isFault reports whether a signal counts as a failure. An adopted VM that was never reachable has not failed.
 func isFault(g *Guest, s Signal) bool {
-	neverReached := s == SignalSilent && !g.everAnswered()
-	noWayIn := g.Record.Generation == 0 && (s == SignalSSHRefused || neverReached)
-	return slices.Contains(allSignals, s) && !noWayIn
+	neverReached := s == SignalUnreachable && !g.everAnswered()
+	noAccess := g.Record.Generation == 0 && (s == SignalSSHRefused || neverReached)
+	return slices.Contains(allSignals, s) && !noAccess
 }
 
 // everAnswered reports whether the guest was ever seen booted. While its VM cannot be seen, the history is that of its last VM.
 func (g *Guest) everAnswered() bool {
 	if g.VM == nil {
-		return slices.ContainsFunc(g.History, func(s Symptom) bool { return s.Signal == SignalWell })
+		return slices.ContainsFunc(g.History, func(s Symptom) bool { return s.Signal == SignalHealthy })
 	}
 	return g.wasHealthyAfter(time.Time{})
 }
@@ -96,19 +96,21 @@ func (g *Guest) Attempts(do homelabv1.Action) (n int) {
 	return n
 }
 
-// Parked returns why a guest is no longer repaired automatically.
-func Parked(g *Guest) blocker.Reason { return checkAttempts(g).After("repair is suspended: ") }
+// CheckRepairSuspended returns why a guest is no longer repaired automatically.
+func CheckRepairSuspended(g *Guest) blocker.Reason {
+	return checkAttempts(g).WithPrefix("repair is suspended: ")
+}
 
 func checkAttempts(g *Guest) blocker.Reason {
 	n := FailedRecreations(g)
 	if n < MaxAttempts {
 		return blocker.Reason{}
 	}
-	return blocker.Refused(fmt.Sprintf("the guest was recreated %d times and never became healthy", n)).With(remediation.ForParked(g.Name)...)
+	return blocker.Refused(fmt.Sprintf("the guest was recreated %d times and never became healthy", n)).With(remediation.ForRepairSuspended(g.Name)...)
 }
 
-// ParkedText says why the repair of an unhealthy guest is suspended, or returns "".
-func (g *Guest) ParkedText() string {
+// WhyRepairSuspended says why the repair of an unhealthy guest is suspended, or returns "".
+func (g *Guest) WhyRepairSuspended() string {
 	if g.Condition.Health != Unhealthy {
 		return ""
 	}

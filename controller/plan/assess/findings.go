@@ -22,13 +22,13 @@ type Finding struct {
 	Guest string
 	Name  string // of the Node or etcd member
 	Text  string
-	Ways  []remediation.Way // the fixes that Text mentions
+	Fixes []remediation.Fix // the fixes that Text mentions
 	Bad   bool              // more than a warning
 }
 
 // UnfinishedRestore returns the snapshot whose restore has begun and not ended, or "".
 func (st *State) UnfinishedRestore() string {
-	name := cmp.Or(st.Desired.GivenUpFor, st.Desired.Cluster.GetRestoring())
+	name := cmp.Or(st.Desired.DiscardedFor, st.Desired.Cluster.GetRestoring())
 	if r := st.Desired.Cluster; name == "" && (r.GetCaHash() == "" || st.isDataOnlyInSnapshot()) { // the first server does not have the data yet
 		return r.GetRestoration().GetSnapshot().GetName()
 	}
@@ -46,7 +46,7 @@ func (st *State) Findings() []Finding {
 		f.add("restore", "", name, true, "the restore of snapshot %s has not finished; %s", name, remediation.Restore.To("if it was interrupted", name))
 	}
 	if st.Cluster.Split != "" { // all other findings would describe only one of the clusters
-		f.add("quorum", "", "", true, "%s", st.Cluster.WhySplit().Worded())
+		f.add("quorum", "", "", true, "%s", st.Cluster.ExplainSplit().TextWithFixes())
 		return f.all
 	}
 
@@ -55,7 +55,7 @@ func (st *State) Findings() []Finding {
 	f.reportEtcdMembers()
 	f.reportNodes()
 	if nodes := st.Cluster.WithoutCNI; len(nodes) > 0 {
-		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; %s", blocker.JoinFirst(nodes, 3), AddCNI)
+		f.add("no-cni", "", "", true, "no CNI runs on %s, so pods there get no network; %s", blocker.JoinFirst(nodes, 3), AddCNIFix)
 	}
 	f.reportServers()
 
@@ -63,8 +63,8 @@ func (st *State) Findings() []Finding {
 		if g.InTakeover() {
 			f.add("config", g.Name, "", true, "the takeover of its k3s installation was interrupted; %s", remediation.Apply.To("to finish it"))
 		}
-		if g.Disks().Missed() {
-			f.add("config", g.Name, "", true, "the guest is running without its data disks, which are in VM %d", g.Holder.VMID)
+		if g.Disks().RunsWithoutDataDisks() {
+			f.add("config", g.Name, "", true, "the guest is running without its data disks, which are in VM %d", g.Placeholder.VMID)
 		}
 	}
 
@@ -89,8 +89,8 @@ type finder struct {
 func isOnEnabledHost(g *Guest) bool { return g.Host != nil && g.Host.Want.Enabled }
 
 func (f *finder) add(kind, guest, name string, bad bool, format string, args ...any) {
-	text := f.Advise(remediation.Textf(format, args...))
-	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: text.Words, Ways: text.Ways})
+	text := f.AddSpecToFixes(remediation.Textf(format, args...))
+	f.all = append(f.all, Finding{Kind: kind, Guest: guest, Name: name, Bad: bad, Text: text.Words, Fixes: text.Fixes})
 }
 
 // reportUnanswered reports the parts of the cluster that could not be asked.
@@ -98,16 +98,16 @@ func (f *finder) reportUnanswered() {
 	c := f.Cluster
 	switch {
 	case !fact.IsYes(c.API) && (f.ClusterExists || f.InRecreation != nil):
-		f.add("unknown", "", "", true, "the k3s API does not respond%s, so the state of the nodes is unknown", blocker.Because(c.API))
+		f.add("unknown", "", "", true, "the k3s API does not respond%s, so the state of the nodes is unknown", blocker.ReasonSuffix(c.API))
 	case fact.IsYes(c.API) && !fact.IsYes(c.Etcd):
-		f.add("unknown", "", "", true, "etcd does not respond%s", blocker.Because(c.Etcd))
+		f.add("unknown", "", "", true, "etcd does not respond%s", blocker.ReasonSuffix(c.Etcd))
 	}
 
 	if !f.ClusterExists {
 		return
 	}
 	for _, g := range f.Servers {
-		if isOnEnabledHost(g) && g.Look == nil && g.Condition.Reason != "" {
+		if isOnEnabledHost(g) && g.Probe == nil && g.Condition.Reason != "" {
 			f.add("unknown", g.Name, "", true, "the server could not be checked: %s", g.Condition.Text(f.Now))
 		}
 	}
@@ -143,18 +143,18 @@ func (f *finder) reportEtcdMembers() {
 			f.add("learner", g.Name, cluster.MemberName(e), false, "etcd member %s is still a learner", cluster.MemberName(e))
 		case g.Host != nil && g.Host.Drained:
 			f.add("stopped-voter", g.Name, cluster.MemberName(e), false, "the server is off while %s is drained, but still counts towards the etcd quorum", g.Want.Host)
-		case g.Want.Standby() || g.Situation == Stopped:
+		case g.Want.IsStandby() || g.Situation == Stopped:
 			f.add("stopped-voter", g.Name, cluster.MemberName(e), true, "the server is stopped but still counts towards the etcd quorum, so fewer other servers can fail; %s", remediation.Remove.To("start it, or remove it", g.Name))
 		case fact.IsNo(e.GetHealthy()):
-			f.add("not-member", g.Name, cluster.MemberName(e), true, "its etcd member is unhealthy%s", blocker.Because(e.GetHealthy()))
+			f.add("not-member", g.Name, cluster.MemberName(e), true, "its etcd member is unhealthy%s", blocker.ReasonSuffix(e.GetHealthy()))
 		}
 	}
 }
 
 func (f *finder) guestOf(e *homelabv1.EtcdMember) *Guest {
 	for _, g := range f.Guests {
-		roleUnproven := g.Want.IsAgent() && g.VM != nil && !g.Record.Made && !g.Record.Lifecycle().InCluster() // its record was lost
-		if (g.Want.IsServer() || roleUnproven) && f.withLastNodeName(g, g.Member()).Owns(e) {
+		roleUnproven := g.Want.IsWorker() && g.VM != nil && !g.Record.TrackedSinceCreation && !g.Record.Lifecycle().InCluster() // its record was lost
+		if (g.Want.IsServer() || roleUnproven) && f.withLastNodeName(g, g.ClusterGuest()).Owns(e) {
 			return g
 		}
 	}
@@ -165,10 +165,10 @@ func (f *finder) reportNodes() {
 	byNode := map[string]*Guest{}
 	for _, g := range f.Guests {
 		if g.Want.K3s != nil {
-			byNode[f.withLastNodeName(g, g.Member()).Node] = g
+			byNode[f.withLastNodeName(g, g.ClusterGuest()).Node] = g
 		}
 		if ownsVIP(f.State, g) {
-			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; %s", g.Name, f.Spec.K3s.VIP, f.OtherVIP())
+			f.add("address", g.Name, g.Want.NodeName(), true, "%s has %s, which is also k3s.endpoint.vip; %s", g.Name, f.Spec.K3s.VIP, f.ChangeVIPFix())
 		}
 	}
 
@@ -186,9 +186,9 @@ func (f *finder) reportNodes() {
 
 		switch {
 		case fact.IsNo(n.GetReady()):
-			f.add("not-ready", g.Name, n.GetName(), true, "node %s is not Ready%s", n.GetName(), blocker.Because(n.GetReady()))
+			f.add("not-ready", g.Name, n.GetName(), true, "node %s is not Ready%s", n.GetName(), blocker.ReasonSuffix(n.GetReady()))
 		case !fact.IsYes(n.GetReady()):
-			f.add("not-ready", g.Name, n.GetName(), true, "it is unknown whether node %s is Ready%s", n.GetName(), blocker.Because(n.GetReady()))
+			f.add("not-ready", g.Name, n.GetName(), true, "it is unknown whether node %s is Ready%s", n.GetName(), blocker.ReasonSuffix(n.GetReady()))
 		}
 		// Only a person can tell whether the cordon is wanted, or left over from an interrupted run.
 		if n.GetCordoned() {
@@ -213,8 +213,8 @@ func (f *finder) reportNodes() {
 	}
 	for _, g := range f.Guests {
 		if s := g.Condition.Signal; s == SignalOldData || s == SignalOtherData {
-			why := blocker.Refused(g.Condition.Reason).With(f.UnusableData(g).Ways(g.Name)...)
-			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", remediation.Text{Words: why.Line(), Ways: why.Ways()})
+			why := blocker.Refused(g.Condition.Reason).With(f.UnusableData(g).Fixes(g.Name)...)
+			f.add("not-member", g.Name, g.Want.NodeName(), true, "%v", remediation.Text{Words: why.Line(), Fixes: why.Fixes()})
 		} else if g.Want.IsK3sNode() && isOnEnabledHost(g) && f.Cluster.Node(g.Want.NodeName()) == nil && g.VM != nil {
 			f.add("not-member", g.Name, g.Want.NodeName(), true, "the guest is not a node of the cluster; %s", remediation.Join.To("to join it", g.Name))
 		}
@@ -234,11 +234,11 @@ func (f *finder) reportServers() {
 	names := map[string]string{}
 	var oldToken []string
 	for _, g := range f.Guests {
-		if !g.Want.IsServer() || g.Look == nil {
+		if !g.Want.IsServer() || g.Probe == nil {
 			continue
 		}
 
-		k := g.Look.GetK3S()
+		k := g.Probe.GetK3S()
 		if k3s.TokenOutdated(k.GetTokenId(), f.Cluster.TokenID) {
 			oldToken = append(oldToken, g.Name)
 		}
@@ -268,7 +268,7 @@ func (f *finder) reportSharedFlags(configs map[string]map[string]string) {
 	keys := map[string]bool{}
 	for _, flags := range configs {
 		for key := range flags {
-			keys[key] = k3s.Shared(key)
+			keys[key] = k3s.IsSharedSetting(key)
 		}
 	}
 

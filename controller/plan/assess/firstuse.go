@@ -15,19 +15,19 @@ import (
 
 // An address is checked only before its first use. Another machine that takes the address later must not block the repair of a guest.
 
-// NewAddress reports whether an interface has a fixed address that its guest has not had so far.
-func NewAddress(g *spec.Guest, nic int, rec *records.Guest) bool {
+// IsNewAddress reports whether an interface has a fixed address that its guest has not had so far.
+func IsNewAddress(g *spec.Guest, nic int, rec *records.Guest) bool {
 	a := g.NICs[nic].Address
 	if !a.IsValid() || rec.Lifecycle().VM != records.HasVM {
 		return a.IsValid()
 	}
-	had, _, _ := strings.Cut(rec.Inside[change.AddressOf(nic)], "/")
+	had, _, _ := strings.Cut(rec.GuestSettings[change.AddressSetting(nic)], "/")
 	return had != a.Addr().String() && !slices.Contains(rec.Addresses, a.Addr().String())
 }
 
-// NewVIP reports whether the Spec has a k3s.endpoint.vip that no server has got yet. The other servers of a cluster in
+// IsNewVIP reports whether the Spec has a k3s.endpoint.vip that no server has got yet. The other servers of a cluster in
 // k3s.existing may have it.
-func NewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
+func IsNewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
 	return records.IsVIPPending(sp, guests) && sp.K3s.Existing == nil
 }
 
@@ -35,8 +35,8 @@ func NewVIP(sp *spec.Spec, guests map[string]records.Guest) bool {
 func (st *State) OtherAddressOwner(a netip.Addr) string {
 	if st.machines == nil {
 		st.machines = map[netip.Addr][]inventory.Machine{}
-		hosts := make(map[string]inventory.Observed, len(st.Fleet.Order))
-		for _, h := range st.Fleet.Order {
+		hosts := make(map[string]inventory.Observed, len(st.Fleet.SortedHosts))
+		for _, h := range st.Fleet.SortedHosts {
 			if !h.Removed {
 				hosts[h.Name] = h.Seen
 			}
@@ -58,7 +58,7 @@ func (st *State) OtherAddressOwner(a netip.Addr) string {
 		return slices.ContainsFunc(vm.GetMacs(), func(own string) bool { return strings.EqualFold(own, mac) }) && st.belongsToThisSpec(vm)
 	}
 	hasOurs := func(h *inventory.Host) bool { return slices.ContainsFunc(h.Seen.Observation.GetVms(), isOurs) }
-	if !answers || slices.ContainsFunc(st.Fleet.Order, hasOurs) {
+	if !answers || slices.ContainsFunc(st.Fleet.SortedHosts, hasOurs) {
 		return ""
 	}
 	return "the machine with MAC " + mac
@@ -67,7 +67,7 @@ func (st *State) OtherAddressOwner(a netip.Addr) string {
 // belongsToThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
 func (st *State) belongsToThisSpec(vm *homelabv1.VirtualMachine) bool {
 	claimed, err := mark.Parse(vm.GetMark())
-	if err != nil || st.Desired.VerifyMark == nil || st.Desired.OfOthers[claimed.Guest] {
+	if err != nil || st.Desired.VerifyMark == nil || st.Desired.GuestsOfOtherSpecs[claimed.Guest] {
 		return false
 	}
 	owner := st.Desired.VerifyMark(vm, claimed.Guest)
@@ -77,7 +77,7 @@ func (st *State) belongsToThisSpec(vm *homelabv1.VirtualMachine) bool {
 // ClusterOverlap is Spec.ClusterOverlap with the networks from which the hosts reach their guests.
 func (st *State) ClusterOverlap() string {
 	var ofHosts []netip.Prefix
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		for _, b := range h.Obs.GetBridges() {
 			for _, own := range b.GetNetworks() {
 				if address, err := netip.ParsePrefix(own.GetAddress()); err == nil && own.GetGateway() != "" {

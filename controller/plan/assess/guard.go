@@ -10,26 +10,26 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Guard returns why a VM must not be changed now: it is protected, or Proxmox is working on it.
-func (st *State) Guard(host string, vm *homelabv1.VirtualMachine) blocker.Reason {
-	if reason := st.Protection(host, vm.GetVmid(), vm); reason.Blocks() {
+// CheckVMChange returns why a VM must not be changed now: it is protected, or Proxmox is working on it.
+func (st *State) CheckVMChange(host string, vm *homelabv1.VirtualMachine) blocker.Reason {
+	if reason := st.CheckProtection(host, vm.GetVmid(), vm); reason.Blocks() {
 		return reason
 	}
-	return LockOrTask(vm, vm.GetTasks())
+	return CheckLockAndTasks(vm, vm.GetTasks())
 }
 
 // CheckProtection refuses a VM that a user has protected from changes by homelab. vm is nil if only its VMID is in use.
-func (st *State) Protection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
-	keepsVM := st.Desired.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostTurn, OpGate)
+func (st *State) CheckProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
+	keepsVM := st.Desired.Operation.Is(OpStop, OpStart, OpRestart, OpDrain, OpUndrain, OpUpdate, OpDownload, OpHostUpdate, OpHealthCheck)
 	if vm.GetHaIgnored() && !keepsVM {
 		return blocker.Refused(fmt.Sprintf("VM %d is a Proxmox HA resource (in the state ignored)", vmid)).With(
 			remediation.OnHost(host, "to allow changes", "ha-manager remove vm:%d", vmid))
 	}
-	return st.PowerProtection(host, vmid, vm)
+	return st.CheckPowerProtection(host, vmid, vm)
 }
 
 // CheckPowerProtection is CheckProtection for a start or a stop. For those, Proxmox treats a VM that HA ignores like any other VM.
-func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
+func (st *State) CheckPowerProtection(host string, vmid int32, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case st.Protected(vmid):
 		return blocker.Refused(fmt.Sprintf("VM %d is in %s", vmid, st.ProtectList(vmid))).With(remediation.Edit("protect", "", "to allow changes, remove the VMID from that list"))
@@ -42,14 +42,14 @@ func (st *State) PowerProtection(host string, vmid int32, vm *homelabv1.VirtualM
 }
 
 // CheckLockAndTasks returns a reason that names the VM's lock, or else the first of the given tasks.
-func LockOrTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
+func CheckLockAndTasks(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	if lock := vm.GetLock(); lock != "" {
 		return blocker.Busy(fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), lock))
 	}
-	return runningTask(vm, tasks)
+	return checkRunningTask(vm, tasks)
 }
 
-func runningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
+func checkRunningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	if len(tasks) == 0 {
 		return blocker.Reason{}
 	}
@@ -62,13 +62,13 @@ func TasksBesidesStart(vm *homelabv1.VirtualMachine) []string {
 }
 
 // CheckRollback is CheckVMChange for the VM that an interrupted creation or destruction has left. That VM's lock is our own.
-func (st *State) GuardRollBack(open *Intent) blocker.Reason {
+func (st *State) CheckRollback(open *Intent) blocker.Reason {
 	vmid := open.Intent.GetIdentity().GetVmid()
 	vm := open.Host.VMs[vmid]
-	if reason := st.Protection(open.Host.Name, vmid, vm); reason.Blocks() {
+	if reason := st.CheckProtection(open.Host.Name, vmid, vm); reason.Blocks() {
 		return reason
 	}
-	return runningTask(vm, vm.GetTasks())
+	return checkRunningTask(vm, vm.GetTasks())
 }
 
 // UnderHA reports whether HA starts and stops a VM.

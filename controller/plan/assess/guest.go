@@ -21,18 +21,18 @@ type Guest struct {
 	Name string
 	// Want is the guest's entry in the Spec. Settings that only a recreation changes have the values
 	// that the VM was created with.
-	Want    *spec.Guest
-	Stated  *spec.Guest    // the entry as the Spec has it; nil if the guest left the Spec
-	Record  *records.Guest // empty if there is none
-	History History
-	Host    *inventory.Host // nil if the host is not in the Spec
-	Target  *inventory.Host // the host that the guest is to move to, or nil
+	Want      *spec.Guest
+	SpecEntry *spec.Guest    // the entry as the Spec has it; nil if the guest left the Spec
+	Record    *records.Guest // empty if there is none
+	History   History
+	Host      *inventory.Host // nil if the host is not in the Spec
+	Target    *inventory.Host // the host that the guest is to move to, or nil
 
 	Situation Situation
 	Blocked   blocker.Reason            // why nothing can be done in this situation
 	VM        *homelabv1.VirtualMachine // nil unless our VM was seen on Host
 	Owner     inventory.Ownership
-	Look      *homelabv1.GuestLook // nil unless the host agent probed the guest
+	Probe     *homelabv1.GuestLook // nil unless the host agent probed the guest
 	Abandoned *Intent              // an interrupted creation that must be rolled back first
 	Lost      *LostVM              // its last VM, if that is on a removed host where the Spec no longer wants it
 	Condition Condition
@@ -47,18 +47,18 @@ type Guest struct {
 	Lacks           blocker.Reason // what the host lacks to create or start the VM
 	reservedToStart bool           // the State has reserved the memory of its stopped VM
 
-	Holder       records.Holder    // the VM that holds its data disks; zero if there is none
-	Holders      []inventory.Place // the guest's placeholder VMs on its host
-	OtherHolders []inventory.Place // the guest's placeholder VMs on other hosts, or with its earlier name
-	dropsData    bool              // a person wants its data disks and detached disks destroyed
+	Placeholder       records.PlaceholderVM // the VM that holds its data disks; zero if there is none
+	Placeholders      []inventory.Place     // the guest's placeholder VMs on its host
+	OtherPlaceholders []inventory.Place     // the guest's placeholder VMs on other hosts, or with its earlier name
+	dropsData         bool                  // a person wants its data disks and detached disks destroyed
 }
 
 // specGuest builds a guest of the Spec. If the Spec gives it another host, it stays on the old one and
 // gets a Target.
 func specGuest(st *State, name string) *Guest {
 	record := st.Desired.Guests[name]
-	g := &Guest{Name: name, Stated: st.Spec.Guests[name], Record: &record, History: st.Desired.History[name]}
-	g.Want = g.Stated
+	g := &Guest{Name: name, SpecEntry: st.Spec.Guests[name], Record: &record, History: st.Desired.History[name]}
+	g.Want = g.SpecEntry
 	g.Host = st.Fleet.Hosts[g.Want.Host]
 
 	if from := hostToLeave(st, g); from != nil {
@@ -130,7 +130,7 @@ func (g *Guest) setIdentity() {
 	default:
 		g.Generation = max(r.Generation, 1)
 	}
-	if r.Host == g.Want.Host && r.VMID == g.VMID && r.Made {
+	if r.Host == g.Want.Host && r.VMID == g.VMID && r.TrackedSinceCreation {
 		g.UUID = r.UUID
 	}
 }
@@ -156,16 +156,16 @@ func (g *Guest) NotStopped() bool { return g.VM.GetPower() != homelabv1.Power_PO
 func (g *Guest) Off() bool { return g.Situation == Stopped || g.Situation == Paused }
 
 // Hangs reports whether the VM runs, and has been unreachable for long enough to be repaired.
-func (g *Guest) Hangs() bool { return g.Condition.Signal == SignalSilent && g.Condition.Due }
+func (g *Guest) Hangs() bool { return g.Condition.Signal == SignalUnreachable && g.Condition.Due }
 
 // FullyRecorded reports whether the record covers this VM from its creation on.
 func (g *Guest) FullyRecorded() bool {
-	return g.VM != nil && g.Record.Made && g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation
+	return g.VM != nil && g.Record.TrackedSinceCreation && g.Record.UUID == g.VM.GetUuid() && g.Record.Generation == g.Owner.Generation
 }
 
 // NeverBooted reports whether the record proves that the VM has not booted yet. Such a VM has no k3s.
 func (g *Guest) NeverBooted() bool {
-	return g.FullyRecorded() && g.Record.Fresh()
+	return g.FullyRecorded() && g.Record.IsBeforeFirstBoot()
 }
 
 // NeverJoined reports whether the record proves that the guest was never in the cluster.
@@ -190,28 +190,28 @@ func (g *Guest) WasHealthy() bool {
 	return !g.Record.ReadyAt.IsZero() || (worked && g.FullyRecorded())
 }
 
-// LostMark reports whether a VM is the guest's own and only lacks its mark. That happens when people
+// HasLostMark reports whether a VM is the guest's own and only lacks its mark. That happens when people
 // edit the VM's notes in Proxmox.
-func (g *Guest) LostMark(host string, vm *homelabv1.VirtualMachine) bool {
+func (g *Guest) HasLostMark(host string, vm *homelabv1.VirtualMachine) bool {
 	sameVM := vm.GetUuid() != "" && g.Record.UUID == vm.GetUuid()
 	samePlace := g.Record.VMID == vm.GetVmid() && g.Record.Host == host
 	return vm.GetMark() == "" && g.Record.Generation > 0 && sameVM && samePlace
 }
 
-// OlderCopy reports whether the VM has an earlier generation than the record, as after the restore of a backup.
-func (g *Guest) OlderCopy() bool {
+// IsOlderCopy reports whether the VM has an earlier generation than the record, as after the restore of a backup.
+func (g *Guest) IsOlderCopy() bool {
 	return g.VM != nil && g.Record.UUID != "" && g.Record.Generation > g.Owner.Generation
 }
 
 // WhyLockedOut says why the agent of its host cannot work in a running guest, if the guest agent can repair that.
 // Otherwise it returns "".
 func (g *Guest) WhyLockedOut() string {
-	switch differs := g.Look.GetDiffers(); {
+	switch differs := g.Probe.GetDiffers(); {
 	case !fact.IsYes(g.VM.GetGuestAgent()):
 		return ""
 	case len(differs) > 0:
 		return "the controller does not know the guest's current " + human.Enumerate(differs)
-	case g.Look.GetSshWhy() != SSHAuth:
+	case g.Probe.GetSshWhy() != SSHAuth:
 		return ""
 	case g.Record.MovedFrom != "": // user-data admits only the agent that created the guest
 		return "Proxmox moved the VM here from " + g.Record.MovedFrom + ", and this host agent has no access to it yet"
@@ -242,7 +242,7 @@ func (g *Guest) Addresses() []string {
 	}
 	all = append(all, g.Record.Addresses...)
 	all = append(all, g.VM.GetAddresses()...)
-	for _, a := range g.Look.GetAddresses() {
+	for _, a := range g.Probe.GetAddresses() {
 		a, _, _ = strings.Cut(a, "/")
 		all = append(all, a)
 	}
@@ -268,7 +268,7 @@ func ProtoRole(g *spec.Guest) homelabv1.Role {
 	switch {
 	case g.IsServer():
 		return homelabv1.Role_ROLE_SERVER
-	case g.IsAgent():
+	case g.IsWorker():
 		return homelabv1.Role_ROLE_AGENT
 	}
 	return homelabv1.Role_ROLE_UNSPECIFIED

@@ -27,8 +27,8 @@ const (
 	Unknown   Health = "unknown" // not observed, or absent
 )
 
-// Absence is the reason in the Condition of a guest that has no VM.
-const Absence = "absent"
+// ReasonAbsent is the reason in the Condition of a guest that has no VM.
+const ReasonAbsent = "absent"
 
 // Condition is a guest's health, with the evidence.
 type Condition struct {
@@ -43,14 +43,14 @@ type Condition struct {
 	DueAt time.Time
 	// Warning is a remark about a healthy guest.
 	Warning blocker.Reason
-	// Doubted is true if the guest showed a fault when it was last checked, and could not be checked now.
-	Doubted bool
+	// HasUncheckedFault is true if the guest showed a fault when it was last checked, and could not be checked now.
+	HasUncheckedFault bool
 
 	parts symptomText // the parts of Reason, if Reason names a symptom
 }
 
-// OfK3s reports whether the guest runs and only its k3s is unhealthy.
-func (c Condition) OfK3s() bool { return c.Signal == SignalK3sDown || c.Signal == SignalNotReady }
+// IsK3sFault reports whether the guest runs and only its k3s is unhealthy.
+func (c Condition) IsK3sFault() bool { return c.Signal == SignalK3sDown || c.Signal == SignalNotReady }
 
 // Text returns the reason with its start time, such as "stopped since 14:02 (4 min): qmstop by root@pam".
 func (c Condition) Text(now time.Time) string {
@@ -89,10 +89,10 @@ func judgeHealth(st *State, g *Guest) Condition {
 		return Condition{Health: Standby, Reason: "host " + g.Host.Name + " is drained"}
 	}
 	switch g.Situation {
-	case HostDisabled, Unseen, Foreign, Elsewhere, Twice, Unreadable:
-		return Condition{Health: Unknown, Reason: st.Advise(g.Blocked.Worded()).Words}
+	case HostDisabled, Unseen, Foreign, Elsewhere, Duplicated, Unreadable:
+		return Condition{Health: Unknown, Reason: st.AddSpecToFixes(g.Blocked.TextWithFixes()).Words}
 	case Absent:
-		return Condition{Health: Unknown, Reason: Absence}
+		return Condition{Health: Unknown, Reason: ReasonAbsent}
 	case HalfBuilt:
 		return Condition{Health: Unhealthy, Signal: SignalHalfBuilt, Reason: "incomplete VM"}
 	case Unfinished:
@@ -102,7 +102,7 @@ func judgeHealth(st *State, g *Guest) Condition {
 	case Stopped, Paused, StillBooting, Booted:
 	}
 
-	if g.Want.Standby() {
+	if g.Want.IsStandby() {
 		c := Condition{Health: Standby}
 		if g.Situation != Stopped {
 			c.Reason = "the VM is running"
@@ -110,16 +110,16 @@ func judgeHealth(st *State, g *Guest) Condition {
 		return c
 	}
 
-	seen, blind := detectSymptoms(st, g)
+	seen, unchecked := detectSymptoms(st, g)
 	for _, s := range seen {
-		if s.Signal != SignalWell && s.Signal != SignalK3sDown && s.Signal != SignalNotReady {
+		if s.Signal != SignalHealthy && s.Signal != SignalK3sDown && s.Signal != SignalNotReady {
 			return judgeSignal(st, g, s)
 		}
 	}
 
 	if g.Situation == StillBooting {
-		if hadFault(st, g, blind) {
-			return Condition{Health: Unknown, Reason: "the guest was unhealthy at the last check, and could not be checked now", Doubted: true}
+		if hadFault(st, g, unchecked) {
+			return Condition{Health: Unknown, Reason: "the guest was unhealthy at the last check, and could not be checked now", HasUncheckedFault: true}
 		}
 		if c, final := judgeBooting(st, g); final {
 			return c
@@ -129,11 +129,11 @@ func judgeHealth(st *State, g *Guest) Condition {
 }
 
 // hadFault reports whether a running guest last showed one of the signals that could not be checked now, and no boot explains the signal.
-func hadFault(st *State, g *Guest, blind []Signal) bool {
-	if why, _ := bootGrace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(blind, SignalSilent) {
+func hadFault(st *State, g *Guest, unchecked []Signal) bool {
+	if why, _ := bootGrace(st, g); why != "" || g.VM.GetPower() != homelabv1.Power_POWER_RUNNING || !slices.Contains(unchecked, SignalUnreachable) {
 		return false
 	}
-	return slices.ContainsFunc(blind, func(s Signal) bool {
+	return slices.ContainsFunc(unchecked, func(s Signal) bool {
 		was, ok := g.History.symptomOf(s, g.VM.GetUuid())
 		return ok && bootDeadline(st, g, was.Since).IsZero()
 	})
@@ -145,7 +145,7 @@ func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 	h := g.Host
 	switch {
 	case h.JustBooted():
-		return "its host has just booted", h.SettlesAt(st.Now)
+		return "its host has just booted", h.BootGraceEnd(st.Now)
 	case fact.IsYes(h.Obs.GetShuttingDown()):
 		return "its host is shutting down", time.Time{}
 	case len(g.VM.GetTasks()) > 0:
@@ -164,7 +164,7 @@ func failedAfterBoot(st *State, g *Guest) bool {
 
 // bootTimeout returns how long the guest may take to boot. The host agent may extend the Spec's timeout.
 func (g *Guest) bootTimeout() time.Duration {
-	return g.Want.Timeouts.Boot + g.Look.GetExtraBootTime().AsDuration()
+	return g.Want.Timeouts.Boot + g.Probe.GetExtraBootTime().AsDuration()
 }
 
 // lastStart returns when the guest last began to boot, by a start or a reset. If the start of its process
@@ -182,8 +182,8 @@ func (g *Guest) lastStart(otherwise time.Time) time.Time {
 
 // bootDeadline returns until when a started or reset guest may still be booting, or zero if that time is
 // over. If the start is unknown, the time counts from when the guest stopped responding.
-func bootDeadline(st *State, g *Guest, silent time.Time) time.Time {
-	started := g.lastStart(silent)
+func bootDeadline(st *State, g *Guest, unreachableSince time.Time) time.Time {
+	started := g.lastStart(unreachableSince)
 	if until := started.Add(g.bootTimeout()); until.After(st.Now) && !g.wasHealthyAfter(started) {
 		return until
 	}
@@ -203,23 +203,23 @@ const waitingForSSH = "waiting for SSH"
 
 // awaitsSSH reports whether SSH does not answer in a guest that may still be booting. Its error is normal then.
 func awaitsSSH(st *State, g *Guest) bool {
-	why := g.Look.GetSshWhy()
+	why := g.Probe.GetSshWhy()
 	return (why == sshRefused || isSSHUnreachable(why)) && !bootDeadline(st, g, st.Now).IsZero()
 }
 
-// BootWait says why a guest does not count as booted, or returns "".
-func (st *State) BootWait(g *Guest) string {
+// WhyNotBooted says why a guest does not count as booted, or returns "".
+func (st *State) WhyNotBooted(g *Guest) string {
 	if awaitsSSH(st, g) {
 		return waitingForSSH
 	}
-	return g.Look.GetBooted().GetReason()
+	return g.Probe.GetBooted().GetReason()
 }
 
 // judgeSignal returns the condition of a guest that shows a signal.
 func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 	c := Condition{Health: Unhealthy, Signal: s.Signal, Reason: s.Text, parts: s.parts, Since: signalSince(st, g, s)}
 	waits := s.Text
-	if (s.Signal == SignalSilent || s.Signal == SignalSSHRefused) && awaitsSSH(st, g) {
+	if (s.Signal == SignalUnreachable || s.Signal == SignalSSHRefused) && awaitsSSH(st, g) {
 		waits = waitingForSSH
 	}
 
@@ -235,7 +235,7 @@ func judgeSignal(st *State, g *Guest, s Symptom) Condition {
 	switch s.Signal {
 	case SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked:
 		c.Due = true
-	case SignalSilent:
+	case SignalUnreachable:
 		if until := bootDeadline(st, g, c.Since); !until.IsZero() {
 			return Condition{Health: Booting, Reason: waits, Until: until}
 		}
@@ -282,7 +282,7 @@ const nodeLag = time.Minute
 // judgeBooting judges a running guest that has not booted yet and shows no signal. If final is false, the
 // guest's membership decides.
 func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
-	waits := st.BootWait(g)
+	waits := st.WhyNotBooted(g)
 	why, until := bootGrace(st, g)
 
 	switch {
@@ -296,9 +296,9 @@ func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 			until = g.Host.Time(g.VM.GetProcessStarted()).Add(g.Want.Timeouts.Boot + g.Want.Timeouts.CloudInit)
 		}
 		return Condition{Health: Booting, Reason: waits, Until: until}, true
-	case g.Look == nil:
+	case g.Probe == nil:
 		return Condition{Health: Unknown, Reason: "not checked"}, true
-	case fact.IsNo(g.Look.GetBooted()):
+	case fact.IsNo(g.Probe.GetBooted()):
 		if waits == "" {
 			waits = "not booted"
 		}
@@ -306,10 +306,10 @@ func judgeBooting(st *State, g *Guest) (c Condition, final bool) {
 			return Condition{Health: Booting, Reason: waits, Until: until}, true
 		}
 		return Condition{Health: Unhealthy, Reason: waits}, true
-	case PartlySilent(st, g).Blocks():
+	case WarnIfPartlyUnreachable(st, g).Blocks():
 		return Condition{}, false
 	}
-	return Condition{Health: Unknown, Reason: "cannot determine whether the guest has booted" + blocker.Because(g.Look.GetBooted())}, true
+	return Condition{Health: Unknown, Reason: "cannot determine whether the guest has booted" + blocker.ReasonSuffix(g.Probe.GetBooted())}, true
 }
 
 // PowerUnknownText describes a VM whose process runs while QEMU does not answer.
@@ -321,25 +321,25 @@ func PowerUnknownText(g *Guest) string {
 	return text
 }
 
-// PartlySilent warns of a guest in which either the guest agent or SSH answers, but not both.
-func PartlySilent(st *State, g *Guest) blocker.Reason {
+// WarnIfPartlyUnreachable warns of a guest in which either the guest agent or SSH answers, but not both.
+func WarnIfPartlyUnreachable(st *State, g *Guest) blocker.Reason {
 	switch {
 	case lacksGuestAgent(st, g):
-		return blocker.Warning(strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n" + g.Look.GetGuestAgentFailure())).With(
+		return blocker.Warning(strings.TrimSpace("qemu-guest-agent is not installed yet, and the guest keeps trying\n" + g.Probe.GetGuestAgentFailure())).With(
 			remediation.InGuest(g.Name, "to see why", "journalctl -u hl-guest-agent"))
-	case g.Look == nil || g.NeverBooted() || hasJustStarted(st, g): // the observation may be a few seconds old
-	case fact.IsYes(g.Look.GetBooted()) && fact.IsNo(g.Look.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
-		return blocker.Warning("the QEMU guest agent does not respond, but SSH does" + blocker.Because(g.Look.GetGuestAgent()))
-	case fact.IsNo(g.Look.GetSsh()) && isSSHUnreachable(g.Look.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
-		return blocker.Warning("SSH does not respond, but the QEMU guest agent does" + blocker.Because(g.Look.GetSsh()))
+	case g.Probe == nil || g.NeverBooted() || hasJustStarted(st, g): // the observation may be a few seconds old
+	case fact.IsYes(g.Probe.GetBooted()) && fact.IsNo(g.Probe.GetGuestAgent()) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING:
+		return blocker.Warning("the QEMU guest agent does not respond, but SSH does" + blocker.ReasonSuffix(g.Probe.GetGuestAgent()))
+	case fact.IsNo(g.Probe.GetSsh()) && isSSHUnreachable(g.Probe.GetSshWhy()) && fact.IsYes(g.VM.GetGuestAgent()):
+		return blocker.Warning("SSH does not respond, but the QEMU guest agent does" + blocker.ReasonSuffix(g.Probe.GetSsh()))
 	}
 	return blocker.Reason{}
 }
 
 // lacksGuestAgent reports whether the installation of a booted guest's guest agent has failed, or takes long.
 func lacksGuestAgent(st *State, g *Guest) bool {
-	pending := g.Look.GetInstallsGuestAgent() && fact.IsYes(g.Look.GetBooted()) && !fact.IsYes(g.Look.GetGuestAgent())
-	return pending && (g.Look.GetGuestAgentFailure() != "" || !hasJustStarted(st, g))
+	pending := g.Probe.GetInstallsGuestAgent() && fact.IsYes(g.Probe.GetBooted()) && !fact.IsYes(g.Probe.GetGuestAgent())
+	return pending && (g.Probe.GetGuestAgentFailure() != "" || !hasJustStarted(st, g))
 }
 
 // hasJustStarted reports whether the guest's process is too young for a missing response to count.
@@ -350,8 +350,8 @@ func hasJustStarted(st *State, g *Guest) bool {
 
 // judgeNode judges a booted guest by its membership in the cluster.
 func judgeNode(st *State, g *Guest, seen []Symptom) Condition {
-	doubt := PartlySilent(st, g)
-	if doubt.Blocks() && st.LateOnce(g) {
+	doubt := WarnIfPartlyUnreachable(st, g)
+	if doubt.Blocks() && st.IsLateOnlyOnce(g) {
 		doubt = doubt.As(blocker.Info)
 	}
 	if !g.Want.IsK3sNode() {
@@ -360,7 +360,7 @@ func judgeNode(st *State, g *Guest, seen []Symptom) Condition {
 
 	state, why := st.Membership(g)
 	ofK3s := slices.IndexFunc(seen, func(s Symptom) bool { return s.Signal == SignalK3sDown || s.Signal == SignalNotReady })
-	c := Condition{Health: Unhealthy, Signal: SignalMember, Reason: why}
+	c := Condition{Health: Unhealthy, Signal: SignalMembership, Reason: why}
 	switch {
 	case state == cluster.Healthy:
 		return Condition{Health: Healthy, Warning: cmp.Or(doubt, k3sWarning(st, g))}

@@ -37,16 +37,16 @@ func (h History) symptomOf(s Signal, uuid string) (Symptom, bool) {
 // maxGap is the longest time between two observations across which a signal counts as lasting.
 const maxGap = 90 * time.Second
 
-// Track returns the histories of the Spec's guests, with the current observation added. A signal that
+// UpdatedHistories returns the histories of the Spec's guests, with the current observation added. A signal that
 // could not be checked keeps its symptom. A VM that has left the Spec, or awaits its rename, keeps the list of its folders.
-func (st *State) Track() map[string]History {
+func (st *State) UpdatedHistories() map[string]History {
 	all := map[string]History{}
 	for _, g := range st.Guests {
 		if h := updatedHistory(st, g); len(h) > 0 {
 			all[g.Name] = h
 		}
 	}
-	for _, name := range st.left {
+	for _, name := range st.droppedNames {
 		s, ok := st.Desired.History[name].symptomOf(SignalFolders, st.Desired.Guests[name].UUID)
 		if ok && st.Desired.Guests[name].Lifecycle().VM != records.VMDeleted {
 			all[name] = History{s}
@@ -75,7 +75,7 @@ func updatedHistory(st *State, g *Guest) History {
 
 	var next History
 	for _, s := range now {
-		if s.Signal == SignalSilent && (g.VM.GetLock() != "" || len(g.VM.GetTasks()) > 0) {
+		if s.Signal == SignalUnreachable && (g.VM.GetLock() != "" || len(g.VM.GetTasks()) > 0) {
 			continue // a backup freezes the guest, which is not a fault
 		}
 
@@ -94,7 +94,7 @@ func updatedHistory(st *State, g *Guest) History {
 		if was.UUID != uuid {
 			continue
 		}
-		if _, still := next.symptomOf(was.Signal, uuid); !still && (was.Signal == SignalWell || slices.Contains(blind, was.Signal)) {
+		if _, still := next.symptomOf(was.Signal, uuid); !still && (was.Signal == SignalHealthy || slices.Contains(blind, was.Signal)) {
 			next = append(next, was)
 		}
 	}
@@ -124,6 +124,6 @@ func (g *Guest) wasHealthyAfter(t time.Time) bool {
 	if g.FullyRecorded() && g.Record.ReadyAt.After(t) {
 		return true
 	}
-	well, ok := g.History.symptomOf(SignalWell, g.VM.GetUuid())
+	well, ok := g.History.symptomOf(SignalHealthy, g.VM.GetUuid())
 	return ok && well.Last.After(t)
 }

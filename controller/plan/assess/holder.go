@@ -12,17 +12,17 @@ import (
 // Data disks survive the recreation of their guest. In between they are attached to a placeholder VM, which homelab creates
 // on the same host. A disk that left the Spec, or that somebody detached, stays in the placeholder VM.
 
-// HolderState is a placeholder VM with its guest.
-type HolderState struct {
+// PlaceholderVM is a placeholder VM with its guest.
+type PlaceholderVM struct {
 	Guest, Host string
 	VM          *homelabv1.VirtualMachine
 }
 
 // Disks returns all disks in the placeholder VM, including those that somebody had detached from the guest.
-func (h HolderState) Disks() []*homelabv1.Disk {
+func (h PlaceholderVM) Disks() []*homelabv1.Disk {
 	disks := slices.Clone(h.VM.GetDisks())
 	for _, v := range h.VM.GetVolumes() {
-		if parse.Unused(v.GetSlot()) {
+		if parse.IsUnusedSlot(v.GetSlot()) {
 			disks = append(disks, &homelabv1.Disk{Slot: v.GetSlot(), Storage: parse.Storage(v.GetVolid()), SizeBytes: v.GetSizeBytes()})
 		}
 	}
@@ -32,37 +32,37 @@ func (h HolderState) Disks() []*homelabv1.Disk {
 // findPlaceholder sets the guest's placeholder VM: the VM seen on its host, or else the recorded one. Placeholder VMs stay behind
 // when a guest moves or is renamed; those become OtherPlaceholders.
 func findPlaceholder(st *State, g *Guest) {
-	g.Holder = g.Record.Holder
-	for _, p := range st.Fleet.Used[g.Holder.VMID] {
-		if _, ours := HeldGuest(p.Guest); ours {
-			g.Holder = records.Holder{}
+	g.Placeholder = g.Record.Placeholder
+	for _, p := range st.Fleet.Used[g.Placeholder.VMID] {
+		if _, ours := GuestOfPlaceholder(p.Guest); ours {
+			g.Placeholder = records.PlaceholderVM{}
 		}
 	}
 
-	for _, p := range st.Fleet.Ours[HolderName(g.Name)] {
+	for _, p := range st.Fleet.Ours[PlaceholderName(g.Name)] {
 		if p.Host != g.Want.Host {
-			g.OtherHolders = append(g.OtherHolders, p)
+			g.OtherPlaceholders = append(g.OtherPlaceholders, p)
 			continue
 		}
-		g.Holders = append(g.Holders, p)
-		g.Holder = records.Holder{VMID: g.Holders[0].VM.GetVmid(), UUID: g.Holders[0].VM.GetUuid()}
+		g.Placeholders = append(g.Placeholders, p)
+		g.Placeholder = records.PlaceholderVM{VMID: g.Placeholders[0].VM.GetVmid(), UUID: g.Placeholders[0].VM.GetUuid()}
 	}
 
 	if was := g.Want.Was; was != "" && st.Spec.Guests[was] == nil {
-		g.OtherHolders = append(g.OtherHolders, st.Fleet.Ours[HolderName(was)]...)
+		g.OtherPlaceholders = append(g.OtherPlaceholders, st.Fleet.Ours[PlaceholderName(was)]...)
 	}
 }
 
-// Holders returns all observed placeholder VMs, sorted by guest.
-func (st *State) Holders() []HolderState {
-	var all []HolderState
+// Placeholders returns all observed placeholder VMs, sorted by guest.
+func (st *State) Placeholders() []PlaceholderVM {
+	var all []PlaceholderVM
 	for _, name := range slices.Sorted(maps.Keys(st.Fleet.Ours)) {
-		guest, ok := HeldGuest(name)
+		guest, ok := GuestOfPlaceholder(name)
 		if !ok {
 			continue
 		}
 		for _, p := range st.Fleet.Ours[name] {
-			all = append(all, HolderState{Guest: guest, Host: p.Host, VM: p.VM})
+			all = append(all, PlaceholderVM{Guest: guest, Host: p.Host, VM: p.VM})
 		}
 	}
 	return all
@@ -70,19 +70,19 @@ func (st *State) Holders() []HolderState {
 
 // HasStrandedVolume reports whether a VM that retains disks is empty, while a volume with its VMID is attached to no VM. The
 // volume may be a disk whose move was interrupted, and of which the host agent has no record.
-func (st *State) Stranded(host string, vm *homelabv1.VirtualMachine) bool {
+func (st *State) HasStrandedVolume(host string, vm *homelabv1.VirtualMachine) bool {
 	return len(vm.GetVolumes())+len(vm.GetDisks()) == 0 && slices.Contains(st.Fleet.Hosts[host].Obs.GetLeftoverVmids(), vm.GetVmid())
 }
 
-// NeedsHolder reports whether a placeholder VM has, or may have, a disk that the Spec gives its guest.
-func (st *State) NeedsHolder(h HolderState) bool {
+// NeedsPlaceholder reports whether a placeholder VM has, or may have, a disk that the Spec gives its guest.
+func (st *State) NeedsPlaceholder(h PlaceholderVM) bool {
 	g := st.Guest(h.Guest)
-	awaited := func(slot string) bool { return DiskIn(h.Disks(), slot) && !g.Disks().Has(slot) }
-	return st.Stranded(h.Host, h.VM) || (g != nil && slices.ContainsFunc(g.Disks().Wanted(), awaited))
+	awaited := func(slot string) bool { return HasDiskAt(h.Disks(), slot) && !g.Disks().Has(slot) }
+	return st.HasStrandedVolume(h.Host, h.VM) || (g != nil && slices.ContainsFunc(g.Disks().Wanted(), awaited))
 }
 
-// NeedsKept reports whether the VM of a retained disk's guest has no system disk.
-func (st *State) NeedsKept(k KeptDisk) bool {
-	g := st.Guest(k.Kept.Guest)
+// NeedsRetainedDisk reports whether the VM of a retained disk's guest has no system disk.
+func (st *State) NeedsRetainedDisk(k RetainedDisk) bool {
+	g := st.Guest(k.RetainedDisk.Guest)
 	return g != nil && st.MissingSystemDisk(g) != nil
 }

@@ -36,10 +36,10 @@ func imagesOf(st *State) *Images {
 		if i.Template != 0 {
 			im.origins[i.Name] = findOrigin(st, i)
 		}
-		im.current[i.Name] = currentBuild(i, st.Desired.Present(i), im.origins[i.Name].VM.GetTemplateDisk())
+		im.current[i.Name] = currentBuild(i, st.Desired.CurrentImage(i), im.origins[i.Name].VM.GetTemplateDisk())
 	}
 
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		for _, c := range h.Obs.GetImages() {
 			if sum := c.GetSha256(); sum != "" && im.copies[sum] == nil {
 				im.copies[sum] = c
@@ -63,8 +63,8 @@ func imagesOf(st *State) *Images {
 // currentBuild returns the build that an image's name refers to. disk is the disk of the image's template, or nil. A checksum
 // in the Spec pins the name to one build.
 func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.TemplateDisk) *ImageChoice {
-	stated := i.SHA256 != "" || i.SHA512 != ""
-	if disk == nil || stated || present.Build == disk.GetBuild() {
+	explicit := i.SHA256 != "" || i.SHA512 != ""
+	if disk == nil || explicit || present.Build == disk.GetBuild() {
 		return &ImageChoice{Entry: i, Image: present}
 	}
 	return &ImageChoice{Entry: i, Image: records.Image{VirtualBytes: disk.GetSizeBytes()}, Rebuilt: present.Build != ""}
@@ -79,7 +79,7 @@ func (im *Images) isOnNoHost(c *ImageChoice) bool {
 	if im.copyOf(c.SHA256) != nil || len(im.st.Fleet.Ours[template]) > 0 || len(im.st.Work.Intents[template]) > 0 {
 		return false
 	}
-	return !slices.ContainsFunc(im.st.Fleet.Order, func(h *inventory.Host) bool {
+	return !slices.ContainsFunc(im.st.Fleet.SortedHosts, func(h *inventory.Host) bool {
 		storage := h.Storages[ImageStorage(h.Want, c.Entry)]
 		inactive := storage != nil && !fact.IsYes(storage.GetActive())
 		unseen := !fact.IsYes(h.Obs.GetStoragesKnown()) || inactive
@@ -90,9 +90,9 @@ func (im *Images) isOnNoHost(c *ImageChoice) bool {
 // ForNew returns the build that a new guest or host gets of an image, or nil if the Spec has no such image.
 func (im *Images) ForNew(name string) *ImageChoice { return cmp.Or(im.gone[name], im.current[name]) }
 
-// Present returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
+// CurrentImage returns the current version of an image in the Spec. Its SHA256 is empty until the first fetch,
 // unless the Spec sets it.
-func (d Desired) Present(i *spec.Image) records.Image {
+func (d Desired) CurrentImage(i *spec.Image) records.Image {
 	known, ok := d.Images[i.Name]
 	switch {
 	case i.SHA256 != "" && known.SHA256 != i.SHA256:

@@ -19,8 +19,8 @@ type Desired struct {
 	SpecDigest string
 	Fleet      string
 	Guests     map[string]records.Guest // by name, including guests that left the Spec
-	// OfOthers are the guests that may belong to other Specs. No plan changes them, or their disks.
-	OfOthers map[string]bool
+	// GuestsOfOtherSpecs are the guests that may belong to other Specs. No plan changes them, or their disks.
+	GuestsOfOtherSpecs map[string]bool
 	// Ownerless are the GuestsOfOtherSpecs that a deletion of all guests skips, because no record names their Spec.
 	Ownerless []string
 	// Others are the stored Specs beside this one.
@@ -36,8 +36,8 @@ type Desired struct {
 	Archives map[string]records.ArchiveList
 	// OutageAssumed is true in the rehearsal of a restore, where no server is expected to recover by itself.
 	OutageAssumed bool
-	// GivenUpFor is the snapshot for whose restore the removal of the cluster has begun, or empty.
-	GivenUpFor string
+	// DiscardedFor is the snapshot for whose restore the removal of the cluster has begun, or empty.
+	DiscardedFor string
 	// LastVMIDs are the VMIDs last seen on each host, including containers. They stand in for hosts
 	// that do not answer.
 	LastVMIDs map[string][]int32

@@ -17,17 +17,17 @@ import (
 // Installation returns the k3s that another tool has installed in the guest, or nil. While the guest cannot be asked,
 // that is the one that was last seen.
 func (g *Guest) Installation() *homelabv1.K3SInstallation {
-	if k := g.Look.GetK3S(); fact.IsYes(k.GetLooked()) || g.VM == nil || g.Record.Generation != g.Owner.Generation {
+	if k := g.Probe.GetK3S(); fact.IsYes(k.GetLooked()) || g.VM == nil || g.Record.Generation != g.Owner.Generation {
 		return k.GetInstallation()
 	}
 	return g.Record.Installation
 }
 
 // System returns what runs in the guest, or nil if that is unknown.
-func (g *Guest) System() *homelabv1.GuestSystem { return g.Look.GetK3S().GetSystem() }
+func (g *Guest) System() *homelabv1.GuestSystem { return g.Probe.GetK3S().GetSystem() }
 
-// ForeignK3s reports whether the guest's k3s must be taken over before homelab changes it.
-func (g *Guest) ForeignK3s() bool {
+// HasForeignK3s reports whether the guest's k3s must be taken over before homelab changes it.
+func (g *Guest) HasForeignK3s() bool {
 	if in := g.Installation(); in != nil {
 		return in.GetLayout() != homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
 	}
@@ -41,8 +41,8 @@ func (g *Guest) InTakeover() bool {
 
 // settingsOf returns the settings of a guest's k3s as YAML, or "" if they are unknown. complete is false if k3s may have more.
 func (st *State) settingsOf(g *Guest) (text string, complete bool) {
-	file := g.Look.GetK3S().GetConfigYaml()
-	if !g.ForeignK3s() {
+	file := g.Probe.GetK3S().GetConfigYaml()
+	if !g.HasForeignK3s() {
 		return file, true
 	}
 	effective := cmp.Or(g.Installation().GetSettingsYaml(), st.Node(g).GetSettingsYaml())
@@ -61,14 +61,14 @@ const (
 // KeepsInstallation reports whether a restore or a rejoin removes only the cluster's state from the guest. An older host
 // agent uninstalls k3s.
 func (g *Guest) KeepsInstallation() bool {
-	inSpec := g.Stated != nil && g.Stated.K3s != nil
+	inSpec := g.SpecEntry != nil && g.SpecEntry.K3s != nil
 	return inSpec && g.Host != nil && slices.Contains(g.Host.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION)
 }
 
 // LostFiles returns the user's files in k3s's folders that a new system disk would not have.
 func (g *Guest) LostFiles() []string {
-	return slices.DeleteFunc(slices.Clone(g.Look.GetK3S().GetUserFiles()), func(file string) bool {
-		return g.Stated != nil && strings.Contains(g.Stated.CloudInit, file)
+	return slices.DeleteFunc(slices.Clone(g.Probe.GetK3S().GetUserFiles()), func(file string) bool {
+		return g.SpecEntry != nil && strings.Contains(g.SpecEntry.CloudInit, file)
 	})
 }
 
@@ -76,8 +76,8 @@ func (g *Guest) LostFiles() []string {
 // A recreation that has begun has passed this check.
 func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason {
 	in := g.Installation()
-	member := st.Spec.K3s != nil && g.Stated != nil && g.Stated.K3s != nil
-	if !member || g.Record.Recreating || (in == nil && !g.ForeignK3s()) {
+	isNode := st.Spec.K3s != nil && g.SpecEntry != nil && g.SpecEntry.K3s != nil
+	if !isNode || g.Record.Recreating || (in == nil && !g.HasForeignK3s()) {
 		return blocker.Reason{}
 	}
 
@@ -95,7 +95,7 @@ func (st *State) CheckReproducible(g *Guest, how Reinstallation) blocker.Reason 
 	if !lost.Blocks() {
 		return lost
 	}
-	return OldAgent(g.Host.Name, "to keep the k3s settings of "+g.Name).And(lost)
+	return ExplainOldAgent(g.Host.Name, "to keep the k3s settings of "+g.Name).And(lost)
 }
 
 // checkLostSettings names the settings and files that a guest would lose with its installation.
@@ -107,14 +107,14 @@ func (st *State) checkLostSettings(g *Guest, how Reinstallation) blocker.Reason 
 
 	var f blocker.Reasons
 	if len(lines) > 0 {
-		f.Refuse("k3s in %s has settings that the Spec lacks, and a new installation would lose them:\n  %s", g.Name, strings.Join(lines, "\n  ")).Offer(
-			st.Edit("k3s", "add these keys to the Spec").Then(remediation.Apply))
+		f.Refuse("k3s in %s has settings that the Spec lacks, and a new installation would lose them:\n  %s", g.Name, strings.Join(lines, "\n  ")).AddFixes(
+			st.EditKeyFix("k3s", "add these keys to the Spec").Then(remediation.Apply))
 	}
 	if len(inexpressible) > 0 {
 		refusal := f.Refuse("the Spec cannot reproduce the k3s in %s:\n  %s", g.Name, strings.Join(inexpressible, "\n  "))
-		refusal.Offer(remediation.Manual("remove these settings from k3s's files in the guest, and add them again afterwards"))
-		if isOnlyServer := g.HoldsCluster() && len(st.Quorum.Voters) == 1; how == NewDisk && !isOnlyServer {
-			refusal.Offer(remediation.Delete.To("or, to delete the guest and lose these settings", g.Name).Then(remediation.Apply))
+		refusal.AddFixes(remediation.Manual("remove these settings from k3s's files in the guest, and add them again afterwards"))
+		if isOnlyServer := g.HasClusterData() && len(st.Quorum.Voters) == 1; how == NewDisk && !isOnlyServer {
+			refusal.AddFixes(remediation.Delete.To("or, to delete the guest and lose these settings", g.Name).Then(remediation.Apply))
 		}
 	}
 	return f.Reason()
@@ -123,16 +123,16 @@ func (st *State) checkLostSettings(g *Guest, how Reinstallation) blocker.Reason 
 // missingConfig returns the lines that give the Spec a node's settings. Once homelab manages the installation, a value
 // that the Spec has changed or removed is no loss.
 func (st *State) missingConfig(g *Guest, settings k3s.Values) (lines []string) {
-	wanted := k3s.Comparable(st.Spec.K3s.ConfigOf(g.Stated.K3s))
-	config := settings.SpecConfig(g.Stated.K3s.Role)
+	wanted := k3s.Comparable(st.Spec.K3s.ConfigOf(g.SpecEntry.K3s))
+	config := settings.SpecConfig(g.SpecEntry.K3s.Role)
 	have := k3s.Comparable(config)
 
 	for _, key := range slices.Sorted(maps.Keys(have)) {
 		want := strings.TrimSpace(wanted[key] + " " + wanted[key+"+"])
-		managed := !g.ForeignK3s() && want+g.Record.K3s[key] != ""
+		managed := !g.HasForeignK3s() && want+g.Record.K3s[key] != ""
 		switch {
 		case managed, k3s.SameValue(key, have[key], want):
-		case k3s.Shared(key):
+		case k3s.IsSharedSetting(key):
 			lines = append(lines, ConfigPrefix+key+": "+k3s.FlowYAML(config[key]))
 		default:
 			lines = append(lines, "guests."+g.Name+"."+ConfigPrefix+key+": "+k3s.FlowYAML(config[key]))
@@ -143,7 +143,7 @@ func (st *State) missingConfig(g *Guest, settings k3s.Values) (lines []string) {
 
 // missingNodeSettings is missingConfig for labels, taints and the names in a server's certificate.
 func (st *State) missingNodeSettings(g *Guest, settings k3s.Values) (lines []string) {
-	m := g.Stated.K3s
+	m := g.SpecEntry.K3s
 	without := func(have, known []string) []string {
 		return slices.DeleteFunc(slices.Clone(have), func(one string) bool { return slices.Contains(known, one) })
 	}
@@ -158,7 +158,7 @@ func (st *State) missingNodeSettings(g *Guest, settings k3s.Values) (lines []str
 
 	known := k3s.Config{Endpoint: st.Spec.K3s.Endpoint, User: st.Spec.K3s.ConfigOf(m)}.TLSSAN()
 	for _, s := range st.Servers {
-		known = append(known, s.Stated.NICs[0].Address.Addr().String())
+		known = append(known, s.SpecEntry.NICs[0].Address.Addr().String())
 	}
 	for _, other := range st.Guests {
 		known = append(known, other.Addresses()...)
@@ -169,7 +169,7 @@ func (st *State) missingNodeSettings(g *Guest, settings k3s.Values) (lines []str
 	for _, n := range st.Cluster.Nodes {
 		known = append(known, n.GetAddress())
 	}
-	if missing := without(settings["tls-san"], known); len(missing) > 0 && g.Stated.IsServer() {
+	if missing := without(settings["tls-san"], known); len(missing) > 0 && g.SpecEntry.IsServer() {
 		lines = append(lines, ConfigPrefix+"tls-san: "+k3s.FlowYAML(missing))
 	}
 	return lines
@@ -178,9 +178,9 @@ func (st *State) missingNodeSettings(g *Guest, settings k3s.Values) (lines []str
 // isManagedVariable reports whether homelab sets a variable of k3s, given the Spec's k3s.env. The install script gets a
 // proxy in both upper and lower case, together with a completed NO_PROXY, and stores all of these for the unit.
 func isManagedVariable(env map[string]string, name string) bool {
-	_, stated := env[name]
+	_, explicit := env[name]
 	setsName := func(assignment string) bool { return strings.HasPrefix(assignment, name+"=") }
-	return stated || slices.ContainsFunc(k3s.Extras{Env: env}.Proxy(), setsName)
+	return explicit || slices.ContainsFunc(k3s.Extras{Env: env}.Proxy(), setsName)
 }
 
 // missingFiles is missingConfig for the environment and registries.yaml.
@@ -188,14 +188,14 @@ func (st *State) missingFiles(g *Guest) (lines []string) {
 	in := g.Installation()
 	k := st.Spec.K3s
 	for _, name := range slices.Sorted(maps.Keys(in.GetEnv())) {
-		managed := !g.ForeignK3s() && isManagedVariable(k.Env, name)
+		managed := !g.HasForeignK3s() && isManagedVariable(k.Env, name)
 		if !managed && k.Env[name] != in.GetEnv()[name] {
 			lines = append(lines, "k3s.env."+name+": "+k3s.FlowYAML(in.GetEnv()[name]))
 		}
 	}
 
-	files := k.FilesOf(g.Stated.K3s)
-	same := k.Registries != "" && (!g.ForeignK3s() || k3s.InEffect(in, files)["registries"] == k3s.Sums(files)["registries"])
+	files := k.FilesOf(g.SpecEntry.K3s)
+	same := k.Registries != "" && (!g.HasForeignK3s() || k3s.EffectiveSums(in, files)["registries"] == k3s.Sums(files)["registries"])
 	if k3s.HasRegistries(in) && k.RegistriesFile == "" && !same {
 		lines = append(lines, "k3s.registries: PATH  # of a copy of its registries.yaml on each host")
 	}
@@ -206,15 +206,15 @@ func (st *State) missingFiles(g *Guest) (lines []string) {
 func (st *State) unsupportedSettings(g *Guest, settings k3s.Values, how Reinstallation) []string {
 	in := g.Installation()
 	all := slices.Clone(in.GetObstacles())
-	comesBack := func(text string) bool { return how == NewDisk && strings.Contains(g.Stated.CloudInit, text) }
+	comesBack := func(text string) bool { return how == NewDisk && strings.Contains(g.SpecEntry.CloudInit, text) }
 
-	config := st.Spec.K3s.ConfigOf(g.Stated.K3s)
+	config := st.Spec.K3s.ConfigOf(g.SpecEntry.K3s)
 	for _, name := range in.GetSecrets() {
-		if stated := config[name] != nil || st.Spec.K3s.Env[name] != ""; !stated && !comesBack(name) {
+		if explicit := config[name] != nil || st.Spec.K3s.Env[name] != ""; !explicit && !comesBack(name) {
 			all = append(all, name+" holds a secret")
 		}
 	}
-	for _, key := range settings.UnknownFlags(g.Stated.K3s.Role) {
+	for _, key := range settings.UnknownFlags(g.SpecEntry.K3s.Role) {
 		if !comesBack(key) {
 			all = append(all, key+" is not a flag that homelab knows for workers")
 		}
@@ -226,7 +226,7 @@ func (st *State) unsupportedSettings(g *Guest, settings k3s.Values, how Reinstal
 	}
 
 	// A join takes the Node's address from the first interface.
-	nics := g.Stated.NICs
+	nics := g.SpecEntry.NICs
 	first, _, _ := strings.Cut(settings.Get("node-ip"), ",")
 	if address, err := netip.ParseAddr(first); err == nil && len(nics) > 1 && address != nics[0].Address.Addr() {
 		if network := st.Spec.Networks[nics[0].Network]; network == nil || !network.Subnet.Contains(address) {

@@ -17,7 +17,7 @@ const ConfigPrefix = "k3s.config."
 
 // K3s returns the settings of a node's k3s that differ.
 func (dr Drift) K3s() []*homelabv1.Change {
-	want := dr.g.Stated
+	want := dr.g.SpecEntry
 	node := dr.st.Cluster.Node(dr.g.Want.NodeName())
 	member := dr.st.Spec.K3s != nil && want != nil && want.K3s != nil
 	if !member || !dr.g.HasJoined() || (node == nil && !dr.g.K3sDead()) {
@@ -29,19 +29,19 @@ func (dr Drift) K3s() []*homelabv1.Change {
 		all = append(all, &homelabv1.Change{Setting: string(setting.K3sVersion), From: v, To: dr.st.Spec.K3s.Version, Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 	// An unhealthy worker would not start with a token that its servers do not accept yet.
-	if dr.st.OldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.OfK3s()) {
+	if dr.st.HasOldToken(dr.g) && (dr.g.Want.IsServer() || !dr.st.Cluster.Rotated || !dr.g.Condition.IsK3sFault()) {
 		all = append(all, &homelabv1.Change{Setting: string(setting.K3sToken), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S})
 	}
 
 	files := dr.st.Spec.K3s.FilesOf(want.K3s)
 	writtenFiles := dr.g.Record.K3sFiles
 	writtenConfig := dr.g.Record.K3s
-	if dr.g.ForeignK3s() {
+	if dr.g.HasForeignK3s() {
 		writtenFiles = nil
 		writtenConfig = nil
 	}
 	if in := dr.g.Installation(); in != nil && writtenFiles == nil {
-		writtenFiles = k3s.InEffect(in, files)
+		writtenFiles = k3s.EffectiveSums(in, files)
 	}
 	all = append(all, changedFiles(files, writtenFiles)...)
 	all = append(all, staleLabels(dr.g, want.K3s.LabelList())...)
@@ -53,13 +53,13 @@ func (dr Drift) K3s() []*homelabv1.Change {
 
 	have := dr.st.k3sSettings.Of(settings)
 	config := dr.st.Spec.K3s.ConfigOf(want.K3s)
-	wanted := k3s.Comparable(k3s.OfRole(dr.g.Want.K3s.Role, config))
-	for _, s := range k3s.Differ(have, wanted, writtenConfig) {
+	wanted := k3s.Comparable(k3s.SettingsForRole(dr.g.Want.K3s.Role, config))
+	for _, s := range k3s.DiffSettings(have, wanted, writtenConfig) {
 		c := &homelabv1.Change{Setting: ConfigPrefix + s.Key, From: redact.Value(s.Key, s.From), To: redact.Value(s.Key, s.To), Cost: homelabv1.ChangeCost_CHANGE_COST_K3S}
 		if c.GetFrom() == c.GetTo() {
 			c.To += " (another secret)"
 		}
-		if k3s.WhyFixed(s.Key) != "" {
+		if k3s.WhyImmutable(s.Key) != "" {
 			if s.SameInEffect() {
 				continue
 			}
@@ -76,11 +76,11 @@ func (dr Drift) K3s() []*homelabv1.Change {
 
 // staleLabels returns old labels in the guest's config.yaml. The next start of k3s would bring them back.
 func staleLabels(g *Guest, want []string) (all []*homelabv1.Change) {
-	config := g.Look.GetK3S().GetConfigYaml()
+	config := g.Probe.GetK3S().GetConfigYaml()
 	if !strings.Contains(config, k3s.NodeLabel) {
 		return nil
 	}
-	for _, s := range k3s.DifferLists(k3s.LabelsIn(config), want, g.Record.OwnLabels()) {
+	for _, s := range k3s.DiffLists(k3s.LabelsIn(config), want, g.Record.OwnLabels()) {
 		if s.From != "" {
 			all = append(all, &homelabv1.Change{Setting: ConfigPrefix + k3s.NodeLabel, From: s.From, To: s.To, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 		}
@@ -100,7 +100,7 @@ func changedFiles(want []k3s.File, got map[string]string) []*homelabv1.Change {
 	}
 
 	for _, f := range want {
-		if !f.Is(got[f.Setting]) {
+		if !f.MatchesSum(got[f.Setting]) {
 			add(f.Setting, got[f.Setting], f.Sum())
 		}
 	}
@@ -114,7 +114,7 @@ func changedFiles(want []k3s.File, got map[string]string) []*homelabv1.Change {
 
 // missingCertificateNames returns the names that the certificate of a server's API should have and lacks.
 func missingCertificateNames(st *State, g *Guest, config map[string]any) string {
-	has := g.Look.GetK3S().GetServingNames()
+	has := g.Probe.GetK3S().GetServingNames()
 	if !g.Want.IsServer() || len(has) == 0 {
 		return ""
 	}
@@ -122,25 +122,25 @@ func missingCertificateNames(st *State, g *Guest, config map[string]any) string 
 	return strings.Join(slices.DeleteFunc(names, func(name string) bool { return name == "" || slices.Contains(has, name) }), " ")
 }
 
-// Critical compares the settings that all servers must share with those of a node in the Spec.
-func (dr Drift) Critical(member *spec.Member) (differ []k3s.Setting, known bool) {
+// CriticalSettings compares the settings that all servers must share with those of a node in the Spec.
+func (dr Drift) CriticalSettings(member *spec.K3sNode) (differ []k3s.SettingChange, known bool) {
 	s := dr.g
 	text, complete := dr.st.settingsOf(s)
-	differ = dr.st.SharedDiffer(text, member, s.ForeignK3s())
-	differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool { return !complete && d.From == "" })
+	differ = dr.st.DiffSharedSettings(text, member, s.HasForeignK3s())
+	differ = slices.DeleteFunc(differ, func(d k3s.SettingChange) bool { return !complete && d.From == "" })
 
 	mayHaveJoined := s.Record.Lifecycle().InCluster() || !s.FullyRecorded()
-	return differ, text != "" && dr.st.k3sSettings.Of(text) != nil && s.HoldsCluster() && mayHaveJoined
+	return differ, text != "" && dr.st.k3sSettings.Of(text) != nil && s.HasClusterData() && mayHaveJoined
 }
 
 // DiffSharedSettings is CriticalSettings for the settings of any server. A foreign server does not follow the Spec, so the
 // packaged components that it disables count too.
-func (st *State) SharedDiffer(settings string, member *spec.Member, foreign bool) []k3s.Setting {
+func (st *State) DiffSharedSettings(settings string, member *spec.K3sNode, foreign bool) []k3s.SettingChange {
 	have := st.k3sSettings.Of(settings)
 	want := k3s.Comparable(st.Spec.K3s.ConfigOf(member))
-	differ := k3s.CriticalDiffer(have, want)
+	differ := k3s.DiffCritical(have, want)
 	if foreign {
-		differ = append(differ, k3s.Reenables(have, want)...)
+		differ = append(differ, k3s.ReenabledComponents(have, want)...)
 	}
 	return differ
 }

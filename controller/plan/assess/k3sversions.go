@@ -8,9 +8,9 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// MemberVersions returns the versions of k3s that the Spec's nodes have or report, lowest first. unseen are the
+// NodeVersions returns the versions of k3s that the Spec's nodes have or report, lowest first. unseen are the
 // nodes that have a VM, but show neither a version nor that they have no k3s.
-func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
+func (st *State) NodeVersions() (all []k3s.Version, unseen []string) {
 	for _, name := range st.Spec.GuestNames() {
 		g := st.Guest(name)
 		if !g.Want.IsK3sNode() {
@@ -18,12 +18,12 @@ func (st *State) MemberVersions() (all []k3s.Version, unseen []string) {
 		}
 
 		had := len(all)
-		for _, text := range []string{g.Look.GetK3S().GetVersion(), st.Node(g).GetVersion()} {
+		for _, text := range []string{g.Probe.GetK3S().GetVersion(), st.Node(g).GetVersion()} {
 			if v, err := k3s.ParseVersion(text); err == nil {
 				all = append(all, v)
 			}
 		}
-		if len(all) == had && g.Record.Lifecycle().VM == records.HasVM && !fact.IsYes(g.Look.GetK3S().GetLooked()) {
+		if len(all) == had && g.Record.Lifecycle().VM == records.HasVM && !fact.IsYes(g.Probe.GetK3S().GetLooked()) {
 			unseen = append(unseen, name)
 		}
 	}

@@ -22,38 +22,38 @@ import (
 // The system disk of a recreated or deleted guest is retained for a while in a VM of its own. The name in that
 // VM's mark says whose disk it is and until when it is retained (mark.Kept), so it needs no record.
 
-// KeptDisk is an earlier system disk of a guest.
-type KeptDisk struct {
-	mark.Kept
+// RetainedDisk is an earlier system disk of a guest.
+type RetainedDisk struct {
+	mark.RetainedDisk
 	inventory.Place // the VM that retains the disk
 }
 
-func retainedDisks(st *State) (all []KeptDisk) {
+func retainedDisks(st *State) (all []RetainedDisk) {
 	for name, places := range st.Fleet.Ours {
-		if k, ok := mark.KeptOf(name); ok {
+		if k, ok := mark.ParseRetainedDisk(name); ok {
 			for _, p := range places {
-				all = append(all, KeptDisk{k, p})
+				all = append(all, RetainedDisk{k, p})
 			}
 		}
 	}
 
 	// The Spec's keep time may have been shortened, so the newest disk need not expire last.
-	newest := func(k KeptDisk) int {
-		if st.Desired.Guests[k.Kept.Guest].RollbackDiskVM.UUID == k.VM.GetUuid() {
+	newest := func(k RetainedDisk) int {
+		if st.Desired.Guests[k.RetainedDisk.Guest].RollbackDiskVM.UUID == k.VM.GetUuid() {
 			return 1
 		}
 		return 0
 	}
-	slices.SortStableFunc(all, func(a, b KeptDisk) int {
-		return cmp.Or(cmp.Compare(a.Kept.Guest, b.Kept.Guest), newest(a)-newest(b), a.Until.Compare(b.Until), cmp.Compare(a.Place.Guest, b.Place.Guest))
+	slices.SortStableFunc(all, func(a, b RetainedDisk) int {
+		return cmp.Or(cmp.Compare(a.RetainedDisk.Guest, b.RetainedDisk.Guest), newest(a)-newest(b), a.Until.Compare(b.Until), cmp.Compare(a.Place.Guest, b.Place.Guest))
 	})
 	return all
 }
 
-// KeptOf returns the earlier system disks of a guest, oldest first.
-func (st *State) KeptOf(guest string) (all []KeptDisk) {
-	for _, k := range st.Kept {
-		if k.Kept.Guest == guest {
+// RetainedDisksOf returns the earlier system disks of a guest, oldest first.
+func (st *State) RetainedDisksOf(guest string) (all []RetainedDisk) {
+	for _, k := range st.RetainedDisks {
+		if k.RetainedDisk.Guest == guest {
 			all = append(all, k)
 		}
 	}
@@ -61,8 +61,8 @@ func (st *State) KeptOf(guest string) (all []KeptDisk) {
 }
 
 // Describe returns the disk as a message. Its size is 0 if the VM no longer holds it.
-func (k KeptDisk) Describe() *homelabv1.KeptDisk {
-	d := &homelabv1.KeptDisk{Guest: k.Kept.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: diskslot.System, Until: timestamppb.New(k.Until)}
+func (k RetainedDisk) Describe() *homelabv1.KeptDisk {
+	d := &homelabv1.KeptDisk{Guest: k.RetainedDisk.Guest, Host: k.Host, Vmid: k.VM.GetVmid(), Slot: diskslot.System, Until: timestamppb.New(k.Until)}
 	for _, have := range k.VM.GetDisks() {
 		if have.GetSlot() == diskslot.System {
 			d.Storage = have.GetStorage()
@@ -72,13 +72,13 @@ func (k KeptDisk) Describe() *homelabv1.KeptDisk {
 	return d
 }
 
-// KeptDisks describes all earlier system disks that still exist.
-func (st *State) KeptDisks() []*homelabv1.KeptDisk {
+// DescribeRetainedDisks describes all earlier system disks that still exist.
+func (st *State) DescribeRetainedDisks() []*homelabv1.KeptDisk {
 	var all []*homelabv1.KeptDisk
-	for _, k := range st.Kept {
+	for _, k := range st.RetainedDisks {
 		if d := k.Describe(); d.GetStorage() != "" {
-			d.Needed = st.NeedsKept(k)
-			d.Claims, d.Held = st.HoldOn(k)
+			d.Needed = st.NeedsRetainedDisk(k)
+			d.Claims, d.Held = st.ClaimsBlockingExpiry(k)
 			all = append(all, d)
 		}
 	}
@@ -87,9 +87,9 @@ func (st *State) KeptDisks() []*homelabv1.KeptDisk {
 
 // DiskForUndo returns the system disk that an undo restores, or nil. That is the newest retained disk, except for the disk
 // that an interrupted undo has just detached.
-func (st *State) DiskForUndo(g *Guest) *KeptDisk {
-	all := slices.DeleteFunc(st.KeptOf(g.Name), func(k KeptDisk) bool { return !DiskIn(k.VM.GetDisks(), diskslot.System) })
-	undoBegun := g.VM != nil && !g.Record.Recreating && !DiskIn(g.VM.GetDisks(), diskslot.System)
+func (st *State) DiskForUndo(g *Guest) *RetainedDisk {
+	all := slices.DeleteFunc(st.RetainedDisksOf(g.Name), func(k RetainedDisk) bool { return !HasDiskAt(k.VM.GetDisks(), diskslot.System) })
+	undoBegun := g.VM != nil && !g.Record.Recreating && !HasDiskAt(g.VM.GetDisks(), diskslot.System)
 	if n := len(all); n > 1 && undoBegun && all[n-1].VM.GetUuid() == g.Record.RollbackDiskVM.UUID {
 		all = all[:n-1]
 	}
@@ -101,20 +101,20 @@ func (st *State) DiskForUndo(g *Guest) *KeptDisk {
 
 // MissingSystemDisk returns the retained disk of a VM that has no system disk, because a destruction or an undo
 // was interrupted. It returns nil if the VM has its disk.
-func (st *State) MissingSystemDisk(g *Guest) *KeptDisk {
-	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || DiskIn(g.VM.GetDisks(), diskslot.System) {
+func (st *State) MissingSystemDisk(g *Guest) *RetainedDisk {
+	if g.VM == nil || !fact.IsYes(g.VM.GetReadable()) || HasDiskAt(g.VM.GetDisks(), diskslot.System) {
 		return nil
 	}
 	return st.DiskForUndo(g)
 }
 
-// KeptText says where a disk is retained, until when, and how large it is.
-func KeptText(d *homelabv1.KeptDisk) string {
+// RetainedDiskText says where a disk is retained, until when, and how large it is.
+func RetainedDiskText(d *homelabv1.KeptDisk) string {
 	return fmt.Sprintf("VM %d until %s (%s on %s)", d.GetVmid(), d.GetUntil().AsTime().Format(time.DateOnly), human.Size(d.GetSizeBytes()), d.GetStorage())
 }
 
-// ListClaims adds the volumes on the guest's system disk to the description under which that disk is retained.
-func (st *State) ListClaims(g *Guest, d *homelabv1.KeptDisk) {
+// AddClaims adds the volumes on the guest's system disk to the description under which that disk is retained.
+func (st *State) AddClaims(g *Guest, d *homelabv1.KeptDisk) {
 	volumes, known := st.persistentVolumes()
 	if !known {
 		return
@@ -129,11 +129,11 @@ func (st *State) ListClaims(g *Guest, d *homelabv1.KeptDisk) {
 	}
 }
 
-// HoldOn returns the existing volumes that may have their only copy on a retained disk, and why the disk must not expire, or "".
-func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
+// ClaimsBlockingExpiry returns the existing volumes that may have their only copy on a retained disk, and why the disk must not expire, or "".
+func (st *State) ClaimsBlockingExpiry(k RetainedDisk) (claims map[string]string, why string) {
 	volumes, known := st.persistentVolumes()
 	switch {
-	case !k.Member:
+	case !k.WasK3sNode:
 		return nil, ""
 	case !known:
 		return nil, "the disk may have persistent volumes, and Kubernetes has not listed them"
@@ -156,9 +156,9 @@ func (st *State) HoldOn(k KeptDisk) (claims map[string]string, why string) {
 
 // retainedSystemOf returns the record of a retained disk. Values that an earlier release or a lost record lacks get defaults
 // that include more volumes.
-func (st *State) retainedSystemOf(k KeptDisk) records.System {
-	r := st.Desired.Guests[k.Kept.Guest]
-	system := r.KeptSystems[k.Owner.Generation]
+func (st *State) retainedSystemOf(k RetainedDisk) records.System {
+	r := st.Desired.Guests[k.RetainedDisk.Guest]
+	system := r.RetainedSystems[k.Owner.Generation]
 	if system.RollbackDiskVM != k.VM.GetUuid() {
 		system = records.System{NodeName: system.NodeName}
 	}
@@ -167,6 +167,6 @@ func (st *State) retainedSystemOf(k KeptDisk) records.System {
 	}
 
 	system.Retained = cmp.Or(system.Retained, k.Until)
-	system.NodeName = cmp.Or(system.NodeName, r.LastNode(), k.Kept.Guest)
+	system.NodeName = cmp.Or(system.NodeName, r.LastNode(), k.RetainedDisk.Guest)
 	return system
 }

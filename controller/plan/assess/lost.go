@@ -25,7 +25,7 @@ func findLost(st *State, g *Guest) {
 	if len(st.Desired.Removed) == 0 || len(st.Fleet.Ours[g.Name]) > 0 {
 		return
 	}
-	if stillOnRemovedHost := g.Stated != nil && st.Desired.Removed[g.Want.Host]; stillOnRemovedHost {
+	if stillOnRemovedHost := g.SpecEntry != nil && st.Desired.Removed[g.Want.Host]; stillOnRemovedHost {
 		return
 	}
 
@@ -39,14 +39,14 @@ func findLost(st *State, g *Guest) {
 	case r.UUID != "" && st.Desired.Removed[r.Host]:
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
 		g.Record.DataDisks = nil
-		g.Record.Holder = records.Holder{}
+		g.Record.Placeholder = records.PlaceholderVM{}
 	case len(shown) > 0:
 		p := shown[0]
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: p.Host, VMID: p.VM.GetVmid(), UUID: p.VM.GetUuid(), Generation: p.Owner.Generation}}
 	default:
 		return
 	}
-	g.Lost.HostRuns = slices.ContainsFunc(shown, st.Fleet.Runs)
+	g.Lost.HostRuns = slices.ContainsFunc(shown, st.Fleet.IsHostOn)
 }
 
 // LostClaims returns the claims whose volumes were only on a guest's lost VM.
@@ -57,5 +57,5 @@ func (st *State) LostClaims(g *Guest) (claims []string, known bool) {
 
 // OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their replacement VM.
 func (st *State) OldVMs(guest string) []inventory.Place {
-	return slices.DeleteFunc(slices.Clone(st.Fleet.Lost[guest]), func(p inventory.Place) bool { return !p.Owner.Replaced || !st.Fleet.Runs(p) })
+	return slices.DeleteFunc(slices.Clone(st.Fleet.Lost[guest]), func(p inventory.Place) bool { return !p.Owner.Replaced || !st.Fleet.IsHostOn(p) })
 }

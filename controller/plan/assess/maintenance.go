@@ -16,7 +16,7 @@ func (st *State) Maintenance(of records.Machine) records.Maintenance {
 	if len(m.Awaited) > 0 {
 		m = withoutReturned(st, of.Name(), m)
 	}
-	if !m.Watched() {
+	if !m.IsWatched() {
 		return m
 	}
 	if h := st.Fleet.Hosts[of.Name()]; of.IsHost() && h != nil && h.Want.Enabled {
@@ -54,7 +54,7 @@ func guestObservation(st *State, g *Guest) records.MachineObservation {
 		s.Fault = g.Condition.Reason
 		s.Off = g.Off()
 		s.StoppedByTask = s.Off && !stoppedAt.IsZero()
-		s.Packages = g.Look.GetPackages() // an inspection may be older than the last boot
+		s.Packages = g.Probe.GetPackages() // an inspection may be older than the last boot
 	case g.Condition.Health == Healthy:
 		s.Works = !g.Record.AwaitsVerify(g.Want)
 	}

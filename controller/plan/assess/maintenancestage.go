@@ -101,7 +101,7 @@ func (st *State) Packages(g *Guest) *homelabv1.Packages {
 	if found := st.Desired.Inspection.Guests[g.Name]; found != nil {
 		return found
 	}
-	return g.Look.GetPackages()
+	return g.Probe.GetPackages()
 }
 
 // HasUpdates reports whether there may be something to install. While another program holds dpkg's lock, only the step
@@ -127,7 +127,7 @@ func WhyAnotherKernel(pk *homelabv1.Packages) string {
 	if pk.GetUnfinished() && pk.GetNextKernel() != "" {
 		return "for kernel " + pk.GetNextKernel()
 	}
-	if packages.KernelWaits(pk) {
+	if packages.KernelNeedsReboot(pk) {
 		return pk.GetRebootNeeded()
 	}
 	return ""
@@ -146,7 +146,7 @@ func (op *Operation) IsPreliminary() bool {
 // IsRestarting reports whether a guest that has worked is stopped for a restart, or is still starting.
 func (g *Guest) IsRestarting() bool {
 	switch {
-	case g.Blocked.Blocks(), g.VM == nil, g.Want.Standby(), g.Record.ReadyAt.IsZero():
+	case g.Blocked.Blocks(), g.VM == nil, g.Want.IsStandby(), g.Record.ReadyAt.IsZero():
 		return false
 	case g.Situation == Stopped:
 		return g.Record.Lifecycle().Stop == records.StoppedForRestart

@@ -23,7 +23,7 @@ func serverFiles(sp *spec.Spec) []k3s.File {
 // could not read count as empty, because the agent checks them again.
 func (dr Drift) Manifests() (l k3s.Losses, known bool) {
 	placed := k3s.Manifests{}
-	view := dr.g.Look.GetK3S().GetManifests()
+	view := dr.g.Probe.GetK3S().GetManifests()
 	for _, f := range view.GetFiles() {
 		for _, id := range f.GetObjects() {
 			placed[f.GetPath()] = append(placed[f.GetPath()], k3s.ObjectID(id))
@@ -53,7 +53,7 @@ func (dr Drift) Manifests() (l k3s.Losses, known bool) {
 	if dr.st.manifests == nil {
 		dr.st.manifests = k3s.ManifestsOf(serverFiles(dr.st.Spec))
 	}
-	return placed.Against(dr.st.manifests), true
+	return placed.Diff(dr.st.manifests), true
 }
 
 // ShrinkingManifests returns the paths of the manifests that lack objects which they have on some server. A

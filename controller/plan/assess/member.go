@@ -30,18 +30,18 @@ func clusterOf(want Desired, seen Observed, hosts []*inventory.Host) *cluster.St
 		if h.Obs == nil {
 			continue
 		}
-		for name, l := range h.Seen.Looked {
-			answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
+		for name, l := range h.Seen.Probes {
+			answers = append(answers, cluster.Answer{Who: name, Probe: l.GetK3S()})
 		}
 		for _, l := range h.Obs.GetLooks() {
-			if name := l.GetIdentity().GetGuest(); h.Seen.Looked[name] == nil {
-				answers = append(answers, cluster.Answer{Who: name, Look: l.GetK3S()})
+			if name := l.GetIdentity().GetGuest(); h.Seen.Probes[name] == nil {
+				answers = append(answers, cluster.Answer{Who: name, Probe: l.GetK3S()})
 			}
 		}
 	}
 
 	slices.SortStableFunc(answers, func(a, b cluster.Answer) int { return strings.Compare(a.Who, b.Who) })
-	answers = slices.DeleteFunc(answers, func(a cluster.Answer) bool { return isStandalone(want.Spec.Guests[a.Who], a.Look) })
+	answers = slices.DeleteFunc(answers, func(a cluster.Answer) bool { return isStandalone(want.Spec.Guests[a.Who], a.Probe) })
 	markOldData(want, answers)
 	return cluster.Of(answers, seen.External, want.Spec.OwnCNI())
 }
@@ -61,9 +61,9 @@ func clusterExists(st *State) bool {
 	}
 
 	// A restore does not wait for a worker that has missed its first phase.
-	found := slices.DeleteFunc(slices.Clone(st.Cluster.Found), func(who string) bool {
+	found := slices.DeleteFunc(slices.Clone(st.Cluster.GuestsWithK3s), func(who string) bool {
 		g := st.byName[who]
-		return r.GetRestoration() != nil && g != nil && who != r.GetFirstGuest() && fact.IsNo(g.Look.GetK3S().GetServerData())
+		return r.GetRestoration() != nil && g != nil && who != r.GetFirstGuest() && fact.IsNo(g.Probe.GetK3S().GetServerData())
 	})
 	for _, who := range found {
 		if !begun || who != r.GetFirstGuest() {
@@ -82,13 +82,13 @@ func clusterExists(st *State) bool {
 	return state == cluster.Healthy || g.Record.Lifecycle().InCluster()
 }
 
-// Member returns the facts about the guest that package cluster needs.
-func (g *Guest) Member() cluster.Guest { return g.clusterGuestAt(g.Addresses()) }
+// ClusterGuest returns the facts about the guest that package cluster needs.
+func (g *Guest) ClusterGuest() cluster.Guest { return g.clusterGuestAt(g.Addresses()) }
 
 func (g *Guest) clusterGuestAt(addresses []string) cluster.Guest {
 	return cluster.Guest{
-		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, HoldsK3s: mayHaveK3s(g), Joining: g.FullyRecorded() && !g.Record.Lifecycle().InCluster(),
-		MachineID: g.Look.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
+		Node: g.Want.NodeName(), Server: g.Want.IsServer(), Addresses: addresses, MayHaveK3s: mayHaveK3s(g), Joining: g.FullyRecorded() && !g.Record.Lifecycle().InCluster(),
+		MachineID: g.Probe.GetMachineId(), Down: fact.IsNo(g.K3sActive()),
 	}
 }
 
@@ -96,7 +96,7 @@ func (g *Guest) clusterGuestAt(addresses []string) cluster.Guest {
 // VM's Node or etcd member. The names differ after a rename.
 func (st *State) withLastNodeName(g *Guest, m cluster.Guest) cluster.Guest {
 	name := g.Record.LastNode()
-	if m.HoldsK3s || name == "" || name == m.Node {
+	if m.MayHaveK3s || name == "" || name == m.Node {
 		return m
 	}
 	if owner := st.GuestOfNode(name); owner != nil && owner.Name != g.Name {
@@ -104,7 +104,7 @@ func (st *State) withLastNodeName(g *Guest, m cluster.Guest) cluster.Guest {
 	}
 	last := m
 	last.Node = name
-	if node, member := st.Cluster.Held(last); node == nil && member.GetName() == "" {
+	if node, member := st.Cluster.NodeAndEtcdMember(last); node == nil && member.GetName() == "" {
 		return m
 	}
 	return last
@@ -116,7 +116,7 @@ func mayHaveK3s(g *Guest) bool {
 	if g.VM == nil {
 		return false
 	}
-	k := g.Look.GetK3S()
+	k := g.Probe.GetK3S()
 	if g.NeverBooted() && !fact.IsYes(k.GetServerData()) && !fact.IsYes(k.GetAgentData()) {
 		return false
 	}
@@ -128,7 +128,7 @@ func mayHaveK3s(g *Guest) bool {
 
 // InCluster reports whether the guest may be a node of an existing cluster.
 func (st *State) InCluster(g *Guest) bool {
-	exists := st.ClusterExists || len(st.Cluster.Found) > 0
+	exists := st.ClusterExists || len(st.Cluster.GuestsWithK3s) > 0
 	return g.Want.K3s != nil && st.Spec.K3s != nil && exists && !st.AwaitsRestore(g)
 }
 
@@ -140,7 +140,7 @@ func (st *State) Membership(g *Guest) (cluster.Membership, string) {
 	if !g.Want.IsServer() { // only an etcd member is found by its address
 		return st.Cluster.Membership(st.withLastNodeName(g, g.clusterGuestAt(nil)))
 	}
-	return st.Cluster.Membership(st.withLastNodeName(g, g.Member()))
+	return st.Cluster.Membership(st.withLastNodeName(g, g.ClusterGuest()))
 }
 
 // Node returns the guest's Node, or nil.
@@ -156,30 +156,30 @@ func (st *State) NodeOf(guest string) *homelabv1.Node {
 
 // EtcdMember returns the guest's etcd member, or nil.
 func (st *State) EtcdMember(g *Guest) *homelabv1.EtcdMember {
-	return st.Cluster.Member(g.Want.NodeName(), g.Addresses())
+	return st.Cluster.EtcdMember(g.Want.NodeName(), g.Addresses())
 }
 
-// HealthyVoter reports whether the guest is a healthy etcd voter with a Ready Node. While etcd is full, the Node
+// IsHealthyVoter reports whether the guest is a healthy etcd voter with a Ready Node. While etcd is full, the Node
 // does not count.
-func (st *State) HealthyVoter(g *Guest) bool {
+func (st *State) IsHealthyVoter(g *Guest) bool {
 	e := st.EtcdMember(g)
 	votes := e != nil && !e.GetLearner() && fact.IsYes(e.GetHealthy())
-	return votes && (st.Cluster.Full() || fact.IsYes(st.Node(g).GetReady()))
+	return votes && (st.Cluster.IsEtcdFull() || fact.IsYes(st.Node(g).GetReady()))
 }
 
 // IsGuest reports whether an etcd member has the name of a guest in the Spec.
 func (st *State) IsGuest(e *homelabv1.EtcdMember) bool {
 	return slices.ContainsFunc(st.Guests, func(g *Guest) bool {
-		return k3s.EtcdMemberOf(e.GetName(), g.Want.NodeName()) || k3s.EtcdMemberOf(e.GetName(), g.Record.LastNode())
+		return k3s.IsEtcdMemberOf(e.GetName(), g.Want.NodeName()) || k3s.IsEtcdMemberOf(e.GetName(), g.Record.LastNode())
 	})
 }
 
-// Leaving returns what the cluster loses when the guest leaves, and why it cannot afford that.
-func (st *State) Leaving(g *Guest) (cluster.Removal, blocker.Reason) {
+// CheckLeave returns what the cluster loses when the guest leaves, and why it cannot afford that.
+func (st *State) CheckLeave(g *Guest) (cluster.Removal, blocker.Reason) {
 	if st.Spec.K3s == nil {
 		return cluster.Removal{}, blocker.Reason{}
 	}
-	return st.Cluster.MayLeave(st.withLastNodeName(g, g.Member()), st.IsGuest)
+	return st.Cluster.CheckLeave(st.withLastNodeName(g, g.ClusterGuest()), st.IsGuest)
 }
 
 // MemberRef identifies a guest's Node and etcd member, for their removal.
@@ -188,30 +188,30 @@ func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
 	if g == nil {
 		return &homelabv1.MemberRef{}
 	}
-	l, _ := st.Leaving(g)
+	l, _ := st.CheckLeave(g)
 	addresses := g.Addresses()
 	slices.Sort(addresses)
 	return &homelabv1.MemberRef{
-		Node: st.withLastNodeName(g, g.Member()).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
-		Addresses: slices.Compact(addresses), Needed: int32(l.Left.Needed()),
+		Node: st.withLastNodeName(g, g.ClusterGuest()).Node, NodeUid: l.Node.GetUid(), EtcdId: l.Member.GetId(), EtcdName: l.Member.GetName(),
+		Addresses: slices.Compact(addresses), Needed: int32(l.Remaining.Needed()),
 	}
 }
 
-// OwnCordon reports whether we cordoned the guest's Node. The Node itself says so, except after a drain by
+// HasOwnCordon reports whether we cordoned the guest's Node. The Node itself says so, except after a drain by
 // an older agent, which only the record shows.
-func (st *State) OwnCordon(g *Guest) bool {
+func (st *State) HasOwnCordon(g *Guest) bool {
 	node := st.Cluster.Node(g.Want.NodeName())
 	return node.GetCordoned() && (node.GetOwnCordon() || g.Record.Cordoned)
 }
 
 // CordonedByOthers reports whether a person or another program has cordoned the guest's Node.
 func (st *State) CordonedByOthers(g *Guest) bool {
-	return g.Want.IsK3sNode() && st.Node(g).GetCordoned() && !st.OwnCordon(g)
+	return g.Want.IsK3sNode() && st.Node(g).GetCordoned() && !st.HasOwnCordon(g)
 }
 
-// OldToken reports whether a node's k3s starts with a token from before k3s token rotate.
-func (st *State) OldToken(g *Guest) bool {
-	return k3s.TokenOutdated(g.Look.GetK3S().GetTokenId(), st.Cluster.TokenID)
+// HasOldToken reports whether a node's k3s starts with a token from before k3s token rotate.
+func (st *State) HasOldToken(g *Guest) bool {
+	return k3s.TokenOutdated(g.Probe.GetK3S().GetTokenId(), st.Cluster.TokenID)
 }
 
 // LeftWithData reports whether a stopped server was removed from the cluster and still has its data. If it started, it
@@ -225,7 +225,7 @@ func (st *State) LeftWithData(g *Guest) bool {
 		return false // it was created outside the cluster, and never joined
 	}
 	if c := st.Cluster; fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == "" && c.Voters > 0 {
-		node, member := c.Held(g.Member())
+		node, member := c.NodeAndEtcdMember(g.ClusterGuest())
 		return node == nil && member == nil
 	}
 	return !g.Record.Lifecycle().InCluster() && g.Record.Recreating && g.FullyRecorded() // without the cluster, only our own removal is known

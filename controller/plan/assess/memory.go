@@ -13,16 +13,16 @@ import (
 )
 
 // TakesMemory reports whether a guest is to run, now or after its host's next boot.
-func TakesMemory(g *spec.Guest) bool { return !g.Standby() || g.OnBoot }
+func TakesMemory(g *spec.Guest) bool { return !g.IsStandby() || g.OnBoot }
 
 // memoryDemand describes a guest that needs so many bytes of its host.
 func memoryDemand(g *Guest, bytes int64) capacity.Memory {
 	recorded := g.Record.Lifecycle().VM == records.HasVM
 	m := capacity.Memory{Needs: bytes, VMID: g.VMID, Exists: g.VM != nil || recorded}
 	if len(g.Want.Options) > 0 {
-		m.Balloon = space.Balloon(&homelabv1.Hardware{MemoryBytes: bytes, Options: g.Want.Options, Pci: g.Want.PCI})
+		m.Balloon = space.BalloonBytes(&homelabv1.Hardware{MemoryBytes: bytes, Options: g.Want.Options, Pci: g.Want.PCI})
 	}
-	if space.Counted(g.VM) {
+	if space.CountsMemory(g.VM) {
 		m.Has = g.VM.GetMemoryBytes()
 	}
 	return m
@@ -30,7 +30,7 @@ func memoryDemand(g *Guest, bytes int64) capacity.Memory {
 
 func (cp *Capacity) reserveMemory(g *Guest, bytes int64) {
 	if TakesMemory(g.Want) {
-		cp.account.TakeMemory(g.Host, memoryDemand(g, bytes))
+		cp.account.ReserveMemory(g.Host, memoryDemand(g, bytes))
 	}
 }
 
@@ -43,8 +43,8 @@ func (cp *Capacity) checkMemory(g *Guest, f *blocker.Reasons) (memory int64) {
 		memory = g.Record.MemoryBytes // a share is resolved only once
 	case g.Host.Obs.GetMemoryBytes() > 0:
 		memory = cp.account.Share(g.Host, memoryDemand(g, 0), w.Percent)
-		if memory < capacity.LeastShare {
-			f.Refuse("%d %% of the free memory of %s is only %s, and the minimum is %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(capacity.LeastShare))
+		if memory < capacity.MinShare {
+			f.Refuse("%d %% of the free memory of %s is only %s, and the minimum is %s", w.Percent, g.Host.Name, human.Size(memory), human.Size(capacity.MinShare))
 			return 0
 		}
 	}
@@ -60,7 +60,7 @@ func (cp *Capacity) ReserveMoreMemory(g *Guest) {
 	m := memoryDemand(g, g.Want.Memory.Bytes)
 	m.Has = g.VM.GetMemoryBytes()
 	if TakesMemory(g.Want) {
-		cp.account.TakeMemory(g.Host, m)
+		cp.account.ReserveMemory(g.Host, m)
 	}
 }
 
@@ -74,7 +74,7 @@ func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *blocker.Reasons) 
 	h := g.Host
 	m := memoryDemand(g, memory)
 	if mib := g.Want.BalloonMiB(); g.VM == nil && memory > 0 && mib > memory>>20 {
-		f.Refuse("the balloon size of %d MiB is more than the guest's memory (%s)", mib, human.Size(memory)).Offer(cp.st.Correct("guests." + g.Name + ".options.balloon"))
+		f.Refuse("the balloon size of %d MiB is more than the guest's memory (%s)", mib, human.Size(memory)).AddFixes(cp.st.CorrectKeyFix("guests." + g.Name + ".options.balloon"))
 	}
 	if g.reservedToStart {
 		m.Has = g.VM.GetMemoryBytes()
@@ -83,16 +83,16 @@ func (cp *Capacity) checkMemoryFits(g *Guest, memory int64, f *blocker.Reasons) 
 	switch {
 	case h.Obs.GetMemoryBytes() == 0:
 		f.Unknown("the memory of %s is unknown", h.Name)
-	case cp.account.Holds(h, m), returnsAtItsSize(g, memory):
-	case cp.account.HoldsLater(h, m):
-		f.Unknown("%s has just booted, so the memory use of its other VMs and containers is not known yet", h.Name).Offer(remediation.WaitUntil(h.SettlesAt(cp.st.Now)).Then(remediation.Apply))
+	case cp.account.Fits(h, m), returnsAtItsSize(g, memory):
+	case cp.account.FitsAfterBoot(h, m):
+		f.Unknown("%s has just booted, so the memory use of its other VMs and containers is not known yet", h.Name).AddFixes(remediation.WaitUntil(h.BootGraceEnd(cp.st.Now)).Then(remediation.Apply))
 	default:
 		free := max(cp.account.Free(h, m), 0)
 		reason := f.Refuse("%s of memory needed, but %s has %s free (%s)", human.Size(memory), h.Name, human.SizeBelow(free, memory), cp.account.MemoryText(h, m))
-		reason.Offer(cp.st.Correct("guests." + g.Name + ".memory"))
-		if cp.account.OnlyDefaultReserveLacks(h, m) {
+		reason.AddFixes(cp.st.CorrectKeyFix("guests." + g.Name + ".memory"))
+		if cp.account.FitsWithSmallerReserve(h, m) {
 			key := "hosts." + h.Name + ".reserve.memory"
-			reason.Offer(remediation.Edit(key, "", "to reserve less memory for the host, set "+key))
+			reason.AddFixes(remediation.Edit(key, "", "to reserve less memory for the host, set "+key))
 		}
 	}
 }

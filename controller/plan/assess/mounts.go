@@ -30,11 +30,11 @@ func (ds Disks) WantedMounts() (all Mounts) {
 // Mounts returns what the guest mounts at its boot: as it was seen, else as it was recorded. The owner's mounts in an
 // adopted guest count if the Spec has them too.
 func (ds Disks) Mounts() Mounts {
-	if !ds.g.Look.GetMountsKnown() {
+	if !ds.g.Probe.GetMountsKnown() {
 		return ds.g.Record.Mounts
 	}
 
-	all := MountsIn(ds.g.Look)
+	all := MountsIn(ds.g.Probe)
 	for _, m := range ds.g.System().GetMounts() {
 		if ds.g.Adopted() && m.GetInFstab() && ds.WantedMounts()[m.GetSlot()] == m.GetPath() {
 			all[m.GetSlot()] = m.GetPath()
@@ -44,22 +44,22 @@ func (ds Disks) Mounts() Mounts {
 }
 
 // MountsIn returns the mounts that a probe has found in a guest's /etc/fstab.
-func MountsIn(look *homelabv1.GuestLook) Mounts {
+func MountsIn(probe *homelabv1.GuestLook) Mounts {
 	all := Mounts{}
-	for _, m := range look.GetMounts() {
+	for _, m := range probe.GetMounts() {
 		all[m.GetSlot()] = m.GetPath()
 	}
 	return all
 }
 
-// Unmounted reports whether one of the guest's mounts has failed. k3s does not start then.
-func (ds Disks) Unmounted() bool {
-	return slices.ContainsFunc(ds.g.Look.GetMounts(), func(m *homelabv1.Mount) bool { return !m.GetMounted() })
+// HasFailedMount reports whether one of the guest's mounts has failed. k3s does not start then.
+func (ds Disks) HasFailedMount() bool {
+	return slices.ContainsFunc(ds.g.Probe.GetMounts(), func(m *homelabv1.Mount) bool { return !m.GetMounted() })
 }
 
 // MountFailed reports whether the guest has a mount for a slot, and that has failed.
 func (ds Disks) MountFailed(slot string) bool {
-	return slices.ContainsFunc(ds.g.Look.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetSlot() == slot && !m.GetMounted() })
+	return slices.ContainsFunc(ds.g.Probe.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetSlot() == slot && !m.GetMounted() })
 }
 
 // MountChanges returns the differences between the Spec's mounts and the guest's. unsure is called for each unchanged mount,
@@ -79,27 +79,27 @@ func (ds Disks) MountChanges(have Mounts, unsure func(slot string) bool) (change
 	return changes
 }
 
-// MayMount refuses a guest with mounts on a host whose agent is too old for them.
-func MayMount(g *Guest) blocker.Reason {
+// CheckMountSupport refuses a guest with mounts on a host whose agent is too old for them.
+func CheckMountSupport(g *Guest) blocker.Reason {
 	if g.Host.Obs.GetMountsDisks() || !slices.ContainsFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Mount != "" }) {
 		return blocker.Reason{}
 	}
-	return OldAgent(g.Host.Name, "to mount data disks")
+	return ExplainOldAgent(g.Host.Name, "to mount data disks")
 }
 
 // MovesFiles reports whether a change of a mount moves files: its folder has some, or their move was interrupted.
 func (ds Disks) MovesFiles(c *homelabv1.Change) bool {
 	mount := setting.Parse(c)
-	hasFiles := !mount.HasOldValue() && slices.Contains(ds.g.Look.GetFoldersWithFiles(), c.GetTo())
-	return mount.HasNewValue() && (hasFiles || ds.Moving()[mount.Device] == c.GetTo())
+	hasFiles := !mount.HasOldValue() && slices.Contains(ds.g.Probe.GetFoldersWithFiles(), c.GetTo())
+	return mount.HasNewValue() && (hasFiles || ds.InterruptedMoves()[mount.Device] == c.GetTo())
 }
 
-// Moving returns the folders whose move onto a disk was interrupted.
-func (ds Disks) Moving() Mounts { return ds.g.Look.GetMovingFolders() }
+// InterruptedMoves returns the folders whose move onto a disk was interrupted.
+func (ds Disks) InterruptedMoves() Mounts { return ds.g.Probe.GetMovingFolders() }
 
 // MountsOn returns what a retained system disk of the guest mounts at its boot, if a record says so.
-func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
-	system := g.Record.KeptSystems[k.Owner.Generation]
+func (g *Guest) MountsOn(k *RetainedDisk) (mounts Mounts, known bool) {
+	system := g.Record.RetainedSystems[k.Owner.Generation]
 	if system.RollbackDiskVM != k.VM.GetUuid() { // the disk has been in use since that record
 		return nil, false
 	}
@@ -108,7 +108,7 @@ func (g *Guest) MountsOn(k *KeptDisk) (mounts Mounts, known bool) {
 
 // LastWorkedWith reports whether no other system has used the guest's data disks since a disk was retained. Its boot is
 // then like a restart.
-func (st *State) LastWorkedWith(g *Guest, k *KeptDisk) bool {
+func (st *State) LastWorkedWith(g *Guest, k *RetainedDisk) bool {
 	r := g.Record
 	switch {
 	case r.Stale || r.RollbackDiskVM.UUID != k.VM.GetUuid():
@@ -116,6 +116,6 @@ func (st *State) LastWorkedWith(g *Guest, k *KeptDisk) bool {
 	case st.MissingSystemDisk(g) != nil:
 		return true
 	}
-	neverWorked := r.Made && r.ReadyAt.IsZero() && (len(r.Mounts) == 0 || st.AwaitsRestore(g))
+	neverWorked := r.TrackedSinceCreation && r.ReadyAt.IsZero() && (len(r.Mounts) == 0 || st.AwaitsRestore(g))
 	return neverWorked && !r.RollbackDiskVM.ByUndo && k.Owner.Generation == g.Generation-int32(1+r.Failures)
 }

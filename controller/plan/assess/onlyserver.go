@@ -9,8 +9,8 @@ import homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 // Nothing is discarded while the old system disk is in its VM: a start brings the cluster back, and the snapshot then no
 // longer counts. Without that disk, the cluster does not exist, and any plan for the server restores it.
 
-// KeepsAgents reports whether a record has the Restoration of the only server's recreation. r may be nil.
-func KeepsAgents(r *homelabv1.ClusterRecord) bool {
+// RestoreKeepsWorkers reports whether a record has the Restoration of the only server's recreation. r may be nil.
+func RestoreKeepsWorkers(r *homelabv1.ClusterRecord) bool {
 	return r.GetRestoration() != nil && r.GetCaHash() != ""
 }
 
@@ -18,7 +18,7 @@ func KeepsAgents(r *homelabv1.ClusterRecord) bool {
 func serverInRecreation(st *State) *Guest {
 	r := st.Desired.Cluster
 	g := st.byName[r.GetFirstGuest()]
-	if !KeepsAgents(r) || r.GetStale() || g == nil {
+	if !RestoreKeepsWorkers(r) || r.GetStale() || g == nil {
 		return nil
 	}
 	if works := g.Record.Lifecycle().InCluster() && !g.Record.Recreating; works {

@@ -51,9 +51,9 @@ const (
 	// OpDownload, OpHostUpdate and OpHealthCheck are stages of an update or a reboot of hosts (plan.Stages). OpDownload only
 	// downloads. OpHostUpdate updates a host and its guests, and shuts them down. OpHealthCheck checks those guests when they are
 	// back.
-	OpDownload OperationKind = "download"
-	OpHostTurn OperationKind = "host-turn"
-	OpGate     OperationKind = "gate"
+	OpDownload    OperationKind = "download"
+	OpHostUpdate  OperationKind = "host-turn"
+	OpHealthCheck OperationKind = "gate"
 	// OpRemoveKernels is the last stage of an update.
 	OpRemoveKernels OperationKind = "remove-kernels"
 )
@@ -117,10 +117,10 @@ func (op *Operation) Is(kinds ...OperationKind) bool {
 func (op *Operation) Deletes() bool { return op.Is(OpDelete, OpDestroy) }
 
 // IsTeardown reports whether the operation keeps nothing; see All.
-func (op *Operation) KeepsNothing() bool { return op != nil && op.All }
+func (op *Operation) IsTeardown() bool { return op != nil && op.All }
 
-// On returns the guests that the operation names.
-func (op *Operation) On() []string {
+// NamedGuests returns the guests that the operation names.
+func (op *Operation) NamedGuests() []string {
 	if op == nil || len(op.Guest)+len(op.Guests) == 0 {
 		return nil
 	}
@@ -131,11 +131,11 @@ func (op *Operation) On() []string {
 }
 
 // Names reports whether the operation names the guest.
-func (op *Operation) Names(guest string) bool { return slices.Contains(op.On(), guest) }
+func (op *Operation) Names(guest string) bool { return slices.Contains(op.NamedGuests(), guest) }
 
 // Maintains reports whether the operation drains the host or ends its drain.
 func (op *Operation) Maintains(host string) bool {
-	return op.Is(OpDrain, OpUndrain, OpHostTurn) && op.Host == host
+	return op.Is(OpDrain, OpUndrain, OpHostUpdate) && op.Host == host
 }
 
 // Recreates reports whether a person asks for the recreation of guests. op may be nil.

@@ -25,7 +25,7 @@ type Origin struct {
 func findOrigin(st *State, i *spec.Image) Origin {
 	vmid := int32(i.Template)
 	var found Origin
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		if !h.InService() || (i.Host != "" && i.Host != h.Name) {
 			continue
 		}
@@ -43,14 +43,14 @@ func findOrigin(st *State, i *spec.Image) Origin {
 	}
 
 	if found.VM == nil {
-		found.Missing = blocker.Refused(whyNoOrigin(st, i)).With(st.Correct("images." + i.Name))
+		found.Missing = blocker.Refused(whyNoOrigin(st, i)).With(st.CorrectKeyFix("images." + i.Name))
 	}
 	return found
 }
 
-func imageHostFix(st *State, i *spec.Image, what string) remediation.Way {
+func imageHostFix(st *State, i *spec.Image, what string) remediation.Fix {
 	path := "images." + i.Name + ".host"
-	return st.Edit(path, "%s as %s", what, path)
+	return st.EditKeyFix(path, "%s as %s", what, path)
 }
 
 // mayHideVM reports whether a host may have a VM with that VMID which cannot be read now.
@@ -58,7 +58,7 @@ func mayHideVM(st *State, h *inventory.Host, vmid int32) bool {
 	if fact.IsYes(h.Obs.GetVmsKnown()) {
 		return h.VMs[vmid] != nil && !fact.IsYes(h.VMs[vmid].GetReadable())
 	}
-	return !st.Fleet.Shows(h) || slices.ContainsFunc(st.Fleet.Used[vmid], func(p inventory.Place) bool { return p.Host == h.Name })
+	return !st.Fleet.ShowsAllVMs(h) || slices.ContainsFunc(st.Fleet.Used[vmid], func(p inventory.Place) bool { return p.Host == h.Name })
 }
 
 func hasOurMark(st *State, vm *homelabv1.VirtualMachine) bool {
@@ -99,7 +99,7 @@ func (im *Images) NeedsCopy(c *ImageChoice) bool {
 // CheckCopy adds why an image that no host has cannot be copied from its template now.
 func CheckCopy(st *State, c *ImageChoice, f *blocker.Reasons) {
 	if st.Images.NeedsCopy(c) {
-		f.Add(checkCopyable(st, c).After("image " + c.Entry.Name + ": "))
+		f.Add(checkCopyable(st, c).WithPrefix("image " + c.Entry.Name + ": "))
 	}
 }
 
@@ -115,13 +115,13 @@ func checkCopyable(st *State, c *ImageChoice) blocker.Reason {
 	case h.Blocked.Blocks():
 		return h.Blocked
 	case disk == nil:
-		return OldAgent(h.Name, "to copy a template, or its driver cannot do that")
+		return ExplainOldAgent(h.Name, "to copy a template, or its driver cannot do that")
 	case o.VM.GetLock() != "":
 		return blocker.Busy(name + " is locked (" + o.VM.GetLock() + ")")
 	case st.Work.Transfers[c.FetchID(h.Name)]:
 		return blocker.Busy(name + " is still being copied")
 	case disk.GetSlot() == "" && len(disk.GetOtherSlots()) == 0:
-		return blocker.Refused(name + " has no disk").With(st.Correct("images." + c.Entry.Name + ".template"))
+		return blocker.Refused(name + " has no disk").With(st.CorrectKeyFix("images." + c.Entry.Name + ".template"))
 	case disk.GetSlot() == "":
 		return blocker.Refused(name + " has several disks, and none is in its boot order").With(
 			remediation.OnHost(h.Name, "to name its system disk", "qm set %d --boot order=SLOT", c.Entry.Template))
@@ -135,11 +135,11 @@ func checkCopyStorages(st *State, o Origin, name, target string) blocker.Reason 
 	for _, v := range o.VM.GetVolumes() {
 		storage := parse.Storage(v.GetVolid())
 		if v.GetSlot() == o.VM.GetTemplateDisk().GetSlot() && fact.IsNo(o.Host.Storages[storage].GetActive()) {
-			f.Refuse("the disk of %s is on storage %s, which is not active", name, storage).Offer(remediation.Manual("activate it in Proxmox"))
+			f.Refuse("the disk of %s is on storage %s, which is not active", name, storage).AddFixes(remediation.Manual("activate it in Proxmox"))
 		}
 	}
 	if target == "" {
-		f.Refuse("%s has no storage for the copy of its template", o.Host.Name).Offer(st.Correct(StorageKey(o.Host, KindImages)))
+		f.Refuse("%s has no storage for the copy of its template", o.Host.Name).AddFixes(st.CorrectKeyFix(StorageKey(o.Host, KindImages)))
 	} else {
 		checkStorage(st, o.Host, target, KindImages, &f)
 	}
@@ -162,8 +162,8 @@ func (cp *Capacity) checkOrigin(g *Guest, f *blocker.Reasons) {
 	hadIt := c.SHA256 != "" && c.SHA256 == g.Record.ImageSHA256
 	uefi := st.Images.Origin(c.Entry).VM.GetHardware().GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF
 	if uefi && g.Want.Firmware != spec.FirmwareOVMF && !hadIt {
-		f.Refuse("template %d of image %s boots with UEFI, and the guest does not", c.Entry.Template, c.Entry.Name).Offer(
-			st.Edit("guests."+g.Name+".firmware", "set firmware: ovmf for the guest, or under defaults"))
+		f.Refuse("template %d of image %s boots with UEFI, and the guest does not", c.Entry.Template, c.Entry.Name).AddFixes(
+			st.EditKeyFix("guests."+g.Name+".firmware", "set firmware: ovmf for the guest, or under defaults"))
 	}
 }
 

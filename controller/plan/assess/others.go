@@ -23,9 +23,9 @@ type OtherSpec struct {
 	Destroyed bool
 }
 
-// ExpectOthers keeps the memory free that the stopped guests of other Specs need when they start. After a power cut,
+// ReserveForOtherSpecs keeps the memory free that the stopped guests of other Specs need when they start. After a power cut,
 // the Spec that is applied first must not give it to new guests.
-func ExpectOthers(a *capacity.Account, others []OtherSpec, guests map[string]records.Guest, hosts map[string]*inventory.Host) {
+func ReserveForOtherSpecs(a *capacity.Account, others []OtherSpec, guests map[string]records.Guest, hosts map[string]*inventory.Host) {
 	for _, other := range others {
 		for name, g := range other.Spec.Guests {
 			rec := guests[name]
@@ -33,8 +33,8 @@ func ExpectOthers(a *capacity.Account, others []OtherSpec, guests map[string]rec
 			if h == nil || !TakesMemory(g) || rec.Lifecycle().Stop.IsRecorded() {
 				continue
 			}
-			if vm := h.VMs[rec.VMID]; vm != nil && vm.GetUuid() == rec.UUID && !space.Counted(vm) {
-				a.Expect(h, vm.GetMemoryBytes())
+			if vm := h.VMs[rec.VMID]; vm != nil && vm.GetUuid() == rec.UUID && !space.CountsMemory(vm) {
+				a.ReserveForOtherPlan(h, vm.GetMemoryBytes())
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func (st *State) Protected(vmid int32) bool { return st.ProtectList(vmid) != "" 
 // ProtectList names the key protect that has a VMID, or returns "".
 func (st *State) ProtectList(vmid int32) string {
 	if st.Spec.Protected(int(vmid)) {
-		return "the Spec's protect list (" + st.At("protect") + ")"
+		return "the Spec's protect list (" + st.KeyPosition("protect") + ")"
 	}
 	for _, other := range st.Desired.Others {
 		if !other.Destroyed && other.Spec.Protected(int(vmid)) {
@@ -103,16 +103,18 @@ func (st *State) InOtherSpec(guest string) bool {
 	return slices.ContainsFunc(st.Desired.Others, func(o OtherSpec) bool { return o.Spec.Guests[guest] != nil })
 }
 
-// OfOthers reports whether the name in a mark is that of another Spec's guest, or of a VM that retains its disks.
-func (st *State) OfOthers(name string) bool { return st.Desired.OfOthers[GuestOf(name)] }
+// BelongsToOtherSpec reports whether the name in a mark is that of another Spec's guest, or of a VM that retains its disks.
+func (st *State) BelongsToOtherSpec(name string) bool {
+	return st.Desired.GuestsOfOtherSpecs[GuestOf(name)]
+}
 
 // GuestOf returns the guest whose disks the VM with that name in its mark keeps. It returns any other name as it is.
 func GuestOf(name string) string {
-	if guest, ok := HeldGuest(name); ok {
+	if guest, ok := GuestOfPlaceholder(name); ok {
 		return guest
 	}
-	if kept, ok := mark.KeptOf(name); ok {
-		return kept.Guest
+	if retained, ok := mark.ParseRetainedDisk(name); ok {
+		return retained.Guest
 	}
 	return name
 }

@@ -90,7 +90,7 @@ func (o *outage) addCaution(text string) { o.add(Caution, "", blocker.Warning(te
 
 // addStartObstacles adds what would keep a VM off that runs now.
 func (o *outage) addStartObstacles(g *Guest) {
-	o.add(CannotStart, fmt.Sprint(g.VMID), o.st.checkRestartable(g).After(g.Name+" would not start again: "))
+	o.add(CannotStart, fmt.Sprint(g.VMID), o.st.checkRestartable(g).WithPrefix(g.Name+" would not start again: "))
 }
 
 func (o *outage) addGuest(g *Guest) {
@@ -145,14 +145,14 @@ func (o *outage) addHost() {
 // addKernel adds the blocked versions that a machine would boot. A person may name a failed machine to try them there again.
 func (o *outage) addKernel(machine records.Machine, pk *homelabv1.Packages) {
 	op := o.st.Desired.Operation
-	boots := o.st.AfterBoot(machine, pk)
-	named := op.Is(OpUpdate, OpHostTurn) && !op.Everyone && (machine.IsHost() || op.Names(machine.Name()))
-	if named && !boots.Shared(o.st.Maintenance(machine).Held()).IsZero() {
+	boots := o.st.PackagesAwaitingBoot(machine, pk)
+	named := op.Is(OpUpdate, OpHostUpdate) && !op.Everyone && (machine.IsHost() || op.Names(machine.Name()))
+	if named && !boots.Intersect(o.st.Maintenance(machine).BlockedVersions()).IsZero() {
 		return
 	}
 
-	for _, b := range o.st.Blocks() {
-		shared := boots.Shared(b.Update)
+	for _, b := range o.st.BlockedUpdates() {
+		shared := boots.Intersect(b.Update)
 		failed := b.By.Name()
 		text := machine.Name() + " would boot " + shared.String() + ", but " + failed
 		switch {
@@ -188,7 +188,7 @@ func (o *outage) tenants() (all []tenant) {
 				t.marked = at.Guest
 			}
 		}
-		if !st.OfOthers(t.marked) {
+		if !st.BelongsToOtherSpec(t.marked) {
 			t.owner = st.Guest(t.marked)
 		}
 		t.node = nodeOfTenant(st, t)

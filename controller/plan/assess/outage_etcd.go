@@ -15,16 +15,16 @@ import (
 // addEtcdWithout adds what the cluster loses while one guest is down. A cluster without a quorum has nothing left to lose.
 func (o *outage) addEtcdWithout(g *Guest) {
 	st := o.st
-	idle := g.Uses.Old != "" && !st.HealthyVoter(g) // its k3s cannot run with its old address
-	if !st.InCluster(g) || st.Quorum.SurelyLost() || idle || g.IsDown() {
+	idle := g.Uses.Old != "" && !st.IsHealthyVoter(g) // its k3s cannot run with its old address
+	if !st.InCluster(g) || st.Quorum.IsCertainlyLost() || idle || g.IsDown() {
 		return
 	}
 
-	l, why := st.Leaving(g)
+	l, why := st.CheckLeave(g)
 	voteUnknown := g.Want.IsServer() && !fact.IsYes(st.Cluster.Etcd) && len(st.Cluster.Servers()) > 1
 	unknownToCluster := !l.Any() && fact.IsYes(st.Cluster.API) && !voteUnknown
 	onlyServer := l.Member != nil && st.Cluster.Voters == 1
-	oneOfTwo := l.First && g.Situation == Booted
+	oneOfTwo := l.LeavesBeforeStop && g.Situation == Booted
 	switch off := votersStoppedOnPurpose(st); {
 	case unknownToCluster:
 	case o.LeavesOff != nil && l.Votes() && !why.Blocks():
@@ -48,11 +48,11 @@ func (o *outage) absenceText() string {
 // addStoppedEtcdMember adds what etcd loses with a server that stays off, together with the other servers of the same command.
 func (o *outage) addStoppedEtcdMember(g *Guest, member *homelabv1.EtcdMember) {
 	others := slices.DeleteFunc(slices.Clone(o.st.Quorum.Voters), func(s *Guest) bool { return s.Name == g.Name || !o.LeavesOff(s) })
-	left := o.st.Quorum.Without(others).Down(member)
+	left := o.st.Quorum.Without(others).WithStopped(member)
 
 	hazard := Caution
-	text := "a stopped server still counts towards the etcd quorum (" + left.Afterwards() + ")"
-	if !left.Holds() {
+	text := "a stopped server still counts towards the etcd quorum (" + left.ForecastText() + ")"
+	if !left.HasQuorum() {
 		hazard = EtcdQuorum
 		text += ", so etcd loses its quorum and Kubernetes goes down"
 	}
@@ -62,7 +62,7 @@ func (o *outage) addStoppedEtcdMember(g *Guest, member *homelabv1.EtcdMember) {
 // votersStoppedOnPurpose returns the voters that were stopped on purpose, and may be started.
 func votersStoppedOnPurpose(st *State) (names []string) {
 	for _, s := range st.Quorum.Voters {
-		if s.Situation == Stopped && s.Record.Lifecycle().Stop.IsRecorded() && !s.Want.Standby() {
+		if s.Situation == Stopped && s.Record.Lifecycle().Stop.IsRecorded() && !s.Want.IsStandby() {
 			names = append(names, s.Name)
 		}
 	}
@@ -82,20 +82,20 @@ func (o *outage) addEtcdWithoutHost(tenants []tenant) {
 		hazard = ClusterPause
 	}
 
-	switch silence := st.ClusterSilence(); {
-	case hasPods && st.Cluster.Full():
+	switch unreachable := st.WhyClusterUnreachable(); {
+	case hasPods && st.Cluster.IsEtcdFull():
 		o.add(EtcdQuorum, "", blocker.Refused("no pod can move to another host until etcd accepts writes again"))
-	case hasPods && len(servers) == 0 && silence != "":
-		o.add(EtcdQuorum, "", blocker.Skipped("no pod can move to another host now: "+silence))
-	case len(servers) == 0, st.Quorum.SurelyLost():
-	case st.Cluster.MayJoin().Blocks():
-		o.add(EtcdQuorum, "", st.Cluster.MayJoin().After("it is unknown whether the cluster works without "+names+": "))
+	case hasPods && len(servers) == 0 && unreachable != "":
+		o.add(EtcdQuorum, "", blocker.Skipped("no pod can move to another host now: "+unreachable))
+	case len(servers) == 0, st.Quorum.IsCertainlyLost():
+	case st.Cluster.CheckJoin().Blocks():
+		o.add(EtcdQuorum, "", st.Cluster.CheckJoin().WithPrefix("it is unknown whether the cluster works without "+names+": "))
 	case left == cluster.Tally{Voters: 1}:
 		o.add(hazard, "", blocker.Refused(names+" is the only server, so the Kubernetes API is unavailable"+until))
-	case !left.Holds():
-		o.add(hazard, "", blocker.Refused(fmt.Sprintf("without %s, etcd has no quorum (%s), so the Kubernetes API is unavailable%s", names, left.Afterwards(), until)))
+	case !left.HasQuorum():
+		o.add(hazard, "", blocker.Refused(fmt.Sprintf("without %s, etcd has no quorum (%s), so the Kubernetes API is unavailable%s", names, left.ForecastText(), until)))
 	case left.Spare() == 0:
-		o.addCaution(fmt.Sprintf("etcd cannot tolerate another server failure%s (%s)", until, left.Afterwards()))
+		o.addCaution(fmt.Sprintf("etcd cannot tolerate another server failure%s (%s)", until, left.ForecastText()))
 	}
 }
 
@@ -105,15 +105,15 @@ func countServers(st *State, tenants []tenant) (running []string, left cluster.T
 	left = st.Cluster.Tally()
 	for _, t := range tenants {
 		name := t.node.GetName()
-		member := st.Cluster.Member(name, nil)
-		isOwnServer := t.owner != nil && t.owner.HoldsCluster() && st.InCluster(t.owner)
+		member := st.Cluster.EtcdMember(name, nil)
+		isOwnServer := t.owner != nil && t.owner.HasClusterData() && st.InCluster(t.owner)
 		if isOwnServer {
 			name = t.owner.Name
 			member = st.EtcdMember(t.owner)
 		}
 
 		if member != nil && !member.GetLearner() {
-			left = left.Down(member)
+			left = left.WithStopped(member)
 			votes++
 		}
 		if t.Runs && (isOwnServer || t.node.GetServer()) {

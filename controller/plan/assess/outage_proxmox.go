@@ -25,7 +25,7 @@ func (o *outage) addProxmoxVotes() {
 		return
 	case !fact.IsYes(votes.GetKnown()):
 		answer = blocker.Skipped
-		text = "it is unknown whether Proxmox keeps its quorum without " + h.Name + blocker.Because(votes.GetKnown())
+		text = "it is unknown whether Proxmox keeps its quorum without " + h.Name + blocker.ReasonSuffix(votes.GetKnown())
 	case left >= votes.GetNeeded(), left == 0 && votes.GetOwn() >= votes.GetNeeded(): // or there is no other host
 		if qdevice != "" {
 			o.addCaution(qdevice + "; Proxmox keeps its quorum")
@@ -75,7 +75,7 @@ func whyHAResets(st *State, h *inventory.Host, reboots bool) string {
 		return "HA's watchdog is armed on " + blocker.JoinFirst(w.GetArmed(), MaxNamed) + ", and resets a host after a minute without a quorum"
 	case w.GetArmedByShutdown():
 		return "HA would move the VMs and containers to the other hosts (shutdown_policy=migrate), which would then reset themselves"
-	case fencing.Threatens(found) && len(managed) > 0:
+	case fencing.MayFenceOtherHost(found) && len(managed) > 0:
 		return "HA manages " + blocker.JoinFirst(managed, MaxNamed) + ", so the other hosts would reset themselves"
 	}
 	return ""

@@ -30,7 +30,7 @@ func (st *State) Outdated(g *Guest) Outdated {
 	if !g.SettingsKnown() {
 		return o
 	}
-	for _, c := range slices.Concat(st.Drift(g).Hardware(), st.Drift(g).Inside()) {
+	for _, c := range slices.Concat(st.Drift(g).Hardware(), st.Drift(g).GuestSettings()) {
 		leavesCluster := setting.Parse(c).Is(setting.K3sRole) && !setting.Parse(c).HasNewValue() // that needs no new disk
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RECREATE && !leavesCluster {
 			o.Changes = append(o.Changes, c)

@@ -16,11 +16,11 @@ func CheckPool(st *State, g *Guest, f *blocker.Reasons) {
 	switch known := h.Obs.GetPoolsKnown(); {
 	case pool == "":
 	case known == nil:
-		f.Add(OldAgent(h.Name, "for resource pools"))
+		f.Add(ExplainOldAgent(h.Name, "for resource pools"))
 	case !fact.IsYes(known):
-		f.Unknown("the resource pools of %s are unknown%s", h.Name, blocker.Because(known))
+		f.Unknown("the resource pools of %s are unknown%s", h.Name, blocker.ReasonSuffix(known))
 	case !slices.Contains(h.Obs.GetPools(), pool):
-		f.Refuse("there is no resource pool %s on %s", pool, h.Name).Offer(
-			remediation.OnHost(h.Name, "to create it", "pvesh create /pools --poolid %s", pool), st.Correct("guests."+g.Name+".pool"))
+		f.Refuse("there is no resource pool %s on %s", pool, h.Name).AddFixes(
+			remediation.OnHost(h.Name, "to create it", "pvesh create /pools --poolid %s", pool), st.CorrectKeyFix("guests."+g.Name+".pool"))
 	}
 }

@@ -30,8 +30,8 @@ func CheckProcessor(st *State, g *Guest, f *blocker.Reasons) {
 	}
 	cpu := parse.Options(g.Want.Options["cpu"], "cputype")["cputype"]
 	if why := WhyHostTooOld(g.Host.Obs, image); why != "" {
-		f.Refuse("the guest cannot boot on %s: %s", g.Host.Name, why).Offer(st.Correct("guests." + g.Name + ".image"))
+		f.Refuse("the guest cannot boot on %s: %s", g.Host.Name, why).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".image"))
 	} else if has := hardware.LevelOfType(cpu); has > 0 && has < needs {
-		f.Refuse("image %s does not boot with the CPU type %s; it needs x86-64-v%d or host", image.Name, cpu, needs).Offer(st.Correct("guests." + g.Name + ".options.cpu"))
+		f.Refuse("image %s does not boot with the CPU type %s; it needs x86-64-v%d or host", image.Name, cpu, needs).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".options.cpu"))
 	}
 }

@@ -21,8 +21,8 @@ type Quorum struct {
 	Voters []*Guest
 	// TooFewRun is true if the cluster does not respond because too few voters run. If enough run, the cause is unknown.
 	TooFewRun bool
-	// Apart explains that the voters cannot find each other after changes of address. It is empty if they can.
-	Apart blocker.Reason
+	// Partitioned explains that the voters cannot find each other after changes of address. It is empty if they can.
+	Partitioned blocker.Reason
 
 	st *State
 }
@@ -32,23 +32,23 @@ type Starts func(*Guest) bool
 
 func (starts Starts) includes(g *Guest) bool { return starts != nil && starts(g) }
 
-// HoldsCluster reports whether a server holds the cluster's data, and therefore counts in the quorum.
-func (g *Guest) HoldsCluster() bool {
-	if !g.Want.IsServer() || hasDiscardedClusterData(g.Record, g.Look.GetK3S()) {
+// HasClusterData reports whether a server holds the cluster's data, and therefore counts in the quorum.
+func (g *Guest) HasClusterData() bool {
+	if !g.Want.IsServer() || hasDiscardedClusterData(g.Record, g.Probe.GetK3S()) {
 		return false
 	}
-	mayHaveJoined := g.VM != nil && !g.Record.Made && !g.Want.Standby() // its record is incomplete
-	return g.Record.Lifecycle().InCluster() || fact.IsYes(g.Look.GetK3S().GetServerData()) || mayHaveJoined
+	mayHaveJoined := g.VM != nil && !g.Record.TrackedSinceCreation && !g.Want.IsStandby() // its record is incomplete
+	return g.Record.Lifecycle().InCluster() || fact.IsYes(g.Probe.GetK3S().GetServerData()) || mayHaveJoined
 }
 
 func votersOf(st *State) (voters []*Guest) {
 	for _, g := range st.Guests {
-		if g.HoldsCluster() {
+		if g.HasClusterData() {
 			voters = append(voters, g)
 		}
 	}
-	for _, name := range st.left {
-		if r := st.Desired.Guests[name]; r.Lifecycle().InCluster() && r.Role == spec.RoleServer && !st.Desired.OfOthers[name] {
+	for _, name := range st.droppedNames {
+		if r := st.Desired.Guests[name]; r.Lifecycle().InCluster() && r.Role == spec.RoleServer && !st.Desired.GuestsOfOtherSpecs[name] {
 			voters = append(voters, droppedGuest(st, name))
 		}
 	}
@@ -70,7 +70,7 @@ func (q *Quorum) Dropped() []*Guest {
 
 // Responds reports whether the guest runs and is not unreachable, so that its k3s may answer.
 func (g *Guest) Responds() bool {
-	return (g.Situation == StillBooting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalSilent
+	return (g.Situation == StillBooting || g.Situation == Booted) && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING && g.Condition.Signal != SignalUnreachable
 }
 
 // Running counts the voters that run, or that the plan starts.
@@ -100,7 +100,7 @@ func (q *Quorum) Count() (off, failed, unseen int) {
 			unseen++
 		case g.Off(), g.Situation == Absent:
 			off++
-		case c.Health == Unhealthy && slices.Contains([]Signal{SignalSilent, SignalK3sDown, SignalNotReady, SignalOldData, SignalOtherData}, c.Signal):
+		case c.Health == Unhealthy && slices.Contains([]Signal{SignalUnreachable, SignalK3sDown, SignalNotReady, SignalOldData, SignalOtherData}, c.Signal):
 			failed++
 		}
 	}
@@ -112,7 +112,7 @@ func (q *Quorum) Text(starts Starts) string {
 	switch t := q.Running(starts); {
 	case t.Voters == 1:
 		return "the only server is not running"
-	case t.Holds():
+	case t.HasQuorum():
 		return "no other server is running"
 	default:
 		return fmt.Sprintf("%d of %d servers running, %d needed", t.Up, t.Voters, t.Needed())
@@ -124,16 +124,16 @@ func (q *Quorum) tooFewRun() bool {
 	if !st.ClusterExists || st.Cluster.Split != "" || st.Cluster.HasQuorum() || len(q.Voters) == 0 {
 		return false
 	}
-	return !q.Running(nil).Holds() || !slices.ContainsFunc(st.Servers, (*Guest).Responds)
+	return !q.Running(nil).HasQuorum() || !slices.ContainsFunc(st.Servers, (*Guest).Responds)
 }
 
-// Returning reports whether a cluster that does not respond is worth waiting for: enough voters run or are started, and
+// IsRecovering reports whether a cluster that does not respond is worth waiting for: enough voters run or are started, and
 // one of them has only just started.
-func (q *Quorum) Returning(starts Starts) bool {
-	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.Apart.Blocks() {
+func (q *Quorum) IsRecovering(starts Starts) bool {
+	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.Partitioned.Blocks() {
 		return false
 	}
-	return q.Running(starts).Holds() && slices.ContainsFunc(q.Voters, func(g *Guest) bool { return starts.includes(g) || q.JustStarted(g) })
+	return q.Running(starts).HasQuorum() && slices.ContainsFunc(q.Voters, func(g *Guest) bool { return starts.includes(g) || q.JustStarted(g) })
 }
 
 // JustStarted reports whether a server started so recently that its k3s may not answer yet.
@@ -145,7 +145,7 @@ func (q *Quorum) JustStarted(s *Guest) bool {
 
 // checkPartitioned computes Partitioned. Servers know each other by their addresses in etcd. A server with a new address can
 // still reach the servers that kept their addresses, and completes their quorum if they lack one vote at most.
-func (q *Quorum) checkApart() blocker.Reason {
+func (q *Quorum) checkPartitioned() blocker.Reason {
 	var moved, back []string
 	var t cluster.Tally
 	for _, s := range q.st.Servers {
@@ -166,22 +166,22 @@ func (q *Quorum) checkApart() blocker.Reason {
 		return blocker.Reason{}
 	}
 
-	way := remediation.Manual("restore the old addresses (" + strings.Join(back[:missing], ", ") + ") in your DHCP server, or with the key ip in the Spec")
+	fix := remediation.Manual("restore the old addresses (" + strings.Join(back[:missing], ", ") + ") in your DHCP server, or with the key ip in the Spec")
 	for _, name := range moved[:missing] {
-		way = way.Then(remediation.Restart, name)
+		fix = fix.Then(remediation.Restart, name)
 	}
-	return blocker.Refused(fmt.Sprintf("%d of %d servers have new addresses, so they cannot reach each other and etcd has no quorum", len(moved), t.Voters)).With(way.Then(remediation.Apply))
+	return blocker.Refused(fmt.Sprintf("%d of %d servers have new addresses, so they cannot reach each other and etcd has no quorum", len(moved), t.Voters)).With(fix.Then(remediation.Apply))
 }
 
-// Missing returns which servers the cluster still needs for a quorum, as a Skipped reason. That is zero if enough run or
+// CheckEnoughServers returns which servers the cluster still needs for a quorum, as a Skipped reason. That is zero if enough run or
 // are started.
-func (q *Quorum) Missing(starts Starts) blocker.Reason {
+func (q *Quorum) CheckEnoughServers(starts Starts) blocker.Reason {
 	switch {
 	case q.st.Cluster.Lost != "":
-		return q.st.Cluster.WhyLost().As(blocker.Skipped)
-	case q.Apart.Blocks():
-		return q.Apart.As(blocker.Skipped)
-	case !q.TooFewRun || q.Running(starts).Holds():
+		return q.st.Cluster.ExplainLost().As(blocker.Skipped)
+	case q.Partitioned.Blocks():
+		return q.Partitioned.As(blocker.Skipped)
+	case !q.TooFewRun || q.Running(starts).HasQuorum():
 		return blocker.Reason{}
 	}
 
@@ -203,9 +203,9 @@ func (q *Quorum) Missing(starts Starts) blocker.Reason {
 	case len(off) > 0:
 		return reason.With(remediation.Start.To("to start the stopped servers", off...))
 	case len(q.st.UnseenHosts()) > 0:
-		return reason.With(remediation.Manual("check that their hosts are powered on and reachable"), DisableHost.FollowedBy(remediation.RestoreSome("and after that")), remediation.NewCluster.To("or, after that edit, to create an empty cluster"))
+		return reason.With(remediation.Manual("check that their hosts are powered on and reachable"), DisableHostFix.FollowedBy(remediation.RestoreSnapshot("and after that")), remediation.NewCluster.To("or, after that edit, to create an empty cluster"))
 	case !q.HasBlockedVoter():
-		return reason.With(IfClusterStaysDown...)
+		return reason.With(ClusterDownFixes...)
 	}
 	return reason
 }
@@ -217,20 +217,20 @@ func (q *Quorum) HasBlockedVoter() bool {
 
 // Survivors returns the voters that may still have the cluster's data, and counts them against the voters that the cluster
 // had. It omits guests on disabled and removed hosts, and guests for which isDiscarded returns true.
-func (q *Quorum) Survivors(givenUp func(*Guest) bool) (left []*Guest, t cluster.Tally) {
+func (q *Quorum) Survivors(isDiscarded func(*Guest) bool) (left []*Guest, t cluster.Tally) {
 	for _, s := range q.Voters {
 		outOfSight := s.Situation != Absent && s.HostInService()
-		if mayExist := s.VM != nil || outOfSight; mayExist && !givenUp(s) && !s.isWiped() {
+		if mayExist := s.VM != nil || outOfSight; mayExist && !isDiscarded(s) && !s.isWiped() {
 			left = append(left, s)
 		}
 	}
-	return left, cluster.Tally{Voters: max(len(q.Voters), q.st.Cluster.Had), Up: len(left)}
+	return left, cluster.Tally{Voters: max(len(q.Voters), q.st.Cluster.LastKnownVoters), Up: len(left)}
 }
 
 // isWiped reports whether a server that was healthy has since been seen without the cluster's data.
 func (g *Guest) isWiped() bool {
 	ready := g.Record.ReadyAt
-	return g.Situation == Booted && fact.IsNo(g.Look.GetK3S().GetServerData()) && !ready.IsZero() && g.Host.Time(g.Look.GetAt()).After(ready)
+	return g.Situation == Booted && fact.IsNo(g.Probe.GetK3S().GetServerData()) && !ready.IsZero() && g.Host.Time(g.Probe.GetAt()).After(ready)
 }
 
 // whyClusterLost says that a recorded cluster has too few servers left to ever answer again.
@@ -242,11 +242,11 @@ func (q *Quorum) whyClusterLost() string {
 		return ""
 	}
 	switch _, t := q.Survivors(func(*Guest) bool { return false }); {
-	case !t.Holds() && slices.ContainsFunc(q.Voters, (*Guest).isWiped):
+	case !t.HasQuorum() && slices.ContainsFunc(q.Voters, (*Guest).isWiped):
 		return fmt.Sprintf("the cluster is lost: it needs the data of %d of its %d servers, but has the data of %d (an interrupted restore can cause this)", t.Needed(), t.Voters, t.Up)
 	case t.Up == 0:
 		return "the cluster is lost: all control plane nodes are gone"
-	case !t.Holds():
+	case !t.HasQuorum():
 		return fmt.Sprintf("the cluster is lost: it needs %d of its %d servers, but has only %d left", t.Needed(), t.Voters, t.Up)
 	}
 	return ""
@@ -256,7 +256,7 @@ func (q *Quorum) whyClusterLost() string {
 func (q *Quorum) Without(off []*Guest) cluster.Tally {
 	t := q.st.Cluster.Tally()
 	for _, g := range off {
-		if q.st.HealthyVoter(g) {
+		if q.st.IsHealthyVoter(g) {
 			t.Up--
 		}
 	}

@@ -35,7 +35,7 @@ func (st *State) Instances(h *inventory.Host) (all []*Instance) {
 
 	byVMID := map[int32]*Instance{}
 	hostOfNode := map[string]string{}
-	for _, on := range st.Fleet.Order {
+	for _, on := range st.Fleet.SortedHosts {
 		samePVE := on == h || st.Fleet.SamePVE(on, h)
 		if samePVE {
 			hostOfNode[on.Obs.GetNodeName()] = on.Name
@@ -117,5 +117,5 @@ const MaxNamed = 6
 
 // MayStop reports whether homelab itself stops an instance before its host goes down.
 func (st *State) MayStop(r *Instance) bool {
-	return r.Guest != nil && !st.PowerProtection(r.Host, r.VMID, r.VM).Blocks()
+	return r.Guest != nil && !st.CheckPowerProtection(r.Host, r.VMID, r.VM).Blocks()
 }

@@ -23,14 +23,14 @@ import (
 type Migration struct {
 	// Obstacles are the reasons for which Proxmox refuses, each with its fix.
 	Obstacles blocker.Reasons
-	// Stops says why a running VM must stop for the move, or is empty.
-	Stops string
+	// StopReason says why a running VM must stop for the move, or is empty.
+	StopReason string
 	// Unlinks are the slots of the linked clones that get a full copy first.
 	Unlinks []string
 	// Storages has the storages that have another name on the Target.
 	Storages map[string]string
-	// Foreign are the snippets of others that the VM needs at its next start, and that stay behind.
-	Foreign []string
+	// ForeignSnippets are the snippets of others that the VM needs at its next start, and that stay behind.
+	ForeignSnippets []string
 
 	g       *Guest
 	grows   bool               // its disks get their sizes in the Spec first
@@ -41,25 +41,25 @@ type Migration struct {
 // MigrationOf returns the migration of a guest whose Target answers. stopped is true if the VM stops for another reason.
 func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
 	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
-	stops := []string{whyCPUMayDiffer(g), olderRelease(g), r.checkDevices(), r.checkReplication()}
+	stops := []string{whyCPUMayDiffer(g), whyTargetTooOld(g), r.checkDevices(), r.checkReplication()}
 	r.checkSnippets(st.Desired.Fleet)
 	for _, d := range drivesOf(g) {
 		if r.isCopied(d) {
 			r.local = append(r.local, d)
-			stops = append(stops, r.checkClone(d), r.snapshotStops(d))
+			stops = append(stops, r.checkClone(d), r.whySnapshotNeedsStop(d))
 		}
 	}
 
 	if g.NotStopped() {
-		r.Stops = cmp.Or(stops...)
+		r.StopReason = cmp.Or(stops...)
 	}
 	r.mapStorages()
-	r.checkTransfers(g.NotStopped() && !stopped && r.Stops == "")
+	r.checkTransfers(g.NotStopped() && !stopped && r.StopReason == "")
 	return r
 }
 
-func (r *Migration) refuse(way remediation.Way, format string, args ...any) {
-	r.Obstacles.AddOnce(blocker.Refused(fmt.Sprintf(format, args...)).With(way))
+func (r *Migration) refuse(fix remediation.Fix, format string, args ...any) {
+	r.Obstacles.AddOnce(blocker.Refused(fmt.Sprintf(format, args...)).With(fix))
 }
 
 // drivesOf returns the VM's drives, and the data disks that the Spec is about to add. An older agent reports only
@@ -96,9 +96,9 @@ func whyCPUMayDiffer(g *Guest) string {
 	return ""
 }
 
-// olderRelease says why the Target's QEMU cannot continue a running VM, or returns "". A VM gets the newest machine
+// whyTargetTooOld says why the Target's QEMU cannot continue a running VM, or returns "". A VM gets the newest machine
 // version of the host on which it starts. If a release is unknown, Proxmox decides.
-func olderRelease(g *Guest) string {
+func whyTargetTooOld(g *Guest) string {
 	from, fromKnown := majorRelease(g.Host.Obs)
 	to, toKnown := majorRelease(g.Target.Obs)
 	if !fromKnown || !toKnown || to >= from {
@@ -186,7 +186,7 @@ func (r *Migration) checkSnippets(fleet string) {
 		case there == nil || fact.IsNo(there.GetActive()):
 			r.refuse(remediation.Manual("enable the storage for that host in Proxmox"), "its cloud-init snippet is on storage %s, which %s does not have", storage, r.g.Target.Name)
 		case !there.GetShared() && !has && (own == "" || !strings.HasPrefix(volid, strings.TrimSuffix(own, "yaml"))):
-			r.Foreign = append(r.Foreign, volid)
+			r.ForeignSnippets = append(r.ForeignSnippets, volid)
 		}
 	}
 }

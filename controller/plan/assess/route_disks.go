@@ -32,7 +32,7 @@ func (r *Migration) isCopied(d *homelabv1.Drive) bool {
 	case strings.HasPrefix(volid, "/"):
 		r.refuse(r.removeDriveFix(d, "to detach it", "--delete "+d.GetSlot()), "%s is a device or file of %s", describeDrive(d), g.Host.Name)
 	case storage == nil: // checkDisksUsable refuses the guest
-	case parse.Foreign(volid, g.VMID):
+	case parse.IsForeign(volid, g.VMID):
 		r.refuse(r.removeDriveFix(d, "to detach it", "--delete "+d.GetSlot()), "%s belongs to VMID %d, and is on storage that only %s has", describeDrive(d), parse.Owner(volid), g.Host.Name)
 	case !slices.Contains(migratedTypes, storage.GetType()):
 		r.refuse(r.moveDriveFix(d), "Proxmox cannot migrate disks from storage %s (%s)", storage.GetName(), storage.GetType())
@@ -43,13 +43,13 @@ func (r *Migration) isCopied(d *homelabv1.Drive) bool {
 }
 
 func isCloudInit(d *homelabv1.Drive) bool {
-	return parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.CloudInit()
+	return parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.IsCloudInit()
 }
 
 // isAttached reports whether a drive is a disk that the guest uses now. Only those are mirrored while the VM runs.
 func isAttached(d *homelabv1.Drive) bool {
 	slot := d.GetSlot()
-	inUse := slot != "" && !parse.Unused(slot) && !strings.HasPrefix(slot, "pending:")
+	inUse := slot != "" && !parse.IsUnusedSlot(slot) && !strings.HasPrefix(slot, "pending:")
 	return inUse && slot != "tpmstate0" && !d.GetCdrom()
 }
 
@@ -64,7 +64,7 @@ func describeDrive(d *homelabv1.Drive) string {
 }
 
 // removeDriveFix returns the fix that takes a drive out of the VM with qm set. A drive in a snapshot goes only with that.
-func (r *Migration) removeDriveFix(d *homelabv1.Drive, purpose, option string) remediation.Way {
+func (r *Migration) removeDriveFix(d *homelabv1.Drive, purpose, option string) remediation.Fix {
 	switch {
 	case d.GetInSnapshot():
 		return r.deleteSnapshotsFix()
@@ -74,7 +74,7 @@ func (r *Migration) removeDriveFix(d *homelabv1.Drive, purpose, option string) r
 	return remediation.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, option)
 }
 
-func (r *Migration) moveDriveFix(d *homelabv1.Drive) remediation.Way {
+func (r *Migration) moveDriveFix(d *homelabv1.Drive) remediation.Fix {
 	if usedBySnapshot := d.GetInSnapshot() && !isCloudInit(d); usedBySnapshot || d.GetSlot() == "" {
 		return r.removeDriveFix(d, "", "")
 	}
@@ -96,8 +96,8 @@ func (r *Migration) commonStorage(d *homelabv1.Drive) string {
 	return "STORAGE"
 }
 
-func (r *Migration) deleteSnapshotsFix() remediation.Way {
-	return DeleteSnapshots(r.g, "to delete its snapshots ("+strings.Join(r.g.VM.GetSnapshots(), ", ")+")")
+func (r *Migration) deleteSnapshotsFix() remediation.Fix {
+	return DeleteSnapshotsFix(r.g, "to delete its snapshots ("+strings.Join(r.g.VM.GetSnapshots(), ", ")+")")
 }
 
 // checkClone has a linked clone copied first, and says why that needs a stop.
@@ -111,7 +111,7 @@ func (r *Migration) checkClone(d *homelabv1.Drive) (stops string) {
 	case !isAttached(d):
 		r.refuse(r.removeDriveFix(d, "if you no longer need its data, to destroy it", "--delete "+d.GetSlot()), "%s, and is not attached", linked)
 	case len(g.VM.GetDrives()) == 0:
-		r.Obstacles.AddOnce(OldAgent(g.Host.Name, "to copy it").After(linked + ", and "))
+		r.Obstacles.AddOnce(ExplainOldAgent(g.Host.Name, "to copy it").WithPrefix(linked + ", and "))
 	default:
 		r.Unlinks = append(r.Unlinks, d.GetSlot())
 		if parse.Format(d.GetVolid()) == "raw" {
@@ -121,7 +121,7 @@ func (r *Migration) checkClone(d *homelabv1.Drive) (stops string) {
 	return ""
 }
 
-func (r *Migration) snapshotStops(d *homelabv1.Drive) string {
+func (r *Migration) whySnapshotNeedsStop(d *homelabv1.Drive) string {
 	if !d.GetInSnapshot() || d.GetCdrom() || r.isVolumeReplicated(d) {
 		return ""
 	}
@@ -211,7 +211,7 @@ func (r *Migration) checkTransfers(live bool) {
 
 	for _, d := range refused {
 		from, to := r.storagesOfCopy(d)
-		way := r.moveDriveFix(d)
+		fix := r.moveDriveFix(d)
 		unless := ""
 		switch {
 		case isCloudInit(d) && !d.GetInSnapshot():
@@ -219,12 +219,12 @@ func (r *Migration) checkTransfers(live bool) {
 			if !strings.HasPrefix(d.GetSlot(), "scsi") { // other buses cannot unplug a drive
 				out = "--" + d.GetSlot() + " none,media=cdrom"
 			}
-			way = remediation.OnHost(g.Host.Name, "to migrate without that drive", "qm set %d %s", g.VMID, out).Then(remediation.Apply).
+			fix = remediation.OnHost(g.Host.Name, "to migrate without that drive", "qm set %d %s", g.VMID, out).Then(remediation.Apply).
 				FollowedBy(remediation.OnHost(g.Target.Name, "then", "qm set %d --%s %s:cloudinit", g.VMID, d.GetSlot(), to.GetName()))
-		case !live && isAttached(d) && r.Stops != "":
-			unless = "\na live migration could copy the disk, but " + r.Stops
+		case !live && isAttached(d) && r.StopReason != "":
+			unless = "\na live migration could copy the disk, but " + r.StopReason
 		}
-		r.refuse(way, "Proxmox cannot send %s from %s (%s) to %s (%s) of %s%s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, unless)
+		r.refuse(fix, "Proxmox cannot send %s from %s (%s) to %s (%s) of %s%s", describeDrive(d), from.GetName(), from.GetType(), to.GetName(), to.GetType(), g.Target.Name, unless)
 	}
 }
 
@@ -233,7 +233,7 @@ func (r *Migration) EjectsCloudInit() bool { return slices.ContainsFunc(r.local,
 
 // mustEject reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
 func (r *Migration) mustEject(d *homelabv1.Drive) bool {
-	own := isCloudInit(d) && !r.g.Adopted() && parse.OwnCloudInitSlot(d.GetSlot())
+	own := isCloudInit(d) && !r.g.Adopted() && parse.IsOwnCloudInitSlot(d.GetSlot())
 	agentsCan := r.g.Host.Obs.GetReplacesCloudInit() && r.g.Target.Obs.GetReplacesCloudInit()
 	if !own || !agentsCan || d.GetInSnapshot() {
 		return false

@@ -26,7 +26,7 @@ const (
 	SignalInternalError Signal = "internal-error"
 	SignalPanicked      Signal = "guest-panicked"
 	// This must last for timeouts.unwellAfter.
-	SignalSilent Signal = "silent" // neither guest agent nor SSH answers, but the host does
+	SignalUnreachable Signal = "silent" // neither guest agent nor SSH answers, but the host does
 	// These must last for timeouts.join, while the k3s API answers.
 	SignalK3sDown  Signal = "k3s-not-running"
 	SignalNotReady Signal = "node-not-ready"
@@ -37,15 +37,15 @@ const (
 	SignalWrongMachine Signal = "wrong-machine"
 	SignalCloudInit    Signal = "cloud-init-failed"
 	SignalWrongAddress Signal = "wrong-address"
-	SignalMember       Signal = "membership"         // not a node of the cluster, or its etcd member is unhealthy
+	SignalMembership   Signal = "membership"         // not a node of the cluster, or its etcd member is unhealthy
 	SignalOldData      Signal = "old-cluster-data"   // see UnusableData
 	SignalOtherData    Signal = "other-cluster-data" // the same, without proof
 	SignalHalfBuilt    Signal = "half-built"
 	SignalDiskMissing  Signal = "disk-missing" // its VM lacks a data disk that it had
 	// SignalLate is not about health. One channel to a guest has timed out, and another has answered.
 	SignalLate Signal = "late"
-	// SignalWell means that the guest was seen booted.
-	SignalWell Signal = "well"
+	// SignalHealthy means that the guest was seen booted.
+	SignalHealthy Signal = "well"
 	// SignalVolumes is not about health. Its text lists the volumes that exist only on this guest, as
 	// namespace/name:path, or without the path.
 	SignalVolumes Signal = "volumes"
@@ -66,7 +66,7 @@ const (
 
 // allSignals are the faults that detectSymptoms looks for. They keep their symptoms while the guest cannot be observed.
 var allSignals = []Signal{
-	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalSilent, SignalK3sDown, SignalNotReady,
+	SignalStopped, SignalPaused, SignalIOError, SignalInternalError, SignalPanicked, SignalUnreachable, SignalK3sDown, SignalNotReady,
 	SignalLockedOut, SignalSSHRefused, SignalWrongMachine, SignalCloudInit, SignalWrongAddress,
 }
 
@@ -79,9 +79,9 @@ func newSymptom(signal Signal, name, evidence string) Symptom {
 
 // detectSymptoms returns the signals of a guest that has a VM, the most important first. unchecked are the signals that could
 // not be checked.
-func detectSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
+func detectSymptoms(st *State, g *Guest) (seen []Symptom, unchecked []Signal) {
 	vm := g.VM
-	if !fact.IsYes(vm.GetReadable()) || g.Want.Standby() {
+	if !fact.IsYes(vm.GetReadable()) || g.Want.IsStandby() {
 		return nil, allSignals
 	}
 
@@ -102,54 +102,54 @@ func detectSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 		}
 	}
 
-	look := g.Look
-	switch why := look.GetSshWhy(); {
+	probe := g.Probe
+	switch why := probe.GetSshWhy(); {
 	case g.WhyLockedOut() != "":
 		add(SignalLockedOut, "", g.WhyLockedOut())
-	case fact.IsYes(look.GetSsh()):
+	case fact.IsYes(probe.GetSsh()):
 	case unexpectedAddress(g) != "":
 		add(SignalWrongAddress, "", unexpectedAddress(g))
-	case look.GetSsh() == nil || !fact.IsNo(look.GetSsh()):
-		blind = append(blind, SignalSilent, SignalSSHRefused, SignalWrongMachine)
+	case probe.GetSsh() == nil || !fact.IsNo(probe.GetSsh()):
+		unchecked = append(unchecked, SignalUnreachable, SignalSSHRefused, SignalWrongMachine)
 	case why == sshHostKey || why == sshMachine:
-		add(SignalWrongMachine, "another machine answers at its address", look.GetSsh().GetReason())
+		add(SignalWrongMachine, "another machine answers at its address", probe.GetSsh().GetReason())
 	case why == sshRefused || why == SSHAuth:
-		add(SignalSSHRefused, "SSH refuses the connection", look.GetSsh().GetReason())
+		add(SignalSSHRefused, "SSH refuses the connection", probe.GetSsh().GetReason())
 	case !isSSHUnreachable(why):
 	case fact.IsNo(vm.GetGuestAgent()):
-		add(SignalSilent, "neither the QEMU guest agent nor SSH responds", look.GetSsh().GetReason())
+		add(SignalUnreachable, "neither the QEMU guest agent nor SSH responds", probe.GetSsh().GetReason())
 	case !fact.IsYes(vm.GetGuestAgent()):
-		blind = append(blind, SignalSilent)
+		unchecked = append(unchecked, SignalUnreachable)
 	}
 
-	reason := look.GetBooted().GetReason()
-	cause := blocker.CauseOf(look.GetBooted())
+	reason := probe.GetBooted().GetReason()
+	cause := blocker.CauseOf(probe.GetBooted())
 	switch {
-	case fact.IsYes(look.GetBooted()):
-		add(SignalWell, "", "booted")
-	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
+	case fact.IsYes(probe.GetBooted()):
+		add(SignalHealthy, "", "booted")
+	case fact.IsNo(probe.GetBooted()) && cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
 		evidence := oldtext.WithoutSymptom(reason)
-		if tail := look.GetCloudInit().GetReason(); len(tail) > len(reason) {
+		if tail := probe.GetCloudInit().GetReason(); len(tail) > len(reason) {
 			evidence = tail
 		}
 		add(SignalCloudInit, oldtext.CloudInitFailed, evidence)
-	case fact.IsNo(look.GetBooted()) && cause == homelabv1.Cause_CAUSE_WRONG_ADDRESS:
+	case fact.IsNo(probe.GetBooted()) && cause == homelabv1.Cause_CAUSE_WRONG_ADDRESS:
 		add(SignalWrongAddress, "", reason)
-	case !fact.IsNo(look.GetBooted()):
-		blind = append(blind, SignalCloudInit, SignalWrongAddress)
+	case !fact.IsNo(probe.GetBooted()):
+		unchecked = append(unchecked, SignalCloudInit, SignalWrongAddress)
 	}
 
 	if u := g.Uses; u.Old != "" {
 		add(SignalWrongAddress, "", u.Why)
 	}
 	more, less := detectK3sSymptoms(st, g)
-	return append(seen, more...), append(blind, less...)
+	return append(seen, more...), append(unchecked, less...)
 }
 
 // unexpectedAddress describes a guest whose guest agent reports none of the Spec's addresses. It returns ""
 // if the address is right or unknown.
 func unexpectedAddress(g *Guest) string {
-	want := g.Stated
+	want := g.SpecEntry
 	at := g.VM.GetAddresses()
 	if want == nil || !g.Want.NICs[0].Address.IsValid() || len(at) == 0 {
 		return ""
@@ -165,20 +165,20 @@ func unexpectedAddress(g *Guest) string {
 // detectK3sSymptoms returns the signals of a node's k3s. While the API does not answer, only a dead k3s counts. While etcd
 // is full, nothing counts: Nodes cannot report, and k3s ends whenever it cannot renew a lease. Nor does it while there are
 // several clusters, or for a stray: no restart helps there.
-func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
+func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, unchecked []Signal) {
 	if !g.Want.IsK3sNode() || !g.Record.Lifecycle().InCluster() {
 		return nil, nil
 	}
 	if st.UnusableData(g).Why != "" {
 		return nil, nil
 	}
-	if st.Cluster.Full() || st.Cluster.Split != "" {
+	if st.Cluster.IsEtcdFull() || st.Cluster.Split != "" {
 		return nil, []Signal{SignalK3sDown, SignalNotReady}
 	}
 
 	asked := fact.IsYes(st.Cluster.API)
 	active := g.K3sActive()
-	provided := g.Look.GetK3S().GetProvided()
+	provided := g.Probe.GetK3S().GetProvided()
 	evidence := human.FirstLine(active.GetReason())
 	if fact.IsNo(provided) {
 		evidence = human.Join("; ", evidence, provided.GetReason())
@@ -190,11 +190,11 @@ func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	case g.K3sDead():
 		seen = append(seen, newSymptom(SignalK3sDown, "", provided.GetReason()))
 	case !asked || !fact.IsYes(active):
-		blind = append(blind, SignalK3sDown)
+		unchecked = append(unchecked, SignalK3sDown)
 	}
 
 	if !asked {
-		return seen, append(blind, SignalNotReady)
+		return seen, append(unchecked, SignalNotReady)
 	}
 	node := st.Cluster.Node(g.Want.NodeName())
 	switch {
@@ -202,17 +202,17 @@ func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, blind []Signal) {
 	case fact.IsNo(node.GetReady()), blocker.CauseOf(node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT:
 		seen = append(seen, newSymptom(SignalNotReady, "Node "+node.GetName()+" is not Ready", node.GetReady().GetReason()))
 	default:
-		blind = append(blind, SignalNotReady)
+		unchecked = append(unchecked, SignalNotReady)
 	}
-	return seen, blind
+	return seen, unchecked
 }
 
 // K3sActive returns whether the systemd unit of k3s is active in the guest.
 func (g *Guest) K3sActive() *homelabv1.Fact {
-	k := g.Look.GetK3S()
+	k := g.Probe.GetK3S()
 	// If its record was lost after the Spec changed its role, only its data shows that it is still a server.
-	stillServer := !g.Record.Made && fact.IsYes(k.GetServerData()) && !fact.IsYes(k.GetAgentActive())
-	if g.Want.IsAgent() && !stillServer {
+	stillServer := !g.Record.TrackedSinceCreation && fact.IsYes(k.GetServerData()) && !fact.IsYes(k.GetAgentActive())
+	if g.Want.IsWorker() && !stillServer {
 		return k.GetAgentActive()
 	}
 	return k.GetServerActive()
@@ -221,7 +221,7 @@ func (g *Guest) K3sActive() *homelabv1.Fact {
 // K3sDead reports whether k3s will not come back without a restart.
 func (g *Guest) K3sDead() bool {
 	active := g.K3sActive()
-	provided := g.Look.GetK3S().GetProvided()
+	provided := g.Probe.GetK3S().GetProvided()
 	ended := fact.IsNo(active) && active.GetCause() == homelabv1.Cause_CAUSE_K3S_DEAD
 	expired := fact.IsNo(provided) && provided.GetCause() == homelabv1.Cause_CAUSE_CERTIFICATES_EXPIRED
 	return ended || expired
@@ -232,14 +232,14 @@ func (g *Guest) K3sDeadAndUntried() bool { return g.K3sDead() && len(g.Record.At
 
 // k3sWarning warns of a full disk, a wrong clock or expiring certificates in a guest that is still healthy.
 func k3sWarning(st *State, g *Guest) blocker.Reason {
-	f := g.Look.GetK3S().GetProvided()
+	f := g.Probe.GetK3S().GetProvided()
 	known := fact.IsNo(f) || fact.IsYes(f)
 	reason := blocker.Warning(f.GetReason())
 	switch {
 	case reason.Text == "" || !known:
 		return blocker.Reason{}
 	case f.GetCause() == homelabv1.Cause_CAUSE_DISK_FULL:
-		return reason.With(remediation.InGuest(g.Name, "to remove images that no pod needs", "sudo k3s crictl rmi --prune"), st.Edit("guests."+g.Name, "or give the guest a larger disk"))
+		return reason.With(remediation.InGuest(g.Name, "to remove images that no pod needs", "sudo k3s crictl rmi --prune"), st.EditKeyFix("guests."+g.Name, "or give the guest a larger disk"))
 	case f.GetCause() == homelabv1.Cause_CAUSE_CLOCK_WRONG:
 		return reason.With(remediation.InGuest(g.Name, "to see whether it reaches a time server", "timedatectl"))
 	}
@@ -259,7 +259,7 @@ const taskSlack = 3 * time.Second
 // guest was last healthy.
 func (g *Guest) stoppedSymptom() Symptom {
 	switch rec := g.Record; {
-	case rec.RestsOnPurpose():
+	case rec.IsStoppedOnRequest():
 		return newSymptom(SignalStopped, oldtext.StoppedOnPurpose, "")
 	case rec.Lifecycle().Stop.IsRecorded():
 		return newSymptom(SignalStopped, "stopped", "a run stopped the VM, and has not started it again")
@@ -276,20 +276,20 @@ func (g *Guest) stoppedSymptom() Symptom {
 	return stopped
 }
 
-// ShutDown reports whether somebody shut the VM down cleanly through Proxmox.
-func (g *Guest) ShutDown() bool {
+// WasShutDown reports whether somebody shut the VM down cleanly through Proxmox.
+func (g *Guest) WasShutDown() bool {
 	since := g.stoppedSymptom().Since
 	return g.Situation == Stopped && !since.IsZero() && g.VM.GetLastStop().GetType() == "qmshutdown"
 }
 
-// ShutDownByPerson reports whether somebody shut the VM down in Proxmox while its host kept running.
-func (st *State) ShutDownByPerson(g *Guest) bool {
-	return g.ShutDown() && !g.Record.Recreating && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), st.Now)
+// WasShutDownByUser reports whether somebody shut the VM down in Proxmox while its host kept running.
+func (st *State) WasShutDownByUser(g *Guest) bool {
+	return g.WasShutDown() && !g.Record.Recreating && !g.Host.BootedAfter(g.Host.Time(g.VM.GetLastStop().GetEnded()), st.Now)
 }
 
 // OffOnPurpose reports whether a person has asked that a guest stays off. Every other stop is a fault.
 func (st *State) OffOnPurpose(g *Guest) bool {
-	return g.Record.RestsOnPurpose() || (g.Situation == Stopped && g.Record.StartFailure == "" && st.ShutDownByPerson(g))
+	return g.Record.IsStoppedOnRequest() || (g.Situation == Stopped && g.Record.StartFailure == "" && st.WasShutDownByUser(g))
 }
 
 // OffSinceBoot reports whether a VM went down with its host and has not been started since.

@@ -36,14 +36,14 @@ func findServices(st *State, h *inventory.Host) (all []Service) {
 		return nil
 	}
 
-	residents := st.Instances(h)
+	instances := st.Instances(h)
 	for _, p := range providers {
-		s, matters := locateProvider(st, h, p.Provider, residents)
+		s, matters := locateProvider(st, h, p.Provider, instances)
 		if !matters {
 			continue
 		}
 
-		for _, r := range residents {
+		for _, r := range instances {
 			pve := inventory.PVEKey(h)
 			if r.VM != nil {
 				pve = inventory.PVEKey(st.Fleet.Hosts[r.Host])
@@ -68,7 +68,7 @@ func providersAround(st *State, h *inventory.Host) (all []provider) {
 		all = append(all, provider{p, inventory.PVEKey(h)})
 	}
 
-	for _, on := range st.Fleet.Order {
+	for _, on := range st.Fleet.SortedHosts {
 		for _, s := range on.Obs.GetStorages() {
 			if len(s.GetServers()) != 1 { // one of several may go down
 				continue
@@ -83,13 +83,13 @@ func providersAround(st *State, h *inventory.Host) (all []provider) {
 }
 
 // locateProvider finds a provider. matters is false if it is elsewhere.
-func locateProvider(st *State, h *inventory.Host, p *homelabv1.Provider, residents []*Instance) (s Service, matters bool) {
+func locateProvider(st *State, h *inventory.Host, p *homelabv1.Provider, instances []*Instance) (s Service, matters bool) {
 	s = Service{Storage: p.GetStorage(), Server: p.GetServer()}
 	elsewhere := fact.IsNo(p.GetHere())
 	mayHide := len(p.GetAddresses()) == 0
 	justStopped := false
 
-	for _, r := range residents {
+	for _, r := range instances {
 		switch provides := haveCommonItem(r.Addresses, p.GetAddresses()); {
 		case !r.Runs:
 			justStopped = justStopped || provides
@@ -106,7 +106,7 @@ func locateProvider(st *State, h *inventory.Host, p *homelabv1.Provider, residen
 	if haveCommonItem(addressesOfHost(st, h), p.GetAddresses()) || (fact.IsYes(p.GetHere()) && !justStopped) {
 		return s, true
 	}
-	isOtherHost := slices.ContainsFunc(st.Fleet.Order, func(on *inventory.Host) bool { return haveCommonItem(addressesOfHost(st, on), p.GetAddresses()) })
+	isOtherHost := slices.ContainsFunc(st.Fleet.SortedHosts, func(on *inventory.Host) bool { return haveCommonItem(addressesOfHost(st, on), p.GetAddresses()) })
 	s.Unknown = true
 	return s, mayHide && !elsewhere && !isOtherHost
 }

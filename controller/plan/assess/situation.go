@@ -19,7 +19,7 @@ const (
 	InFlight     Situation = "in-flight"     // an agent is working on it, or Proxmox is restoring it
 	Foreign      Situation = "foreign"       // a VM that is not ours has its name or VMID
 	Elsewhere    Situation = "elsewhere"     // its VM is on another host than the Spec says
-	Twice        Situation = "twice"         // two VMs have its mark
+	Duplicated   Situation = "twice"         // two VMs have its mark
 	HalfBuilt    Situation = "half-built"    // its creation was interrupted before the VM was complete
 	Unfinished   Situation = "unfinished"    // the VM is complete, but its creation was not seen to end
 	Absent       Situation = "absent"        // its host shows no VM of it
@@ -40,9 +40,9 @@ func classifyGuest(st *State, g *Guest) {
 
 	if g.VM != nil {
 		g.VMID = g.VM.GetVmid()
-		g.Look = g.Host.Look(g.Name, g.VM)
+		g.Probe = g.Host.GuestProbe(g.Name, g.VM)
 		// A guest counts as booting until its first boot is recorded. NeverBooted relies on that.
-		if g.Situation == StillBooting && fact.IsYes(g.Look.GetBooted()) && !g.NeverBooted() {
+		if g.Situation == StillBooting && fact.IsYes(g.Probe.GetBooted()) && !g.NeverBooted() {
 			g.Situation = Booted
 		}
 		if g.Record.UUID == g.VM.GetUuid() {
@@ -60,9 +60,9 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		return HostDisabled, blocker.Info("host " + h.Name + " is disabled")
 	case h.Removed:
 		return Unseen, blocker.Skipped("its host "+h.Name+" was removed").With(
-			st.Edit("guests."+g.Name+".host", "to create the guest elsewhere, set guests.%s.host to another host", g.Name), remediation.AddHost.To("or add the host again", "root@ADDRESS"))
+			st.EditKeyFix("guests."+g.Name+".host", "to create the guest elsewhere, set guests.%s.host to another host", g.Name), remediation.AddHost.To("or add the host again", "root@ADDRESS"))
 	case h.Obs == nil:
-		return Unseen, blocker.Skipped(h.Silence(st.Now))
+		return Unseen, blocker.Skipped(h.UnreachableReason(st.Now))
 	}
 
 	ours := st.Fleet.Ours[g.Name]
@@ -74,20 +74,20 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 	case s != "":
 		return InFlight, blocker.Busy(s)
 	case len(ours) > 1:
-		return Twice, blocker.Refused(fmt.Sprintf("the guest has %d VMs (%s), so none of them is changed", len(ours), FormatPlaces(ours))).With(Retire("its host", "the VM that you do not need", "VMID", g.Name))
+		return Duplicated, blocker.Refused(fmt.Sprintf("the guest has %d VMs (%s), so none of them is changed", len(ours), FormatPlaces(ours))).With(RetireVMFix("its host", "the VM that you do not need", "VMID", g.Name))
 	case len(ours) == 1 && st.Fleet.Hosts[ours[0].Host] == nil:
 		return Elsewhere, blocker.Refused(fmt.Sprintf("its VM %d is on %s, which the Spec does not list", ours[0].VM.GetVmid(), ours[0].Host)).With(
-			st.Set("add "+ours[0].Host+" to hosts, ", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
+			st.SetKeyFix("add "+ours[0].Host+" to hosts, ", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
 	case len(ours) == 1 && g.VM == nil:
 		return Elsewhere, blocker.Refused(fmt.Sprintf("VM %d is on %s, but the Spec names a different host", ours[0].VM.GetVmid(), ours[0].Host)).With(
-			st.Set("", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
+			st.SetKeyFix("", "guests."+g.Name+".host", ours[0].Host).Then(remediation.Apply))
 	}
 
 	switch {
 	case !fact.IsYes(h.Obs.GetVmsKnown()) && h.Blocked.Blocks():
 		return Unseen, h.Blocked
 	case !fact.IsYes(h.Obs.GetVmsKnown()):
-		return Unseen, blocker.Skipped("the VMs on " + h.Name + " could not be listed" + blocker.Because(h.Obs.GetVmsKnown()))
+		return Unseen, blocker.Skipped("the VMs on " + h.Name + " could not be listed" + blocker.ReasonSuffix(h.Obs.GetVmsKnown()))
 	}
 
 	if s, reason := interruptedCreation(st, g); s != "" {
@@ -97,12 +97,12 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		if s, reason := restoreInProgress(st, g); s != "" {
 			return s, reason
 		}
-		if reason := st.Conflict(g); reason.Blocks() {
+		if reason := st.CheckConflict(g); reason.Blocks() {
 			return Foreign, reason
 		}
 		return Absent, blocker.Reason{}
 	}
-	if g.OlderCopy() {
+	if g.IsOlderCopy() {
 		return Foreign, blocker.Refused(fmt.Sprintf("VM %d is an older copy of the guest (generation %d, current generation %d), probably restored from a backup, and is not changed",
 			g.VM.GetVmid(), g.Owner.Generation, g.Record.Generation)).With(remediation.Adopt.To("to use this copy", g.Name))
 	}
@@ -147,7 +147,7 @@ func interruptedCreation(st *State, g *Guest) (Situation, blocker.Reason) {
 	case fact.IsYes(w):
 		return InFlight, blocker.Busy("the guest is still being created as " + where)
 	case !fact.IsNo(w):
-		return Unseen, blocker.Skipped("cannot determine whether the guest is still being created as " + where + blocker.Because(w))
+		return Unseen, blocker.Skipped("cannot determine whether the guest is still being created as " + where + blocker.ReasonSuffix(w))
 	case !fact.IsYes(first.Host.Obs.GetVmsKnown()):
 		return Unseen, blocker.Skipped("the creation of the guest was interrupted, and homelab cannot check " + where)
 	}
@@ -182,9 +182,9 @@ func isPowerKnown(vm *homelabv1.VirtualMachine) bool {
 	return fact.IsYes(vm.GetReadable()) && (vm.GetPower() == homelabv1.Power_POWER_RUNNING || vm.GetPower() == homelabv1.Power_POWER_STOPPED)
 }
 
-// Conflict returns a refusal if another VM has the name or VMID of a guest that has no VM.
-func (st *State) Conflict(g *Guest) blocker.Reason {
-	if vm := g.Host.VMs[g.Record.VMID]; vm != nil && g.LostMark(g.Host.Name, vm) {
+// CheckConflict returns a refusal if another VM has the name or VMID of a guest that has no VM.
+func (st *State) CheckConflict(g *Guest) blocker.Reason {
+	if vm := g.Host.VMs[g.Record.VMID]; vm != nil && g.HasLostMark(g.Host.Name, vm) {
 		return blocker.Refused(fmt.Sprintf("VM %d%s was created for this guest, but the ownership marker was removed from the VM's notes", vm.GetVmid(), InBrackets(vm.GetName()))).With(
 			remediation.Adopt.To("to restore the marker", g.Name, "--vmid", fmt.Sprint(vm.GetVmid())))
 	}
@@ -197,13 +197,13 @@ func (st *State) Conflict(g *Guest) blocker.Reason {
 
 	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
 		p := named[0]
-		return blocker.Refused(fmt.Sprintf("VM %d on %s has the same name, but is not this guest: %s", p.VM.GetVmid(), p.Host, p.WhyNot())).With(
+		return blocker.Refused(fmt.Sprintf("VM %d on %s has the same name, but is not this guest: %s", p.VM.GetVmid(), p.Host, p.WhyNotOurs())).With(
 			remediation.Adopt.To("the VM is not changed; to manage it", g.Name, "--vmid", fmt.Sprint(p.VM.GetVmid()), "-f", st.File()), remediation.Manual("otherwise rename the VM or the guest"))
 	}
 
 	vm := g.Host.VMs[int32(g.Want.VMID)]
-	otherVMID := func(before string) remediation.Way {
-		return st.Edit("guests."+g.Name+".vmid", "%s set guests.%s.vmid to a free VMID", before, g.Name)
+	otherVMID := func(before string) remediation.Fix {
+		return st.EditKeyFix("guests."+g.Name+".vmid", "%s set guests.%s.vmid to a free VMID", before, g.Name)
 	}
 	switch {
 	case vm == nil:
@@ -219,13 +219,13 @@ func (st *State) Conflict(g *Guest) blocker.Reason {
 		}
 	}
 
-	if st.Desired.Guests[p.Guest].UUID == vm.GetUuid() && st.Spec.Guests[p.Guest] == nil && !st.Desired.OfOthers[p.Guest] {
-		return blocker.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec", vm.GetVmid(), g.Host.Name, p.Guest)).With(RenameOrDelete(g.Name, p.Guest)...)
+	if st.Desired.Guests[p.Guest].UUID == vm.GetUuid() && st.Spec.Guests[p.Guest] == nil && !st.Desired.GuestsOfOtherSpecs[p.Guest] {
+		return blocker.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec", vm.GetVmid(), g.Host.Name, p.Guest)).With(RenameOrDeleteFixes(g.Name, p.Guest)...)
 	}
 	if p.Guest != "" {
 		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest)).With(otherVMID("the VM is not changed;"))
 	}
-	return blocker.Refused(fmt.Sprintf("VM %d%s on %s is not a guest of this fleet: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNot())).With(
+	return blocker.Refused(fmt.Sprintf("VM %d%s on %s is not a guest of this fleet: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNotOurs())).With(
 		remediation.Adopt.To("the VM is not changed; to manage it", g.Name, "-f", st.File()), otherVMID("otherwise"))
 }
 
@@ -237,7 +237,7 @@ func situationByPower(vm *homelabv1.VirtualMachine) (Situation, blocker.Reason) 
 	}
 	switch {
 	case !fact.IsYes(vm.GetReadable()):
-		return Unreadable, blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable())))
+		return Unreadable, blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.ReasonSuffix(vm.GetReadable())))
 	case vm.GetTemplate():
 		return Unreadable, blocker.Refused(fmt.Sprintf("VM %d was converted to a template", vm.GetVmid()))
 	}

@@ -19,21 +19,21 @@ func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *blocker.Reason
 	key := "images." + i.Entry.Name
 	if !slices.ContainsFunc(append([]string{i.Entry.URL}, i.Entry.Mirrors...), func(address string) bool {
 		file := filePath(address)
-		return file == "" || h.Reads(file)
+		return file == "" || h.MayRead(file)
 	}) {
-		refuseUnreadable(st, h, "image "+i.Entry.Name, filePath(i.Entry.URL), key+".url", f)
+		checkFileReadable(st, h, "image "+i.Entry.Name, filePath(i.Entry.URL), key+".url", f)
 	}
-	if list := filePath(i.Entry.Checksums); list != "" && i.SHA256 == "" && i.SHA512 == "" && !h.Reads(list) {
-		refuseUnreadable(st, h, "the checksums of image "+i.Entry.Name, list, key+".checksums", f)
+	if list := filePath(i.Entry.Checksums); list != "" && i.SHA256 == "" && i.SHA512 == "" && !h.MayRead(list) {
+		checkFileReadable(st, h, "the checksums of image "+i.Entry.Name, list, key+".checksums", f)
 	}
 }
 
 // CheckManifests refuses manifests that are too large for the agent of a server's host.
 func CheckManifests(st *State, g *Guest) blocker.Reason {
-	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Obs.GetTakesLargeManifests() || !k3s.AreLarge(st.Spec.K3s.Manifests) {
+	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Obs.GetTakesLargeManifests() || !k3s.ManifestsAreLarge(st.Spec.K3s.Manifests) {
 		return blocker.Reason{}
 	}
-	return OldAgent(g.Host.Name, "for manifests of this size")
+	return ExplainOldAgent(g.Host.Name, "for manifests of this size")
 }
 
 // CheckK3sFiles refuses files of k3s.source that the agent of the node's host may not read, or cannot fetch.
@@ -44,18 +44,18 @@ func CheckK3sFiles(st *State, g *Guest, f *blocker.Reasons) {
 	f.Add(CheckManifests(st, g))
 	from := st.Spec.K3s.Source
 	if from.ReleaseImages && g.Host.Obs.GetK3SCache() == nil {
-		f.Add(OldAgent(g.Host.Name, "for k3s.source.images: release"))
+		f.Add(ExplainOldAgent(g.Host.Name, "for k3s.source.images: release"))
 	}
 	for _, one := range []struct{ key, address string }{{"script", from.Script}, {"binary", from.Binary}, {"images", from.Images}} {
-		if file := filePath(one.address); file != "" && !g.Host.Reads(file) {
-			refuseUnreadable(st, g.Host, "k3s's "+one.key, file, "k3s.source."+one.key, f)
+		if file := filePath(one.address); file != "" && !g.Host.MayRead(file) {
+			checkFileReadable(st, g.Host, "k3s's "+one.key, file, "k3s.source."+one.key, f)
 		}
 	}
 }
 
-func refuseUnreadable(st *State, h *inventory.Host, what, file, key string, f *blocker.Reasons) {
-	f.Refuse("%s is the file %s, but the host agent of %s may only read files below %s", what, file, h.Name, strings.Join(h.Obs.GetFileRoots(), ", ")).Offer(
-		st.Edit(key, "move the file there and set %s to the new path", key),
+func checkFileReadable(st *State, h *inventory.Host, what, file, key string, f *blocker.Reasons) {
+	f.Refuse("%s is the file %s, but the host agent of %s may only read files below %s", what, file, h.Name, strings.Join(h.Obs.GetFileRoots(), ", ")).AddFixes(
+		st.EditKeyFix(key, "move the file there and set %s to the new path", key),
 		remediation.Manual("or add its folder to fileRoots in /etc/homelab/agent.yaml").FollowedBy(remediation.OnHost(h.Name, "then", "systemctl restart hl-agent")))
 }
 

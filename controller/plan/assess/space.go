@@ -16,7 +16,7 @@ func spaceNeededByDataDisks(g *Guest) capacity.StorageBytes {
 	need := capacity.StorageBytes{}
 	for _, d := range g.Want.DataDisks {
 		name, ok := g.Host.Want.Storage(d.Storage)
-		if retained := DiskAt(g.Disks().InHolder(), d.Slot); ok && (retained == nil || retained.GetSizeBytes() > 0) {
+		if retained := DiskAt(g.Disks().InPlaceholder(), d.Slot); ok && (retained == nil || retained.GetSizeBytes() > 0) {
 			need.AddDataDisk(g.Host, name, d.Size, cmp.Or(retained, DiskAt(g.VM.GetDisks(), d.Slot)).GetSizeBytes())
 		}
 	}
@@ -54,17 +54,17 @@ func (cp *Capacity) spaceNeededByNewVM(g *Guest) capacity.StorageBytes {
 
 func (cp *Capacity) reserveNewVM(g *Guest) {
 	cp.ReserveDataDisks(g)
-	cp.account.TakeNewVM(g.Host, new(cp.newVM(g)))
+	cp.account.ReserveNewVM(g.Host, new(cp.newVM(g)))
 }
 
 // CheckSystemDisk adds what the host lacks for a larger system disk.
 func (cp *Capacity) CheckSystemDisk(g *Guest, f *blocker.Reasons) {
-	cp.checkRoom(g, withSystemGrowth(capacity.StorageBytes{}, g), nil, f)
+	cp.checkSpace(g, withSystemGrowth(capacity.StorageBytes{}, g), nil, f)
 }
 
 // ReserveSystemDisk reserves space for a larger system disk.
 func (cp *Capacity) ReserveSystemDisk(g *Guest) {
-	cp.account.Take(g.Host, withSystemGrowth(capacity.StorageBytes{}, g))
+	cp.account.ReserveSpace(g.Host, withSystemGrowth(capacity.StorageBytes{}, g))
 }
 
 // CheckDataDisks adds what the host's storages lack for the guest's new or larger data disks, beside a larger system disk.
@@ -75,15 +75,15 @@ func (cp *Capacity) CheckDataDisks(g *Guest, f *blocker.Reasons) {
 // ReserveDataDisks reserves space for the guest's new or larger data disks.
 func (cp *Capacity) ReserveDataDisks(g *Guest) {
 	if len(g.Want.DataDisks) > 0 {
-		cp.account.Take(g.Host, spaceNeededByDataDisks(g))
+		cp.account.ReserveSpace(g.Host, spaceNeededByDataDisks(g))
 	}
 }
 
-// ReserveBeside reserves space for the guest's new disks beside its old system disk. If there is none, it
+// ReserveBesideOldDisk reserves space for the guest's new disks beside its old system disk. If there is none, it
 // returns the reason.
-func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
+func (cp *Capacity) ReserveBesideOldDisk(g *Guest, old *homelabv1.Disk) string {
 	name := old.GetStorage()
-	free := cp.account.Left(g.Host, name)
+	free := cp.account.FreeSpace(g.Host, name)
 	need := cp.spaceNeededByNewVM(g)[name]
 	if need > free {
 		return fmt.Sprintf("storage %s has no space for both the old and the new disk (%s free, %s needed)", name, human.SizeBelow(free, need), human.Size(need))
@@ -91,6 +91,6 @@ func (cp *Capacity) ReserveBeside(g *Guest, old *homelabv1.Disk) string {
 	disks := spaceNeededByDataDisks(g)
 	vm := cp.newVM(g)
 	disks[vm.Storage] += vm.SystemDisk(g.Host)
-	cp.account.Take(g.Host, capacity.StorageBytes{name: disks[name]})
+	cp.account.ReserveSpace(g.Host, capacity.StorageBytes{name: disks[name]})
 	return ""
 }

@@ -68,11 +68,11 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 
 	for _, d := range g.VM.GetDrives() {
 		fault := whyStorageUnusable(h, d.GetVolid())
-		generated := parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.CloudInit()
+		generated := parse.Drive{Volid: d.GetVolid(), CDROM: d.GetCdrom()}.IsCloudInit()
 		switch slot := d.GetSlot(); {
-		case slot == "" || parse.Unused(slot) || g.Pending(slot):
+		case slot == "" || parse.IsUnusedSlot(slot) || g.Pending(slot):
 		case generated && fault != "":
-			own := !g.Adopted() && parse.OwnCloudInitSlot(slot) && slices.Contains(h.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT)
+			own := !g.Adopted() && parse.IsOwnCloudInitSlot(slot) && slices.Contains(h.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT)
 			all = append(all, startObstacle{text: "the cloud-init drive " + fault, ownDrive: own})
 		case d.GetMissing() && !generated:
 			add("", slot, "needs "+d.GetVolid()+", which does not exist")

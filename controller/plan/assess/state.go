@@ -62,47 +62,47 @@ type State struct {
 	Quorum    *Quorum
 	Images    *Images
 	Failures  Failures
-	// UnhealthyMembers are the nodes on enabled hosts that have joined and are not healthy now.
-	UnhealthyMembers []*Guest
-	Kept             []KeptDisk // sorted by guest, oldest first
-	VIPTaken         string     // the machine that has k3s.endpoint.vip as its own address, or else VIPProvider
-	VIPProvider      string     // the user's own program that provides the API at k3s.endpoint.vip, if any
+	// UnhealthyNodes are the nodes on enabled hosts that have joined and are not healthy now.
+	UnhealthyNodes []*Guest
+	RetainedDisks  []RetainedDisk // sorted by guest, oldest first
+	VIPTaken       string         // the machine that has k3s.endpoint.vip as its own address, or else VIPProvider
+	VIPProvider    string         // the user's own program that provides the API at k3s.endpoint.vip, if any
 
 	capacity       *Capacity
 	byName, byNode map[string]*Guest
 	droppedAt      map[string]string // running guests that left the Spec, by address
-	left           []string          // the names of the records that the Spec lacks, sorted
+	droppedNames   []string          // the names of the records that the Spec lacks, sorted
 	formerNames    map[string]bool   // the names in "was" of guests that have no VM under their new name
 
 	// These are filled at their first use. Searching the fleet for each guest would take quadratic time.
-	machines map[netip.Addr][]inventory.Machine // for OtherAddressOwner
-	othersAt map[netip.Addr]string              // the addresses of other Specs
-	blocks   func() []Block
-	coverage func() []*homelabv1.VolumeStatus
-	services map[*inventory.Host][]Service // for ServicesOf
+	machines       map[netip.Addr][]inventory.Machine // for OtherAddressOwner
+	othersAt       map[netip.Addr]string              // the addresses of other Specs
+	blockedUpdates func() []BlockedUpdate
+	coverage       func() []*homelabv1.VolumeStatus
+	services       map[*inventory.Host][]Service // for ServicesOf
 
 	// Nodes share these files, so each is parsed once.
-	k3sSettings k3s.KnownSettings
+	k3sSettings k3s.SettingsCache
 	manifests   k3s.Manifests
 }
 
 // Of assesses a fleet. Each part below reads only the parts above it.
 func Of(want Desired, seen Observed, now time.Time) *State {
 	want.Spec = records.WithVIPNames(want.Spec, want.Guests)
-	st := &State{Desired: want, Spec: want.Spec, Now: now, byName: map[string]*Guest{}, byNode: map[string]*Guest{}, k3sSettings: k3s.KnownSettings{}}
+	st := &State{Desired: want, Spec: want.Spec, Now: now, byName: map[string]*Guest{}, byNode: map[string]*Guest{}, k3sSettings: k3s.SettingsCache{}}
 	st.Fleet = inventory.New(inventory.Input{
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
-	st.blocks = sync.OnceValue(func() []Block { return findBlocks(st) })
+	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
 	st.coverage = sync.OnceValue(func() []*homelabv1.VolumeStatus { return judgeVolumes(st) })
 	st.services = map[*inventory.Host][]Service{}
 
 	markDrained(st, seen)
-	st.Cluster = clusterOf(want, seen, st.Fleet.Order)
+	st.Cluster = clusterOf(want, seen, st.Fleet.SortedHosts)
 	st.Work = pendingWorkOf(st)
 	st.Images = imagesOf(st)
-	st.Kept = retainedDisks(st)
-	st.left = droppedGuestNames(st)
+	st.RetainedDisks = retainedDisks(st)
+	st.droppedNames = droppedGuestNames(st)
 	st.droppedAt = addressesOfDropped(st)
 	st.formerNames = formerNames(st)
 
@@ -110,7 +110,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		g := specGuest(st, name)
 		st.Guests = append(st.Guests, g)
 		st.byName[name] = g
-		if g.Stated.K3s != nil {
+		if g.SpecEntry.K3s != nil {
 			st.byNode[g.Want.NodeName()] = g
 		}
 		if g.Want.IsServer() && g.Want.IsK3sNode() {
@@ -120,14 +120,14 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 
 	taken := takenVMIDs(st)
 	assignVMIDs(st, taken)
-	st.capacity = claimCapacity(st, newVMIDPool(st, taken))
+	st.capacity = reserveCapacity(st, newVMIDPool(st, taken))
 
 	st.Unmanaged = findUnmanaged(st)
 	st.Quorum = &Quorum{st: st, Voters: votersOf(st)}
 	st.Cluster.Datastore = cmp.Or(st.Cluster.Datastore, st.Quorum.recordedDatastore())
 	for _, g := range st.Quorum.Voters {
 		if g.Record.SQLite {
-			st.Cluster.CheckConversion(g.Name, g.Look.GetK3S())
+			st.Cluster.CheckConversion(g.Name, g.Probe.GetK3S())
 		}
 	}
 	st.InRecreation = serverInRecreation(st)
@@ -144,9 +144,9 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		g.Condition = conditionOf(st, g)
 	}
 	st.Quorum.TooFewRun = st.Quorum.tooFewRun()
-	st.Quorum.Apart = st.Quorum.checkApart()
+	st.Quorum.Partitioned = st.Quorum.checkPartitioned()
 	st.Failures = countFailures(st)
-	st.UnhealthyMembers = unhealthyNodes(st)
+	st.UnhealthyNodes = unhealthyNodes(st)
 	return st
 }
 
@@ -167,9 +167,9 @@ func (st *State) Guest(name string) *Guest {
 // GuestOfNode returns the Spec's guest whose Node has that name, or nil.
 func (st *State) GuestOfNode(node string) *Guest { return st.byNode[node] }
 
-// At returns the place of a key in the Spec, such as homelab.yaml:14. If the line is unknown, it returns
+// KeyPosition returns the place of a key in the Spec, such as homelab.yaml:14. If the line is unknown, it returns
 // the file name alone.
-func (st *State) At(path string) string { return Position(st.Spec, path) }
+func (st *State) KeyPosition(path string) string { return Position(st.Spec, path) }
 
 // Position returns the Spec's file with the line of a key or of its parent. If the file has neither, it returns no line.
 func Position(sp *spec.Spec, path string) string {
@@ -193,7 +193,7 @@ func (st *State) File() string { return cmp.Or(st.Spec.File, "homelab.yaml") }
 // UnseenHosts returns the hosts in service whose VMs cannot be listed.
 func (st *State) UnseenHosts() []string {
 	var names []string
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		if h.InService() && !fact.IsYes(h.Obs.GetVmsKnown()) {
 			names = append(names, h.Name)
 		}

@@ -32,7 +32,7 @@ const contentImages = "images"
 func (cp *Capacity) checkStorages(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host
 	if !fact.IsYes(h.Obs.GetStoragesKnown()) {
-		f.Unknown("the storages of %s are unknown%s", h.Name, blocker.Because(h.Obs.GetStoragesKnown()))
+		f.Unknown("the storages of %s are unknown%s", h.Name, blocker.ReasonSuffix(h.Obs.GetStoragesKnown()))
 		return
 	}
 
@@ -49,7 +49,7 @@ func (cp *Capacity) checkStorages(g *Guest, need, freed capacity.StorageBytes, f
 	for _, kind := range kinds {
 		name, ok := h.Want.Storage(kind)
 		if !ok {
-			f.Refuse("%s has no storage for %s", h.Name, kind).Offer(cp.st.Correct(StorageKey(h, kind)))
+			f.Refuse("%s has no storage for %s", h.Name, kind).AddFixes(cp.st.CorrectKeyFix(StorageKey(h, kind)))
 			continue
 		}
 		checkStorage(cp.st, h, name, kind, f)
@@ -57,18 +57,18 @@ func (cp *Capacity) checkStorages(g *Guest, need, freed capacity.StorageBytes, f
 
 	cp.checkClone(g, f)
 	checkImageFits(cp.st, g, f)
-	cp.checkRoom(g, need, freed, f)
+	cp.checkSpace(g, need, freed, f)
 }
 
 // checkStorage adds what is wrong with the storage that a host has for a kind.
 func checkStorage(st *State, h *inventory.Host, name, kind string, f *blocker.Reasons) {
 	switch s := h.Storages[name]; {
 	case s == nil:
-		f.Refuse("storage %s (%s) does not exist on %s; it has %s", name, kind, h.Name, StorageList(h.Obs.GetStorages())).Offer(st.Correct(StorageKey(h, kind)))
+		f.Refuse("storage %s (%s) does not exist on %s; it has %s", name, kind, h.Name, StorageList(h.Obs.GetStorages())).AddFixes(st.CorrectKeyFix(StorageKey(h, kind)))
 	case fact.IsNo(s.GetActive()):
-		f.Refuse("storage %s (%s) of %s is not active%s", name, kind, h.Name, blocker.Because(s.GetActive())).Offer(Activate(st, h, kind))
+		f.Refuse("storage %s (%s) of %s is not active%s", name, kind, h.Name, blocker.ReasonSuffix(s.GetActive())).AddFixes(ActivateStorageFix(st, h, kind))
 	case !fact.IsYes(s.GetActive()):
-		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, blocker.Because(s.GetActive()))
+		f.Unknown("it is unknown whether storage %s (%s) of %s is active%s", name, kind, h.Name, blocker.ReasonSuffix(s.GetActive()))
 	case space.ShortageOf(s.GetThinPool()).Why != "":
 		lack := space.ShortageOf(s.GetThinPool())
 		f.Refuse("storage %s of %s cannot create volumes: %s\n  %s, on %[2]s: %[5]s", name, h.Name, lack.Why, lack.Purpose, lack.Command)
@@ -96,8 +96,8 @@ func IsForDisks(h *inventory.Host, storage string) bool {
 	return named == storage
 }
 
-// checkRoom adds the storages of the guest's host that lack the bytes in need, although they get those in freed.
-func (cp *Capacity) checkRoom(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
+// checkSpace adds the storages of the guest's host that lack the bytes in need, although they get those in freed.
+func (cp *Capacity) checkSpace(g *Guest, need, freed capacity.StorageBytes, f *blocker.Reasons) {
 	h := g.Host
 	for _, name := range slices.Sorted(maps.Keys(need)) {
 		s := h.Storages[name]
@@ -106,14 +106,14 @@ func (cp *Capacity) checkRoom(g *Guest, need, freed capacity.StorageBytes, f *bl
 		}
 
 		if !fact.IsYes(s.GetSpaceKnown()) {
-			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, blocker.Because(s.GetSpaceKnown()))
-		} else if there := cp.account.Left(h, name) + freed[name]; need[name] > there {
-			way := cp.st.Correct("guests." + g.Name + "." + largestKey(g, name))
+			f.Unknown("the free space of storage %s of %s is unknown%s", name, h.Name, blocker.ReasonSuffix(s.GetSpaceKnown()))
+		} else if there := cp.account.FreeSpace(h, name) + freed[name]; need[name] > there {
+			fix := cp.st.CorrectKeyFix("guests." + g.Name + "." + largestKey(g, name))
 			if s.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THIN { // a smaller disk needs no less
-				way = remediation.Manual("nothing was changed; free up space on that storage").Then(remediation.Plan)
+				fix = remediation.Manual("nothing was changed; free up space on that storage").Then(remediation.Plan)
 			}
 			f.Refuse("storage %s of %s: %s needed, %s free%s", name, h.Name, human.Size(need[name]), human.SizeBelow(there, need[name]),
-				capacity.UsedFor("guests of this plan", cp.account.Taken(h, name))).Offer(way)
+				capacity.UsedFor("guests of this plan", cp.account.ReservedSpace(h, name))).AddFixes(fix)
 		}
 	}
 }
@@ -136,42 +136,42 @@ func CheckContent(st *State, h *inventory.Host, s *homelabv1.Storage, kind strin
 	switch kind {
 	case KindImages: // image files go into a plain folder, which needs no content type
 		if s.GetPath() == "" {
-			f.Refuse("storage %s (images) of %s is not a directory (%s)", s.GetName(), h.Name, s.GetType()).Offer(st.Correct(StorageKey(h, kind)))
+			f.Refuse("storage %s (images) of %s is not a directory (%s)", s.GetName(), h.Name, s.GetType()).AddFixes(st.CorrectKeyFix(StorageKey(h, kind)))
 		}
 		return
 	case KindSnippets, KindISO:
 		content = kind
 		if s.GetPath() == "" && (kind == KindISO || !slices.Contains(s.GetContent(), kind)) {
-			f.Refuse("storage %s (%s) of %s is not a directory (%s)", s.GetName(), kind, h.Name, s.GetType()).Offer(st.Correct(StorageKey(h, kind)))
+			f.Refuse("storage %s (%s) of %s is not a directory (%s)", s.GetName(), kind, h.Name, s.GetType()).AddFixes(st.CorrectKeyFix(StorageKey(h, kind)))
 			return
 		}
 	}
 
 	if !parse.CreatesDisks(s.GetType()) {
-		f.Refuse("storage %s (%s) of %s is an iSCSI target, on which Proxmox creates no disks", s.GetName(), kind, h.Name).Offer(st.Correct(StorageKey(h, kind)))
+		f.Refuse("storage %s (%s) of %s is an iSCSI target, on which Proxmox creates no disks", s.GetName(), kind, h.Name).AddFixes(st.CorrectKeyFix(StorageKey(h, kind)))
 		return
 	}
 
 	planAddsIt := kind == KindSnippets && h.Obs.GetAllowsContent() && !st.Desired.HealOnly // only a person changes a host's settings
 	if !slices.Contains(s.GetContent(), content) && !planAddsIt {
 		key := StorageKey(h, kind)
-		f.Refuse("storage %s (%s) of %s does not allow content %q", s.GetName(), kind, h.Name, content).Offer(
+		f.Refuse("storage %s (%s) of %s does not allow content %q", s.GetName(), kind, h.Name, content).AddFixes(
 			remediation.OnHost(h.Name, "to allow it", "pvesm set %s --content %s", s.GetName(), strings.Join(append(slices.Clone(s.GetContent()), content), ",")),
-			st.Edit(key, "or set %s to another value", key).Then(remediation.Plan))
+			st.EditKeyFix(key, "or set %s to another value", key).Then(remediation.Plan))
 	}
 }
 
 // checkImageFits refuses an image that is larger than the guest's disk.
 func checkImageFits(st *State, g *Guest, f *blocker.Reasons) {
 	if i := st.Images.For(g, false); i != nil && i.VirtualBytes > g.Want.Disk {
-		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk)).Offer(st.Correct("guests." + g.Name + ".disk"))
+		f.Refuse("image %s has a disk of %s, but the guest's disk has only %s", i.Entry.Name, human.Size(i.VirtualBytes), human.Size(g.Want.Disk)).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".disk"))
 	}
 }
 
-// Activate returns the fix for the refusal of an inactive storage.
-func Activate(st *State, h *inventory.Host, kind string) remediation.Way {
+// ActivateStorageFix returns the fix for the refusal of an inactive storage.
+func ActivateStorageFix(st *State, h *inventory.Host, kind string) remediation.Fix {
 	key := StorageKey(h, kind)
-	return remediation.Edit(key, "", fmt.Sprintf("activate the storage in Proxmox, or set %s to another storage in %s (%s has %s)", key, st.At(key), h.Name, StorageList(h.Obs.GetStorages()))).Then(remediation.Plan)
+	return remediation.Edit(key, "", fmt.Sprintf("activate the storage in Proxmox, or set %s to another storage in %s (%s has %s)", key, st.KeyPosition(key), h.Name, StorageList(h.Obs.GetStorages()))).Then(remediation.Plan)
 }
 
 // StorageList names the storages that are not known to be inactive.
@@ -186,5 +186,5 @@ func StorageList(storages []*homelabv1.Storage) string {
 		return "no active storage"
 	}
 	slices.Sort(words)
-	return blocker.FewReasons(words, 6)
+	return blocker.JoinFirstReasons(words, 6)
 }

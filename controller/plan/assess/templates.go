@@ -98,7 +98,7 @@ func (im *Images) CanRollBack(open *Intent) bool {
 	there := open.Host.VMs[open.Intent.GetIdentity().GetVmid()]
 	abandoned := fact.IsNo(open.Intent.GetWorker()) && (there == nil || there.GetHalfBuilt())
 	hostReady := fact.IsYes(open.Host.Obs.GetVmsKnown()) && !open.Host.Blocked.Blocks()
-	return abandoned && hostReady && !im.st.GuardRollBack(open).Blocks()
+	return abandoned && hostReady && !im.st.CheckRollback(open).Blocks()
 }
 
 // countGuestsSharingImage counts the Spec's guests with the same image and host as g, including g.
@@ -112,18 +112,18 @@ func TemplateKey(g *Guest, c *ImageChoice) string {
 	return c.TemplateID(g.Host.Name) + " " + disks
 }
 
-// WithoutTemplates returns the type of the guest's storage if that cannot hold templates, such as thick LVM.
+// StorageTypeWithoutTemplates returns the type of the guest's storage if that cannot hold templates, such as thick LVM.
 // Otherwise it returns "".
-func WithoutTemplates(g *Guest) string {
+func StorageTypeWithoutTemplates(g *Guest) string {
 	disks, _ := g.Host.Want.Storage(KindDisks)
-	if s := g.Host.Storages[disks]; !HoldsTemplates(s) {
+	if s := g.Host.Storages[disks]; !SupportsTemplates(s) {
 		return s.GetType()
 	}
 	return ""
 }
 
 // SupportsTemplates reports whether a storage can hold templates. It is true for an unknown storage.
-func HoldsTemplates(s *homelabv1.Storage) bool {
+func SupportsTemplates(s *homelabv1.Storage) bool {
 	return s == nil || slices.Contains(linkingStorages, s.GetType()) || s.GetType() == "zfs"
 }
 
@@ -133,7 +133,7 @@ func CloneKindOn(s *homelabv1.Storage, g *spec.Guest, shares bool) homelabv1.Clo
 	switch {
 	case g.Clone == spec.CloneLinked, auto && shares && slices.Contains(linkingStorages, s.GetType()):
 		return homelabv1.CloneKind_CLONE_KIND_LINKED
-	case g.Clone == spec.CloneFull && HoldsTemplates(s):
+	case g.Clone == spec.CloneFull && SupportsTemplates(s):
 		return homelabv1.CloneKind_CLONE_KIND_FULL
 	}
 	return homelabv1.CloneKind_CLONE_KIND_IMPORT
@@ -169,13 +169,13 @@ func (cp *Capacity) reserveTemplates() {
 // checkClone refuses a kind of clone that the guest's storage cannot hold, or that has no VMID for its template.
 func (cp *Capacity) checkClone(g *Guest, f *blocker.Reasons) {
 	disks, _ := g.Host.Want.Storage(KindDisks)
-	if g.Want.Clone == spec.CloneLinked && WithoutTemplates(g) != "" {
-		f.Refuse("storage %s of %s (%s) cannot hold linked clones", disks, g.Host.Name, g.Host.Storages[disks].GetType()).Offer(cp.st.Correct("guests." + g.Name + ".clone"))
+	if g.Want.Clone == spec.CloneLinked && StorageTypeWithoutTemplates(g) != "" {
+		f.Refuse("storage %s of %s (%s) cannot hold linked clones", disks, g.Host.Name, g.Host.Storages[disks].GetType()).AddFixes(cp.st.CorrectKeyFix("guests." + g.Name + ".clone"))
 	}
-	if g.Want.Clone != spec.CloneLinked && (g.Want.Clone != spec.CloneFull || WithoutTemplates(g) != "") {
+	if g.Want.Clone != spec.CloneLinked && (g.Want.Clone != spec.CloneFull || StorageTypeWithoutTemplates(g) != "") {
 		return
 	}
 	if i := cp.st.Images.For(g, false); i != nil && cp.VMIDs.Template(g, i) == 0 {
-		f.Refuse("no VMID is free in templates: %d-%d (%s)", cp.st.Spec.Templates.First, cp.st.Spec.Templates.Last, cp.st.At("templates"))
+		f.Refuse("no VMID is free in templates: %d-%d (%s)", cp.st.Spec.Templates.First, cp.st.Spec.Templates.Last, cp.st.KeyPosition("templates"))
 	}
 }

@@ -24,8 +24,8 @@ func InBrackets(name string) string {
 	return " (" + name + ")"
 }
 
-// List joins words with spaces, and returns "none" for no words.
-func List(words []string) string {
+// JoinOrNone joins words with spaces, and returns "none" for no words.
+func JoinOrNone(words []string) string {
 	if len(words) == 0 {
 		return "none"
 	}
@@ -35,7 +35,7 @@ func List(words []string) string {
 // ShortDigest returns the first twelve digits of a digest.
 func ShortDigest(sha256 string) string { return sha256[:min(12, len(sha256))] }
 
-// NoFreeVMID says that the Spec's range of VMIDs is used up.
-func (st *State) NoFreeVMID() string {
-	return fmt.Sprintf("no VMID is free in vmids: %d-%d (%s)", st.Spec.VMIDs.First, st.Spec.VMIDs.Last, st.At("vmids"))
+// NoFreeVMIDText says that the Spec's range of VMIDs is used up.
+func (st *State) NoFreeVMIDText() string {
+	return fmt.Sprintf("no VMID is free in vmids: %d-%d (%s)", st.Spec.VMIDs.First, st.Spec.VMIDs.Last, st.KeyPosition("vmids"))
 }

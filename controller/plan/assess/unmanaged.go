@@ -33,11 +33,11 @@ func findUnmanaged(st *State) (all []records.UnmanagedNode) {
 
 	for _, n := range c.Nodes {
 		if !st.isManaged(n.GetName()) {
-			all = append(all, records.UnmanagedNode{Name: n.GetName(), Address: n.GetAddress(), EtcdMember: c.Member(n.GetName(), nil).GetName()})
+			all = append(all, records.UnmanagedNode{Name: n.GetName(), Address: n.GetAddress(), EtcdMember: c.EtcdMember(n.GetName(), nil).GetName()})
 		}
 	}
 	for _, e := range c.Members {
-		hasNode := slices.ContainsFunc(c.Servers(), func(n *homelabv1.Node) bool { return k3s.EtcdMemberOf(e.GetName(), n.GetName()) })
+		hasNode := slices.ContainsFunc(c.Servers(), func(n *homelabv1.Node) bool { return k3s.IsEtcdMemberOf(e.GetName(), n.GetName()) })
 		if !hasNode && e.GetName() != "" && !e.GetLearner() && !st.IsGuest(e) {
 			all = append(all, records.UnmanagedNode{Name: e.GetName(), EtcdMember: e.GetName()})
 		}
@@ -73,7 +73,7 @@ func (st *State) findVMUUID(n records.UnmanagedNode) string {
 
 // findOnlyVM returns the VM that matches, with its host. It returns nil if there is none, or more than one.
 func (st *State) findOnlyVM(matches func(*homelabv1.VirtualMachine) bool) (host string, found *homelabv1.VirtualMachine) {
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		for _, vm := range h.Obs.GetVms() {
 			if !matches(vm) {
 				continue
@@ -116,7 +116,7 @@ func (st *State) judgeUnmanaged(v UnmanagedVoter) *homelabv1.Fact {
 	inspected := st.Desired.Inspection.K3s[v.Name]
 	unit := inspected.GetServerActive()
 	switch {
-	case fact.IsYes(st.Cluster.Member(v.Name, nil).GetHealthy()), fact.IsYes(unit):
+	case fact.IsYes(st.Cluster.EtcdMember(v.Name, nil).GetHealthy()), fact.IsYes(unit):
 		return fact.Yes("")
 	case v.VM == nil:
 		return fact.Unknown("no host of the Spec shows its VM")

@@ -28,15 +28,15 @@ func (d UnusableData) Text() string {
 	return d.Why + ", and homelab cannot tell whose data is newer"
 }
 
-// Ways returns the fixes if a person must decide.
-func (d UnusableData) Ways(guest string) []remediation.Way {
+// Fixes returns the fixes if a person must decide.
+func (d UnusableData) Fixes(guest string) []remediation.Fix {
 	switch {
 	case d.Overwritten:
-		return []remediation.Way{remediation.RestoreSome("to restore all servers")}
+		return []remediation.Fix{remediation.RestoreSnapshot("to restore all servers")}
 	case d.Proven:
 		return nil
 	}
-	return []remediation.Way{remediation.Rejoin.To("to move the node's data aside and rejoin it", guest)}
+	return []remediation.Fix{remediation.Rejoin.To("to move the node's data aside and rejoin it", guest)}
 }
 
 // hasDiscardedClusterData reports whether a guest still has the k3s of a cluster that was discarded. A member name that the record lacks
@@ -44,7 +44,7 @@ func (d UnusableData) Ways(guest string) []remediation.Way {
 func hasDiscardedClusterData(r *records.Guest, k *homelabv1.K3SLook) bool {
 	name := cluster.SelfName(k)
 	mayBeRecorded := name == "" || len(r.EtcdMembers) == 0 || slices.Contains(r.EtcdMembers, name)
-	return r.GivenUp && !LacksK3s(k) && mayBeRecorded
+	return r.ClusterDiscarded && !LacksK3s(k) && mayBeRecorded
 }
 
 // hasSupersededData reports whether a server has the data of one of its earlier etcd members.
@@ -55,7 +55,7 @@ func hasSupersededData(r *records.Guest, k *homelabv1.K3SLook) bool {
 
 // isRemovedServer reports whether a person took a server out of the cluster, and it still has data.
 func isRemovedServer(r *records.Guest, k *homelabv1.K3SLook) bool {
-	return r.Lifecycle().Membership == records.RemovedMember && fact.IsYes(k.GetServerData())
+	return r.Lifecycle().Membership == records.RemovedFromCluster && fact.IsYes(k.GetServerData())
 }
 
 // markOldData marks the answers of guests with old data. If all servers went back to earlier members, as when all their VMs
@@ -63,14 +63,14 @@ func isRemovedServer(r *records.Guest, k *homelabv1.K3SLook) bool {
 func markOldData(want Desired, answers []cluster.Answer) {
 	back := map[string]bool{}
 	for _, a := range answers {
-		if cluster.SelfName(a.Look) != "" {
-			back[a.Who] = hasSupersededData(new(want.Guests[a.Who]), a.Look)
+		if cluster.SelfName(a.Probe) != "" {
+			back[a.Who] = hasSupersededData(new(want.Guests[a.Who]), a.Probe)
 		}
 	}
 
 	someStayed := false
 	for name, r := range want.Guests {
-		someStayed = r.Lifecycle().InCluster() && len(r.EtcdMembers) > 0 && !back[name] && !want.OfOthers[name]
+		someStayed = r.Lifecycle().InCluster() && len(r.EtcdMembers) > 0 && !back[name] && !want.GuestsOfOtherSpecs[name]
 		if someStayed {
 			break
 		}
@@ -79,7 +79,7 @@ func markOldData(want Desired, answers []cluster.Answer) {
 	for i, a := range answers {
 		r := want.Guests[a.Who]
 		aloneWentBack := back[a.Who] && someStayed
-		answers[i].Old = hasDiscardedClusterData(&r, a.Look) || isRemovedServer(&r, a.Look) || aloneWentBack
+		answers[i].Old = hasDiscardedClusterData(&r, a.Probe) || isRemovedServer(&r, a.Probe) || aloneWentBack
 		answers[i].Rejoins = want.Operation.Is(OpRejoin) && want.Operation.Names(a.Who)
 	}
 }
@@ -87,7 +87,7 @@ func markOldData(want Desired, answers []cluster.Answer) {
 // UnusableData says why the cluster cannot use the data of a node's k3s.
 func (st *State) UnusableData(g *Guest) UnusableData {
 	c := st.Cluster
-	k := g.Look.GetK3S()
+	k := g.Probe.GetK3S()
 	if g.VM == nil || g.Generation != g.Record.Generation || !g.Want.IsK3sNode() || c.Split != "" {
 		return UnusableData{}
 	}
@@ -99,9 +99,9 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 		return UnusableData{Why: "the node belongs to the cluster that you are discarding", Proven: true}
 	case g.Restored() && g.Want.IsServer() && c.HasQuorum():
 		return UnusableData{Why: "the server was restored from a backup, so its etcd data is older than the cluster's", Proven: true}
-	case c.Lists(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
+	case c.HasEtcdMember(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
 		return UnusableData{Why: "the node's etcd data is older than the cluster expects", Proven: true}
-	case c.Lists(name), fact.IsYes(member.GetHealthy()) && name == "":
+	case c.HasEtcdMember(name), fact.IsYes(member.GetHealthy()) && name == "":
 		return UnusableData{}
 	case hasDiscardedClusterData(g.Record, k):
 		return UnusableData{Why: "the node belongs to the old cluster, which was discarded", Proven: true}
@@ -121,7 +121,7 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 // that guest.
 func judgeUnlistedServer(g *Guest, name string, replaced bool) UnusableData {
 	r := g.Record
-	k := g.Look.GetK3S()
+	k := g.Probe.GetK3S()
 	switch recorded := slices.Contains(r.EtcdMembers, name); {
 	case hasSupersededData(r, k), !r.Lifecycle().InCluster() && recorded && replaced, !r.Lifecycle().InCluster() && r.Disk.UUID != "":
 		return UnusableData{Why: "the node has the data of an earlier etcd member, " + name, Proven: true}

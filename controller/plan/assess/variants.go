@@ -34,22 +34,22 @@ func (st *State) AtTarget(g *Guest) *Guest {
 		return g
 	}
 	next := *g
-	next.Want = g.Stated
+	next.Want = g.SpecEntry
 	next.Host = g.Target
 	next.Target = nil
 	next.VM = nil
-	next.Holders = nil
+	next.Placeholders = nil
 	return &next
 }
 
 // Recreated returns the guest's next generation, on its Target if it has one. VM is still the old VM.
 func (st *State) Recreated(g *Guest) *Guest {
 	next := *g
-	next.Want = cmp.Or(g.Stated, g.Want)
+	next.Want = cmp.Or(g.SpecEntry, g.Want)
 	next.Generation = max(g.Owner.Generation, g.Record.Generation) + 1
 	if g.Target != nil {
 		next.Host = g.Target
-		next.Holders = nil
+		next.Placeholders = nil
 		next.UUID = ""
 	}
 	return &next
@@ -71,7 +71,7 @@ func AdoptedFrom(g *Guest, h *inventory.Host, vm *homelabv1.VirtualMachine) *Gue
 	next.Host = h
 	next.VMID = vm.GetVmid()
 	next.Owner = inventory.Ownership{Ours: true}
-	if g.LostMark(h.Name, vm) || g.OlderCopy() {
+	if g.HasLostMark(h.Name, vm) || g.IsOlderCopy() {
 		next.Owner.Generation = g.Record.Generation
 	}
 	next.setIdentity()

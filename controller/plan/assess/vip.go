@@ -37,7 +37,7 @@ func vipProvider(st *State) string {
 func lacksVIPManifest(st *State) bool {
 	known := false
 	for _, g := range st.Servers {
-		view := g.Look.GetK3S().GetManifests()
+		view := g.Probe.GetK3S().GetManifests()
 		placed := slices.ContainsFunc(view.GetFiles(), func(f *homelabv1.Manifest) bool { return f.GetPath() == k3s.VIPPath })
 		if placed || g.Record.K3sFiles[k3s.VIPSetting] != "" {
 			return false
@@ -47,8 +47,8 @@ func lacksVIPManifest(st *State) bool {
 	return known
 }
 
-// CheckVIP returns why a kubeconfig must not point at k3s.endpoint.vip, or "".
-func (st *State) CheckVIP() string {
+// WhyVIPUnusable returns why a kubeconfig must not point at k3s.endpoint.vip, or "".
+func (st *State) WhyVIPUnusable() string {
 	switch c := st.Cluster; {
 	case !st.Spec.K3s.VIP.IsValid():
 		return ""

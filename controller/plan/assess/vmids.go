@@ -34,7 +34,7 @@ func assignVMIDs(st *State, taken map[int32]bool) {
 			next++
 		}
 		if !st.Spec.VMIDs.Contains(next) {
-			g.NoVMID = blocker.Refused(st.NoFreeVMID())
+			g.NoVMID = blocker.Refused(st.NoFreeVMIDText())
 			continue
 		}
 		g.VMID = int32(next)
@@ -57,7 +57,7 @@ func takenVMIDs(st *State) map[int32]bool {
 
 	for _, r := range st.Desired.Guests {
 		taken[r.VMID] = true
-		taken[r.Holder.VMID] = true
+		taken[r.Placeholder.VMID] = true
 	}
 	for _, old := range st.Desired.Replaced {
 		taken[old.VMID] = true
@@ -94,7 +94,7 @@ func vmidClaimsOf(st *State) vmidClaims {
 		}
 	}
 	for name, r := range st.Desired.Guests {
-		if h := st.Fleet.Hosts[r.Host]; r.VMID != 0 && !st.Desired.Removed[r.Host] && (h == nil || !st.Fleet.Shows(h)) {
+		if h := st.Fleet.Hosts[r.Host]; r.VMID != 0 && !st.Desired.Removed[r.Host] && (h == nil || !st.Fleet.ShowsAllVMs(h)) {
 			claims.unseen[r.VMID] = append(claims.unseen[r.VMID], name)
 			slices.Sort(claims.unseen[r.VMID])
 		}
@@ -111,7 +111,7 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 	}
 
 	if st.Spec.Protected(int(vmid)) {
-		return refuse("VMID %d is protected (%s)", vmid, st.At("protect"))
+		return refuse("VMID %d is protected (%s)", vmid, st.KeyPosition("protect"))
 	}
 	if st.Protected(vmid) {
 		return refuse("VMID %d is in %s", vmid, st.ProtectList(vmid))
@@ -121,10 +121,10 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 		switch {
 		case p.Kind != "qemu":
 			return refuse("VMID %d is used by a container on %s", vmid, p.Host)
-		case p.Lost && g.Host != nil && !g.Host.Lists(vmid): // Proxmox allows that in another cluster
+		case p.Lost && g.Host != nil && !g.Host.HasVMID(vmid): // Proxmox allows that in another cluster
 		case p.Lost:
 			return refuse("VMID %d is still used by a VM that was lost with %s", vmid, p.Host).With(
-				st.Edit("guests."+g.Name+".vmid", "give the guest another vmid, or none"), remediation.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))
+				st.EditKeyFix("guests."+g.Name+".vmid", "give the guest another vmid, or none"), remediation.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))
 		case !own(p.Host):
 			return refuse("VMID %d is used by a VM%s on %s", vmid, InBrackets(p.VM.GetName()), p.Host)
 		}
@@ -133,7 +133,7 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 	for _, host := range st.Fleet.Leftover[vmid] {
 		// Leftovers on other hosts do no harm. If their storage is shared, this host shows them too.
 		if host == g.Want.Host && !own(host) {
-			return refuse("volumes of VMID %d on %s belong to no VM", vmid, host).With(remediation.Orphans.To("to see whose they are"), st.Edit("guests."+g.Name+".vmid", "or give the guest another VMID"))
+			return refuse("volumes of VMID %d on %s belong to no VM", vmid, host).With(remediation.Orphans.To("to see whose they are"), st.EditKeyFix("guests."+g.Name+".vmid", "or give the guest another VMID"))
 		}
 	}
 
@@ -161,8 +161,8 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 type VMIDPool struct {
 	st           *State
 	taken        map[int32]bool
-	placeholders map[string]records.Holder // by guest
-	templates    map[string]int32          // by TemplateKey
+	placeholders map[string]records.PlaceholderVM // by guest
+	templates    map[string]int32                 // by TemplateKey
 	// No VMID below these is free for a placeholder VM, or for a template.
 	next, nextTemplate int
 	nextRollback       int // no VMID above it is free
@@ -171,11 +171,11 @@ type VMIDPool struct {
 func newVMIDPool(st *State, taken map[int32]bool) *VMIDPool {
 	pool := &VMIDPool{
 		st: st, taken: taken, next: st.Spec.VMIDs.First, nextTemplate: st.Spec.Templates.First, nextRollback: st.Spec.VMIDs.Last,
-		placeholders: map[string]records.Holder{}, templates: map[string]int32{},
+		placeholders: map[string]records.PlaceholderVM{}, templates: map[string]int32{},
 	}
 	for _, g := range st.Guests {
 		pool.taken[g.VMID] = true
-		pool.taken[g.Holder.VMID] = true
+		pool.taken[g.Placeholder.VMID] = true
 	}
 	return pool
 }
@@ -198,19 +198,19 @@ func (pool *VMIDPool) reserveVMID(id int) (vmid int32, ok bool) {
 	return vmid, true
 }
 
-// Holder returns the guest's placeholder VM: the one that ReservePlaceholder chose, or else the existing or recorded one.
-func (pool *VMIDPool) Holder(g *Guest) records.Holder {
-	return cmp.Or(pool.placeholders[g.Name], g.Holder)
+// Placeholder returns the guest's placeholder VM: the one that ReservePlaceholder chose, or else the existing or recorded one.
+func (pool *VMIDPool) Placeholder(g *Guest) records.PlaceholderVM {
+	return cmp.Or(pool.placeholders[g.Name], g.Placeholder)
 }
 
-// ReserveHolder makes sure that the guest's placeholder VM has a VMID. It returns false if none is free.
-func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
-	if h := pool.Holder(g); h.VMID != 0 && (len(g.Holders) > 0 || len(pool.st.Fleet.Used[h.VMID]) == 0) {
+// ReservePlaceholder makes sure that the guest's placeholder VM has a VMID. It returns false if none is free.
+func (pool *VMIDPool) ReservePlaceholder(g *Guest) bool {
+	if h := pool.Placeholder(g); h.VMID != 0 && (len(g.Placeholders) > 0 || len(pool.st.Fleet.Used[h.VMID]) == 0) {
 		return true
 	}
 	for ; pool.st.Spec.VMIDs.Contains(pool.next); pool.next++ {
 		if vmid, ok := pool.reserveVMID(pool.next); ok {
-			pool.placeholders[g.Name] = records.Holder{VMID: vmid}
+			pool.placeholders[g.Name] = records.PlaceholderVM{VMID: vmid}
 			return true
 		}
 	}
@@ -221,7 +221,7 @@ func (pool *VMIDPool) ReserveHolder(g *Guest) bool {
 // interrupted attempt. Otherwise it takes the highest free one, because people give low ones to new guests.
 func (pool *VMIDPool) RollbackDiskVM(g *Guest) int32 {
 	last := g.Record.RollbackDiskVM
-	if k, ok := mark.KeptOf(last.Name); ok && k.UUID == g.VM.GetUuid() {
+	if k, ok := mark.ParseRetainedDisk(last.Name); ok && k.UUID == g.VM.GetUuid() {
 		if vmid, free := pool.reserveVMID(int(last.VMID)); free {
 			return vmid
 		}

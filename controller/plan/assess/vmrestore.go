@@ -41,11 +41,11 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	return "", blocker.Reason{}
 }
 
-// ToRestore returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Fix.
-func (st *State) ToRestore(g *Guest) remediation.Way {
+// RestoreBackupFix returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Fix.
+func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() || v.GetBackup() == nil })
 	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {
-		return remediation.Way{}
+		return remediation.Fix{}
 	}
 	v := slices.MaxFunc(lost, func(a, b *homelabv1.VolumeStatus) int {
 		return timeOfBackup(a.GetBackup()).Compare(timeOfBackup(b.GetBackup()))
@@ -60,27 +60,27 @@ func (st *State) ToRestore(g *Guest) remediation.Way {
 	}
 	if st.Desired.Removed[v.GetHost()] && h.Storages[a.GetDisks()[v.GetSlot()]].GetShared() {
 		return remediation.Manual("the VM's disk is on shared storage; to keep it, move the VM's configuration in /etc/pve to " + h.Name).
-			FollowedBy(st.Set("then ", "guests."+g.Name+".host", h.Name))
+			FollowedBy(st.SetKeyFix("then ", "guests."+g.Name+".host", h.Name))
 	}
 
-	way := remediation.Manual(what)
+	fix := remediation.Manual(what)
 	if !a.GetProtected() {
-		way = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set /nodes/%s/storage/%s/content/%s --protected 1", h.Obs.GetNodeName(), storage, a.GetVolid())
+		fix = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set /nodes/%s/storage/%s/content/%s --protected 1", h.Obs.GetNodeName(), storage, a.GetVolid())
 	}
 
 	switch sameVM := a.GetUuid() == g.Record.UUID; {
-	case sameVM && g.hasLostVM() && len(g.Holders) == 0:
-		return way.FollowedBy(restoreLostVMFix(st, g, h, a))
+	case sameVM && g.hasLostVM() && len(g.Placeholders) == 0:
+		return fix.FollowedBy(restoreLostVMFix(st, g, h, a))
 	case sameVM && g.VM != nil && h == g.Host && !restoreMayDestroyData(st, g, a):
-		return way.Then(remediation.Stop, g.Name).
+		return fix.Then(remediation.Stop, g.Name).
 			FollowedBy(qmrestoreFix(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(reclaimFix(st, g, a))
 	}
-	return way.FollowedBy(copyFilesFix(st, h, v))
+	return fix.FollowedBy(copyFilesFix(st, h, v))
 }
 
 // hostWithBackup returns a host that can read a backup, preferably the guest's, or nil.
 func hostWithBackup(st *State, g *Guest, b *homelabv1.VolumeBackup) *inventory.Host {
-	for _, h := range append([]*inventory.Host{g.Host}, st.Fleet.Order...) {
+	for _, h := range append([]*inventory.Host{g.Host}, st.Fleet.SortedHosts...) {
 		if h != nil && cmp.Or(b.GetHost(), h.Name) == h.Name && isUsable(h.Storages[parse.Storage(b.GetArchive().GetVolid())]) {
 			return h
 		}
@@ -99,26 +99,26 @@ func restoreMayDestroyData(st *State, g *Guest, a *homelabv1.Archive) bool {
 	return !hasSystem || hasVolumes || hasFiles || needsQuorum
 }
 
-func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Way {
-	way := qmrestoreFix(h, a, "then restore the VM", a.GetVmid(), "")
+func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Fix {
+	fix := qmrestoreFix(h, a, "then restore the VM", a.GetVmid(), "")
 	for _, old := range h.Obs.GetClusterVmids() {
 		if old.GetVmid() == a.GetVmid() && old.GetUuid() == a.GetUuid() {
-			way = remediation.OnHost(h.Name, "then, if "+old.GetNode()+" stays off, release the VMID", "mv /etc/pve/nodes/%s/qemu-server/%d.conf /root/", old.GetNode(), a.GetVmid()).FollowedBy(way)
+			fix = remediation.OnHost(h.Name, "then, if "+old.GetNode()+" stays off, release the VMID", "mv /etc/pve/nodes/%s/qemu-server/%d.conf /root/", old.GetNode(), a.GetVmid()).FollowedBy(fix)
 		}
 	}
 
-	takeBack := reclaimFix(st, g, a)
+	reclaim := reclaimFix(st, g, a)
 	if h != g.Host {
-		way = way.FollowedBy(st.Set("then ", "guests."+g.Name+".host", h.Name))
+		fix = fix.FollowedBy(st.SetKeyFix("then ", "guests."+g.Name+".host", h.Name))
 	}
 	if h.Name != g.Record.Host {
-		takeBack.Args = append(takeBack.Args, "-f", st.File())
+		reclaim.Args = append(reclaim.Args, "-f", st.File())
 	}
-	return way.FollowedBy(takeBack)
+	return fix.FollowedBy(reclaim)
 }
 
 // copyFilesFix returns the fix that recovers a volume's files and leaves the guest's VM as it is.
-func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Way {
+func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Fix {
 	const distance = 10_000 // from the VMIDs that people and Specs usually use
 
 	a := v.GetBackup().GetArchive()
@@ -132,7 +132,7 @@ func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remed
 }
 
 // qmrestoreFix returns that command. It names a storage if the host lacks one of the saved disks' storages.
-func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Way {
+func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Fix {
 	line := human.Join(" ", fmt.Sprintf("qmrestore %s %d", a.GetVolid(), vmid), options)
 	for _, saved := range a.GetDisks() {
 		if !isUsable(h.Storages[saved]) {
@@ -145,7 +145,7 @@ func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid 
 }
 
 // reclaimFix returns the command that puts a restored VM into service.
-func reclaimFix(st *State, g *Guest, a *homelabv1.Archive) remediation.Way {
+func reclaimFix(st *State, g *Guest, a *homelabv1.Archive) remediation.Fix {
 	switch owner := ownerOf(st, a, g.Name); {
 	case a.GetMark() == "":
 		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(a.GetVmid())).Then(remediation.Apply)

@@ -66,7 +66,7 @@ func locateFolder(st *State, g *Guest, v *records.Volume) {
 		v.Folder = records.FolderMissing
 	}
 
-	seen := g.Look.GetVolumeFolders().GetDisks()[v.Path]
+	seen := g.Probe.GetVolumeFolders().GetDisks()[v.Path]
 	slot := provenSlot(g, seen)
 	switch state := g.folderState(v.Path); {
 	case state == folderUnknown:
@@ -88,7 +88,7 @@ func locateFolder(st *State, g *Guest, v *records.Volume) {
 // provenSlot returns the slot of a folder's disk, or "". The root file system of a VM with one disk needs no further proof.
 func provenSlot(g *Guest, seen *homelabv1.FolderDisk) string {
 	disks := slices.DeleteFunc(slices.Clone(g.VM.GetDrives()), func(d *homelabv1.Drive) bool {
-		return d.GetCdrom() || parse.Unused(d.GetSlot()) || slices.Contains([]string{"", "efidisk0", "tpmstate0"}, d.GetSlot())
+		return d.GetCdrom() || parse.IsUnusedSlot(d.GetSlot()) || slices.Contains([]string{"", "efidisk0", "tpmstate0"}, d.GetSlot())
 	})
 	if seen.GetRoot() && len(disks) == 1 && len(g.VM.GetHardware().GetPci()) == 0 {
 		return disks[0].GetSlot()

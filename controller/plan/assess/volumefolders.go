@@ -27,7 +27,7 @@ func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 	if !g.Record.Lifecycle().InCluster() {
 		folders = append(folders, lastBound.volumes()...)
 	}
-	for _, folder := range g.Look.GetVolumeFolders().GetWithFiles() {
+	for _, folder := range g.Probe.GetVolumeFolders().GetWithFiles() {
 		if k3s.InStorageDir(folder) {
 			name, claim := k3s.VolumeOfFolder(folder)
 			folders = append(folders, cluster.Volume{Claim: claim, Path: folder, Name: name})
@@ -70,9 +70,9 @@ func withoutClaims(folders, bound []cluster.Volume) []cluster.Volume {
 	})
 }
 
-// Unclaimed returns the guest's folders that have files of a volume, and that no claim uses. It returns none unless the
+// UnclaimedFolders returns the guest's folders that have files of a volume, and that no claim uses. It returns none unless the
 // cluster says so now, because a person may delete them.
-func (st *State) Unclaimed(g *Guest) []cluster.Volume {
+func (st *State) UnclaimedFolders(g *Guest) []cluster.Volume {
 	folders := st.volumeFolders(g)
 	if len(folders) == 0 || g.VM == nil || !g.Want.IsK3sNode() || !st.Cluster.ListsVolumes() {
 		return nil
@@ -104,7 +104,7 @@ const (
 )
 
 func (g *Guest) folderState(folder string) folderState {
-	seen := g.Look.GetVolumeFolders()
+	seen := g.Probe.GetVolumeFolders()
 	switch {
 	case slices.Contains(seen.GetWithFiles(), folder):
 		return folderHasFiles
@@ -120,11 +120,11 @@ func (g *Guest) folderState(folder string) folderState {
 
 // awaitsDiskAt reports whether a folder's files may be on a data disk that is not mounted, or on their way to it.
 func (g *Guest) awaitsDiskAt(folder string) bool {
-	if len(g.Disks().Moving()) > 0 {
+	if len(g.Disks().InterruptedMoves()) > 0 {
 		return true
 	}
 	for _, mount := range g.Disks().WantedMounts() {
-		mounted := slices.ContainsFunc(g.Look.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetPath() == mount && m.GetMounted() })
+		mounted := slices.ContainsFunc(g.Probe.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetPath() == mount && m.GetMounted() })
 		if !mounted && diskslot.Overlap(mount, folder) {
 			return true
 		}

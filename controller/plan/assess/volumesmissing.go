@@ -45,19 +45,19 @@ func (st *State) MissingVolumes() (all []MissingVolume) {
 // formerGuestOf returns the guest that had a Node before it was deleted or renamed, or "".
 func (st *State) formerGuestOf(node string) string {
 	for _, name := range slices.Sorted(maps.Keys(st.Desired.Guests)) {
-		if !st.Desired.OfOthers[name] && hadNode(st.Desired.Guests[name], node) {
+		if !st.Desired.GuestsOfOtherSpecs[name] && hadNode(st.Desired.Guests[name], node) {
 			return name
 		}
 	}
-	if len(st.KeptOf(node)) > 0 && !st.Desired.OfOthers[node] { // its record is lost
+	if len(st.RetainedDisksOf(node)) > 0 && !st.Desired.GuestsOfOtherSpecs[node] { // its record is lost
 		return node
 	}
 	return ""
 }
 
 func hadNode(r records.Guest, node string) bool {
-	for _, kept := range r.KeptSystems {
-		if kept.NodeName == node {
+	for _, retained := range r.RetainedSystems {
+		if retained.NodeName == node {
 			return true
 		}
 	}
@@ -74,9 +74,9 @@ func (st *State) guestWithFiles(folder string) string {
 	return ""
 }
 
-// StillHas reports whether a folder does not depend on an old system disk: it is on a data disk, or the guest has only left the
+// StillHasFolder reports whether a folder does not depend on an old system disk: it is on a data disk, or the guest has only left the
 // cluster.
-func (g *Guest) StillHas(folder string) bool {
-	onlyLeft := g.VM != nil && (g.Stated == nil || g.Stated.K3s == nil)
+func (g *Guest) StillHasFolder(folder string) bool {
+	onlyLeft := g.VM != nil && (g.SpecEntry == nil || g.SpecEntry.K3s == nil)
 	return onlyLeft || !g.Disks().Mounts().contains(diskslot.System, folder)
 }

@@ -36,7 +36,7 @@ func (i *Intent) Reason() string {
 
 func pendingWorkOf(st *State) PendingWork {
 	w := PendingWork{Intents: map[string][]Intent{}, Transfers: map[string]bool{}, running: map[string]string{}, intentAt: map[int32]string{}}
-	for _, h := range st.Fleet.Order {
+	for _, h := range st.Fleet.SortedHosts {
 		for _, s := range h.Obs.GetSteps() {
 			if s.GetGuest() == "" {
 				w.Transfers[s.GetStep()] = true

@@ -29,27 +29,29 @@ type Reason struct {
 	Cause homelabv1.Cause
 
 	obstacle string             // the line of Text that the next fixes address
-	fixes    *[]remediation.Way // a pointer, so that reasons can be compared; the list never changes
+	fixes    *[]remediation.Fix // a pointer, so that reasons can be compared; the list never changes
 }
 
-// Ways returns the fixes that Text names.
-func (r Reason) Ways() []remediation.Way {
+// Fixes returns the fixes that Text names.
+func (r Reason) Fixes() []remediation.Fix {
 	if r.fixes == nil {
 		return nil
 	}
 	return *r.fixes
 }
 
-// Worded returns the text with its fixes.
-func (r Reason) Worded() remediation.Text { return remediation.Text{Words: r.Text, Ways: r.Ways()} }
+// TextWithFixes returns the text with its fixes.
+func (r Reason) TextWithFixes() remediation.Text {
+	return remediation.Text{Words: r.Text, Fixes: r.Fixes()}
+}
 
 // With returns the reason with further fixes, each on a line of its own.
-func (r Reason) With(ways ...remediation.Way) Reason {
-	if len(ways) == 0 {
+func (r Reason) With(fixes ...remediation.Fix) Reason {
+	if len(fixes) == 0 {
 		return r
 	}
-	all := slices.Clone(r.Ways())
-	for _, w := range ways {
+	all := slices.Clone(r.Fixes())
+	for _, w := range fixes {
 		w.Because = r.obstacle
 		r.Text = r.Text + "\n" + w.String()
 		all = append(all, w)
@@ -58,15 +60,15 @@ func (r Reason) With(ways ...remediation.Way) Reason {
 	return r
 }
 
-// Offer adds fixes to a reason that Reasons has collected.
-func (r *Reason) Offer(ways ...remediation.Way) { *r = r.With(ways...) }
+// AddFixes adds fixes to a reason that Reasons has collected.
+func (r *Reason) AddFixes(fixes ...remediation.Fix) { *r = r.With(fixes...) }
 
 // And returns the reason with the text and the fixes of another reason below it.
 func (r Reason) And(more Reason) Reason {
 	r.Text += "\n" + more.Text
 	r.obstacle = more.obstacle
 	if more.fixes != nil {
-		r.fixes = new(slices.Concat(r.Ways(), more.Ways()))
+		r.fixes = new(slices.Concat(r.Fixes(), more.Fixes()))
 	}
 	return r
 }
@@ -89,7 +91,7 @@ func (r Reason) Line() string { return strings.ReplaceAll(r.Text, "\n", "; ") }
 
 // Note returns the reason as a note of a plan.
 func (r Reason) Note(guest, host string) *homelabv1.Note {
-	n := &homelabv1.Note{Kind: r.Kind, Guest: guest, Host: host, Text: r.Text, Cause: cmp.Or(r.Cause, homelabv1.Cause_CAUSE_OTHER), WaysOut: remediation.Messages(r.Ways())}
+	n := &homelabv1.Note{Kind: r.Kind, Guest: guest, Host: host, Text: r.Text, Cause: cmp.Or(r.Cause, homelabv1.Cause_CAUSE_OTHER), WaysOut: remediation.ToProtos(r.Fixes())}
 	if !r.Until.IsZero() {
 		n.Until = timestamppb.New(r.Until)
 	}
@@ -99,8 +101,8 @@ func (r Reason) Note(guest, host string) *homelabv1.Note {
 // Blocks reports whether r is set.
 func (r Reason) Blocks() bool { return r.Kind != homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED }
 
-// After returns the reason with text as its prefix. The zero Reason stays zero.
-func (r Reason) After(text string) Reason {
+// WithPrefix returns the reason with text as its prefix. The zero Reason stays zero.
+func (r Reason) WithPrefix(text string) Reason {
 	if !r.Blocks() {
 		return r
 	}

@@ -5,8 +5,8 @@ import (
 	"github.com/homeiac/homelab/internal/link/oldtext"
 )
 
-// Because returns ": " and the fact's reason, or "" if the fact has no reason.
-func Because(f *homelabv1.Fact) string {
+// ReasonSuffix returns ": " and the fact's reason, or "" if the fact has no reason.
+func ReasonSuffix(f *homelabv1.Fact) string {
 	if r := f.GetReason(); r != "" {
 		return ": " + r
 	}

@@ -29,8 +29,8 @@ var ageInSince = regexp.MustCompile(`( since [-0-9: ]+) \(\d+ \w+\)`)
 // WithoutAges removes the ages that Since has put into a text, so that texts from different times can be compared.
 func WithoutAges(text string) string { return ageInSince.ReplaceAllString(text, "$1") }
 
-// Numbers lists VMIDs in order, each once.
-func Numbers(vmids []int32) string {
+// JoinVMIDs lists VMIDs in order, each once.
+func JoinVMIDs(vmids []int32) string {
 	var words []string
 	for _, n := range slices.Compact(slices.Sorted(slices.Values(vmids))) {
 		words = append(words, strconv.Itoa(int(n)))
@@ -38,8 +38,8 @@ func Numbers(vmids []int32) string {
 	return strings.Join(words, ", ")
 }
 
-// FewReasons joins the first reasons, and counts the others.
-func FewReasons(reasons []string, most int) string {
+// JoinFirstReasons joins the first reasons, and counts the others.
+func JoinFirstReasons(reasons []string, most int) string {
 	if len(reasons) <= most {
 		return strings.Join(reasons, "; ")
 	}

@@ -7,14 +7,14 @@ import "maps"
 
 // Account holds what a plan reserves, beyond what the hosts report as used.
 type Account struct {
-	memory   map[string]takenMemory // by host
-	storages map[storageKey]int64   // bytes
-	files    map[fileKey]bool       // the images and templates that storages includes
+	memory   map[string]reservedMemory // by host
+	storages map[storageKey]int64      // bytes
+	files    map[fileKey]bool          // the images and templates that storages includes
 }
 
 // New returns an account without reservations.
 func New() *Account {
-	return &Account{map[string]takenMemory{}, map[storageKey]int64{}, map[fileKey]bool{}}
+	return &Account{map[string]reservedMemory{}, map[storageKey]int64{}, map[fileKey]bool{}}
 }
 
 // Clone returns an independent copy.

@@ -9,9 +9,9 @@ import (
 )
 
 // MinShare is the minimum size of a percentage of a host's memory, in bytes.
-const LeastShare = 256 << 20
+const MinShare = 256 << 20
 
-type takenMemory struct {
+type reservedMemory struct {
 	bytes, balloons int64
 	expected        int64 // for stopped guests of other Specs
 }
@@ -25,20 +25,20 @@ type Memory struct {
 	// Exists is true for a guest that has or had a VM. It may use the host's default reserve.
 	Exists bool
 	// AfterBoot asks about the time when the host has finished booting. A permanent assignment must not depend on a boot in progress.
-	Later bool
+	AfterBoot bool
 }
 
 // hostReserve returns the memory that a host reserves for itself, and that the guest cannot use.
 func hostReserve(h *inventory.Host, m Memory) int64 {
-	if r := h.Want.Reserve; r.StatesMemory || r.Memory > 0 || m.Exists {
+	if r := h.Want.Reserve; r.HasExplicitMemory || r.Memory > 0 || m.Exists {
 		return r.Memory
 	}
-	return space.Reserve(h.Obs.GetMemoryBytes(), h.Obs.GetMemoryUse())
+	return space.ReservedMemory(h.Obs.GetMemoryBytes(), h.Obs.GetMemoryUse())
 }
 
 // idleMemory returns the memory that other people's guests may have, but do not use. Just after a boot, they are still starting.
 func idleMemory(h *inventory.Host, m Memory) int64 {
-	if h.JustBooted() && !m.Exists && !m.Later {
+	if h.JustBooted() && !m.Exists && !m.AfterBoot {
 		return 0
 	}
 	return h.Obs.GetMemoryUse().GetIdleBytes()
@@ -55,7 +55,7 @@ func (a *Account) unpromisedMemory(h *inventory.Host, m Memory) int64 {
 }
 
 // ReserveForOtherPlan withholds memory from new guests, for a VM that another plan will start.
-func (a *Account) Expect(h *inventory.Host, bytes int64) {
+func (a *Account) ReserveForOtherPlan(h *inventory.Host, bytes int64) {
 	taken := a.memory[h.Name]
 	taken.expected += bytes
 	a.memory[h.Name] = taken
@@ -80,25 +80,25 @@ func (a *Account) Free(h *inventory.Host, m Memory) int64 {
 // Share returns a percentage of the memory that a host has left, in whole MiB.
 func (a *Account) Share(h *inventory.Host, m Memory, percent int) int64 {
 	of := func(bytes int64) int64 { return max(bytes, 0) * int64(percent) / 100 >> 20 << 20 }
-	m.Later = true
+	m.AfterBoot = true
 	free := a.Free(h, m)
-	if share := of(min(a.unpromisedMemory(h, m), free)); share >= LeastShare {
+	if share := of(min(a.unpromisedMemory(h, m), free)); share >= MinShare {
 		return share
 	}
 	return of(free)
 }
 
 // Fits reports whether a guest fits on a host now, with ballooning if necessary.
-func (a *Account) Holds(h *inventory.Host, m Memory) bool {
+func (a *Account) Fits(h *inventory.Host, m Memory) bool {
 	keepsItsSize := m.Needs <= m.Has && h.Obs.GetMemoryUse() != nil // an older agent would refuse
 	free := a.Free(h, m)
 	return keepsItsSize || m.Needs <= free || m.Needs <= min(free+a.reclaimableMemory(h, m), h.Obs.GetMemoryBytes()-hostReserve(h, m))
 }
 
 // FitsAfterBoot reports whether a guest will fit on a host that has just booted, if the other guests use no more memory than now.
-func (a *Account) HoldsLater(h *inventory.Host, m Memory) bool {
-	m.Later = true
-	return a.Holds(h, m)
+func (a *Account) FitsAfterBoot(h *inventory.Host, m Memory) bool {
+	m.AfterBoot = true
+	return a.Fits(h, m)
 }
 
 // reclaimableMemory returns the memory that Proxmox can reclaim from the guest, the host's other VMs and the plan's guests.
@@ -106,14 +106,14 @@ func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
 	if !h.Obs.GetFollowsQmStart() {
 		return 0
 	}
-	return m.Balloon + space.Balloons(h.Obs.GetVms(), m.VMID) + a.memory[h.Name].balloons
+	return m.Balloon + space.TotalBalloonBytes(h.Obs.GetVms(), m.VMID) + a.memory[h.Name].balloons
 }
 
 // ReserveMemory reserves the memory that a guest needs in addition to its current memory.
-func (a *Account) TakeMemory(h *inventory.Host, m Memory) {
+func (a *Account) ReserveMemory(h *inventory.Host, m Memory) {
 	if more := m.Needs - m.Has; more > 0 {
 		taken := a.memory[h.Name]
-		a.memory[h.Name] = takenMemory{taken.bytes + more, taken.balloons + min(m.Balloon, more), taken.expected}
+		a.memory[h.Name] = reservedMemory{taken.bytes + more, taken.balloons + min(m.Balloon, more), taken.expected}
 	}
 }
 
@@ -138,7 +138,7 @@ func UsedFor(purpose string, bytes int64) string {
 }
 
 // FitsWithSmallerReserve reports whether a guest that does not fit on a host would fit if the Spec set a smaller reserve.
-func (a *Account) OnlyDefaultReserveLacks(h *inventory.Host, m Memory) bool {
+func (a *Account) FitsWithSmallerReserve(h *inventory.Host, m Memory) bool {
 	m.Exists = true
 	return !h.JustBooted() && m.Needs <= a.Free(h, m)
 }
@@ -151,16 +151,16 @@ func (a *Account) MemoryWarning(h *inventory.Host) string {
 		return ""
 	}
 
-	kept := hostReserve(h, Memory{})
+	reserved := hostReserve(h, Memory{})
 	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes
 	used := promised - idleMemory(h, old) - a.reclaimableMemory(h, old)
-	switch isDefault := kept != hostReserve(h, old); {
-	case isDefault && used > total-kept:
+	switch isDefault := reserved != hostReserve(h, old); {
+	case isDefault && used > total-reserved:
 		return fmt.Sprintf("low memory: VMs and containers use %s of %s\nthe host itself needs about %s; reduce their memory, or set hosts.%s.reserve.memory",
-			human.Size(used), human.Size(total), human.Size(kept), h.Name)
+			human.Size(used), human.Size(total), human.Size(reserved), h.Name)
 	case a.memory[h.Name].bytes > 0:
 		return fmt.Sprintf("memory is overcommitted, so a VM could be OOM-killed\nVMs and containers fit now, but may grow to %s, with only %s available",
-			human.Size(promised), human.Size(total-kept))
+			human.Size(promised), human.Size(total-reserved))
 	}
 	return ""
 }

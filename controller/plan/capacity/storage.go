@@ -30,17 +30,17 @@ type fileKey struct {
 }
 
 // ReservedSpace returns the bytes that the plan reserves on a storage, through any host.
-func (a *Account) Taken(h *inventory.Host, storage string) int64 {
+func (a *Account) ReservedSpace(h *inventory.Host, storage string) int64 {
 	return a.storages[keyOf(h, storage)]
 }
 
 // FreeSpace returns the bytes that a storage has free after the plan's reservations.
-func (a *Account) Left(h *inventory.Host, storage string) int64 {
-	return h.Storages[storage].GetFreeBytes() - a.Taken(h, storage)
+func (a *Account) FreeSpace(h *inventory.Host, storage string) int64 {
+	return h.Storages[storage].GetFreeBytes() - a.ReservedSpace(h, storage)
 }
 
 // ReserveSpace reserves space on the storages of a host.
-func (a *Account) Take(h *inventory.Host, need StorageBytes) {
+func (a *Account) ReserveSpace(h *inventory.Host, need StorageBytes) {
 	for name, bytes := range need {
 		a.storages[keyOf(h, name)] += bytes
 	}
@@ -49,12 +49,12 @@ func (a *Account) Take(h *inventory.Host, need StorageBytes) {
 // AddDataDisk adds what a data disk needs to reach a size. has is its present size, or 0.
 func (need StorageBytes) AddDataDisk(h *inventory.Host, storage string, size, has int64) {
 	p := h.Storages[storage].GetProvisioning()
-	need[storage] += max(space.DataDisk(p, size)-space.DataDisk(p, has), 0)
+	need[storage] += max(space.NeededByDataDisk(p, size)-space.NeededByDataDisk(p, has), 0)
 }
 
 // AddGrowth adds what a VM's system disk needs to reach a size. A thin disk and a linked clone need nothing.
 func (need StorageBytes) AddGrowth(h *inventory.Host, vm *homelabv1.VirtualMachine, d *homelabv1.Disk, size int64) {
-	if has := space.Freed(h.Storages[d.GetStorage()], vm, d); has > 0 && size > has {
+	if has := space.FreedByDisk(h.Storages[d.GetStorage()], vm, d); has > 0 && size > has {
 		need[d.GetStorage()] += size - has
 	}
 }
@@ -78,7 +78,7 @@ type File struct {
 // SystemDisk returns the bytes that the disk needs, without its files.
 func (vm *NewVM) SystemDisk(h *inventory.Host) int64 {
 	linked := vm.Clone == homelabv1.CloneKind_CLONE_KIND_LINKED && h.Obs.GetMemoryUse() != nil // an older agent would refuse
-	return space.SystemDisk(h.Storages[vm.Storage].GetProvisioning(), linked, vm.Size, vm.Image.VirtualBytes)
+	return space.NeededBySystemDisk(h.Storages[vm.Storage].GetProvisioning(), linked, vm.Size, vm.Image.VirtualBytes)
 }
 
 // forEachMissingFile calls do for the images and the template that neither the host nor the plan has yet.
@@ -112,9 +112,9 @@ func (a *Account) AddNewVM(need StorageBytes, h *inventory.Host, vm *NewVM) {
 }
 
 // ReserveNewVM reserves the space that AddNewVM adds. The VM's images and template then count as present for the next VM.
-func (a *Account) TakeNewVM(h *inventory.Host, vm *NewVM) {
+func (a *Account) ReserveNewVM(h *inventory.Host, vm *NewVM) {
 	need := StorageBytes{}
 	a.AddNewVM(need, h, vm)
-	a.Take(h, need)
+	a.ReserveSpace(h, need)
 	a.forEachMissingFile(h, vm, func(key fileKey, _ int64) { a.files[key] = true })
 }

@@ -26,15 +26,15 @@ const Gateway = string(setting.Gateway)
 // dhcp is the value in GuestSettings for an interface without a static address.
 const dhcp = "DHCP"
 
-// AddressOf returns the name of the address setting of an interface, counted from 0.
-func AddressOf(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
+// AddressSetting returns the name of the address setting of an interface, counted from 0.
+func AddressSetting(nic int) string { return fmt.Sprintf("net%d.ip", nic) }
 
-// Unplugged returns the recorded settings (GuestSettings) without the addresses of the interfaces from position nics on,
+// WithoutRemovedNICs returns the recorded settings (GuestSettings) without the addresses of the interfaces from position nics on,
 // unless they are changing. An interface that is added there later is new to the guest.
-func Unplugged(got map[string]string, nics int) map[string]string {
+func WithoutRemovedNICs(got map[string]string, nics int) map[string]string {
 	unplugged := func(name, text string) bool {
 		s := setting.ParseName(name)
-		return s.IsIP() && s.Position() >= max(nics, 1) && !parseAddress(text).changes()
+		return s.IsIP() && s.Position() >= max(nics, 1) && !parseAddress(text).isChanging()
 	}
 
 	got = maps.Clone(got)
@@ -45,7 +45,7 @@ func Unplugged(got map[string]string, nics int) map[string]string {
 // address is a parsed address or gateway setting.
 type address struct {
 	has, next string
-	how       byte // sent, waiting or refused; 0 if no change is pending
+	state     byte // sent, waiting or refused; 0 if no change is pending
 }
 
 func parseAddress(text string) address {
@@ -55,34 +55,34 @@ func parseAddress(text string) address {
 	return address{has: text}
 }
 
-func (a address) changes() bool { return a.how == sent || a.how == waiting }
+func (a address) isChanging() bool { return a.state == sent || a.state == waiting }
 
-func (a address) String() string { return a.has + string(a.how) + a.next }
+func (a address) String() string { return a.has + string(a.state) + a.next }
 
-// Arrived returns the value to record once Proxmox has the new address or gateway.
-func Arrived(got string) string {
+// MarkPending returns the value to record once Proxmox has the new address or gateway.
+func MarkPending(got string) string {
 	a := parseAddress(got)
-	if a.how != 0 {
-		a.how = waiting
+	if a.state != 0 {
+		a.state = waiting
 		return a.String()
 	}
 	return got
 }
 
-// Waits reports whether a recorded address or gateway takes effect at the guest's next start.
-func Waits(got map[string]string) bool {
+// HasPendingAddress reports whether a recorded address or gateway takes effect at the guest's next start.
+func HasPendingAddress(got map[string]string) bool {
 	for name, text := range got {
-		if setting.ParseName(name).IsAddress() && parseAddress(text).how == waiting {
+		if setting.ParseName(name).IsAddress() && parseAddress(text).state == waiting {
 			return true
 		}
 	}
 	return false
 }
 
-// Waiting names the Spec's addresses and gateway that take effect at the guest's next start.
-func Waiting(want, got map[string]string) (names []string) {
+// PendingAddresses names the Spec's addresses and gateway that take effect at the guest's next start.
+func PendingAddresses(want, got map[string]string) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(got)) {
-		if a := parseAddress(got[name]); setting.ParseName(name).IsAddress() && a.how == waiting && a.next == want[name] {
+		if a := parseAddress(got[name]); setting.ParseName(name).IsAddress() && a.state == waiting && a.next == want[name] {
 			name := cmp.Or(setting.ParseName(name).Device, name)
 			if name != Gateway {
 				name = "the address of " + name
@@ -97,7 +97,7 @@ func Waiting(want, got map[string]string) (names []string) {
 // settings (GuestSettings). Without a record it returns want, unless the first interface was last seen at another
 // address of that subnet: then it returns that address.
 func AddressBefore(got map[string]string, seen []string, nic int, want netip.Prefix) netip.Prefix {
-	if text, known := got[AddressOf(nic)]; known {
+	if text, known := got[AddressSetting(nic)]; known {
 		had, _ := netip.ParsePrefix(parseAddress(text).has) // fails for DHCP
 		return had
 	}
@@ -115,9 +115,9 @@ func AddressBefore(got map[string]string, seen []string, nic int, want netip.Pre
 // NextAddress returns the address that an interface gets at the guest's next start, or may already have, in
 // the format of Nic. It returns "" if the address stays. want is the Spec's address.
 func NextAddress(got map[string]string, nic int, want netip.Prefix) string {
-	text, known := got[AddressOf(nic)]
+	text, known := got[AddressSetting(nic)]
 	a := parseAddress(text)
-	if !a.changes() {
+	if !a.isChanging() {
 		a.next = dhcp
 		if want.IsValid() {
 			a.next = want.String()
@@ -140,11 +140,11 @@ func ResolveAddresses(got map[string]string, addresses []string, restarted bool)
 	var settled map[string]string
 	for name, text := range got {
 		a := parseAddress(text)
-		if !a.changes() || !setting.ParseName(name).IsAddress() || len(addresses) == 0 {
+		if !a.isChanging() || !setting.ParseName(name).IsAddress() || len(addresses) == 0 {
 			continue
 		}
 
-		started := restarted && a.how == waiting
+		started := restarted && a.state == waiting
 		taken := started // a start is the only evidence for a gateway
 		if name != Gateway {
 			at := func(text string) bool {
@@ -166,7 +166,7 @@ func ResolveAddresses(got map[string]string, addresses []string, restarted bool)
 		}
 		switch {
 		case !taken:
-			a.how = refused
+			a.state = refused
 			settled[name] = a.String()
 		case a.next == "":
 			delete(settled, name)
@@ -177,9 +177,9 @@ func ResolveAddresses(got map[string]string, addresses []string, restarted bool)
 	return settled
 }
 
-// Configured returns the recorded settings (GuestSettings) with the addresses and the gateway of want, as far as a VM's interfaces
+// WithConfiguredAddresses returns the recorded settings (GuestSettings) with the addresses and the gateway of want, as far as a VM's interfaces
 // have them. It leaves the settings whose change is recorded as begun.
-func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]string {
+func WithConfiguredAddresses(got, want map[string]string, nics []*homelabv1.Nic) map[string]string {
 	if got == nil {
 		return nil
 	}
@@ -188,7 +188,7 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 	got = maps.Clone(got)
 	for _, name := range append(slices.Collect(maps.Keys(have)), Gateway) {
 		switch {
-		case have[name] != want[name] || parseAddress(got[name]).how != 0:
+		case have[name] != want[name] || parseAddress(got[name]).state != 0:
 		case have[name] == "":
 			delete(got, name)
 		default:
@@ -202,7 +202,7 @@ func Configured(got, want map[string]string, nics []*homelabv1.Nic) map[string]s
 func AddressesOf(nics []*homelabv1.Nic) map[string]string {
 	all := map[string]string{}
 	for i, nic := range nics {
-		all[AddressOf(i)] = cmp.Or(nic.GetAddress(), dhcp)
+		all[AddressSetting(i)] = cmp.Or(nic.GetAddress(), dhcp)
 		if all[Gateway] == "" && nic.GetGateway() != "" {
 			all[Gateway] = nic.GetGateway()
 		}
@@ -213,21 +213,21 @@ func AddressesOf(nics []*homelabv1.Nic) map[string]string {
 // hasEnoughAddresses reports whether a guest has as many IPv4 addresses as interfaces.
 func hasEnoughAddresses(got map[string]string, addresses []string) bool {
 	ipv4 := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return strings.Contains(a, ":") })
-	return got[AddressOf(len(ipv4))] == ""
+	return got[AddressSetting(len(ipv4))] == ""
 }
 
 // HasAddress reports whether the recorded settings (GuestSettings) show an address or DHCP on an interface.
 func HasAddress(got map[string]string, nic int) bool {
-	return parseAddress(got[AddressOf(nic)]).has != ""
+	return parseAddress(got[AddressSetting(nic)]).has != ""
 }
 
 // compareAddress adds a difference of an address or the gateway.
-func (l *list) compareAddress(name, got, to string) {
+func (l *changeList) compareAddress(name, got, to string) {
 	switch a := parseAddress(got); {
-	case a.how == refused && a.has == to, a.how == waiting && a.next == to:
-	case a.how == refused && a.next == to:
+	case a.state == refused && a.has == to, a.state == waiting && a.next == to:
+	case a.state == refused && a.next == to:
 		l.add(name, a.has, to, homelabv1.ChangeCost_CHANGE_COST_RECREATE)
-	case a.changes() && a.has == to: // the Spec wants the old one again
+	case a.isChanging() && a.has == to: // the Spec wants the old one again
 		l.add(name, a.next, to, homelabv1.ChangeCost_CHANGE_COST_RESTART)
 	default:
 		l.addIfDifferent(name, "networks[].ip", a.has, to)

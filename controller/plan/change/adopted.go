@@ -11,7 +11,7 @@ import (
 
 // DiffSystemDisk compares the wanted system disk with one in another slot than scsi0.
 func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1.Change {
-	var l list
+	var l changeList
 	d := want.GetSystemDisk()
 	l.compareDisk("disk", &homelabv1.Disk{Slot: have.GetSlot(), SizeBytes: d.GetSizeBytes(), Options: mergeSettings(d.GetOptions(), have.GetOptions(), nil)}, have)
 	if hasBackup(have) {
@@ -34,7 +34,7 @@ func Digests(sp *spec.Spec, g *spec.Guest) map[string]string {
 		put(setting, inside[setting])
 	}
 	for i := range g.NICs {
-		put(AddressOf(i), inside[AddressOf(i)])
+		put(AddressSetting(i), inside[AddressSetting(i)])
 	}
 
 	put("firmware", g.Firmware)

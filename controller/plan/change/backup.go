@@ -53,7 +53,7 @@ func backupOf(exclude bool) homelabv1.Backup {
 }
 
 // compareBackups compares what backups include. An agent that reports no Backup of a disk cannot set it either.
-func (l *list) compareBackups(target, have *homelabv1.Hardware) {
+func (l *changeList) compareBackups(target, have *homelabv1.Hardware) {
 	if !hasBackup(target.GetSystemDisk()) {
 		l.addIfDifferent("backup", "backup", backupText(have, nil), backupText(target, nil))
 	}

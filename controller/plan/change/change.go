@@ -25,7 +25,7 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 		return nil
 	}
 
-	l := list{vm: plugs{have, target}}
+	l := changeList{vm: hotplugVM{have, target}}
 	l.addIfDifferent("cpus", "cpus", strconv.Itoa(int(have.GetCpus())), strconv.Itoa(int(target.GetCpus())))
 	if want := target.GetMemoryBytes(); want != 0 && want != have.GetMemoryBytes() { // 0 is an unresolved percentage
 		l.addIfDifferent("memory", "memory", human.Size(have.GetMemoryBytes()), human.Size(want))
@@ -47,31 +47,31 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	return l.changes
 }
 
-// list collects the changes of one VM.
-type list struct {
-	vm      plugs
+// changeList collects the changes of one VM.
+type changeList struct {
+	vm      hotplugVM
 	changes []*homelabv1.Change
 }
 
 // costs maps the change classes of the Spec's reference to costs.
 var costs = map[spec.Class]homelabv1.ChangeCost{
 	spec.Live: homelabv1.ChangeCost_CHANGE_COST_LIVE, spec.Restart: homelabv1.ChangeCost_CHANGE_COST_RESTART,
-	spec.Recreate: homelabv1.ChangeCost_CHANGE_COST_RECREATE, spec.Fixed: homelabv1.ChangeCost_CHANGE_COST_REFUSED,
+	spec.Recreate: homelabv1.ChangeCost_CHANGE_COST_RECREATE, spec.Immutable: homelabv1.ChangeCost_CHANGE_COST_REFUSED,
 }
 
 // addIfDifferent adds a change if the values differ. hotplugRules or the class of the Spec key determine the cost.
-func (l *list) addIfDifferent(setting, key, from, to string) {
+func (l *changeList) addIfDifferent(setting, key, from, to string) {
 	if from != to {
 		l.add(setting, from, to, l.vm.cost(&homelabv1.Change{Setting: setting, From: from, To: to}, costs[spec.GuestKey(key).Change]))
 	}
 }
 
-func (l *list) add(setting, from, to string, cost homelabv1.ChangeCost) {
+func (l *changeList) add(setting, from, to string, cost homelabv1.ChangeCost) {
 	l.changes = append(l.changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: cost})
 }
 
 // compareNICs compares interfaces by position. It ignores addresses, which cloud-init sets.
-func (l *list) compareNICs(target, have []*homelabv1.Nic) {
+func (l *changeList) compareNICs(target, have []*homelabv1.Nic) {
 	for i := range max(len(target), len(have)) {
 		setting := "net" + strconv.Itoa(i)
 		switch {
@@ -101,7 +101,7 @@ func nicText(n *homelabv1.Nic) string {
 	return text
 }
 
-func (l *list) compareDataDisks(target, have []*homelabv1.Disk) {
+func (l *changeList) compareDataDisks(target, have []*homelabv1.Disk) {
 	for _, d := range target {
 		switch h := findDisk(have, d.GetSlot()); {
 		case h == nil:
@@ -123,12 +123,12 @@ func (l *list) compareDataDisks(target, have []*homelabv1.Disk) {
 // HasSize reports whether a disk has the wanted size. It may be larger up to the next whole GiB, because Proxmox creates
 // data disks in that unit. A Spec cannot express a part of a MiB, so hlctl import rounds such a size up to that GiB.
 func HasSize(has, wanted int64) bool {
-	canBeStated := has%(1<<20) == 0
-	return ceilGiB(has) == ceilGiB(wanted) && (wanted <= has || !canBeStated)
+	isExpressible := has%(1<<20) == 0
+	return ceilGiB(has) == ceilGiB(wanted) && (wanted <= has || !isExpressible)
 }
 
 // compareDisk compares size and options.
-func (l *list) compareDisk(key string, want, have *homelabv1.Disk) {
+func (l *changeList) compareDisk(key string, want, have *homelabv1.Disk) {
 	if have.GetSizeBytes() != 0 && have.GetSizeBytes() != want.GetSizeBytes() {
 		from, to := DiskSizes(have.GetSizeBytes(), want.GetSizeBytes())
 		w := want.GetSizeBytes()
@@ -163,7 +163,7 @@ func diskText(d *homelabv1.Disk) string {
 
 func ceilGiB(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 
-func (l *list) compareOptions(key, prefix string, target, have map[string]string) {
+func (l *changeList) compareOptions(key, prefix string, target, have map[string]string) {
 	if maps.Equal(target, have) {
 		return
 	}
@@ -173,7 +173,7 @@ func (l *list) compareOptions(key, prefix string, target, have map[string]string
 	}
 	maps.Copy(all, target)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if !parse.Same(name, have[name], target[name]) {
+		if !parse.SameValue(name, have[name], target[name]) {
 			l.addIfDifferent(prefix+name, key, have[name], target[name])
 		}
 	}

@@ -168,7 +168,7 @@ func TestDiff(t *testing.T) {
 
 // An unconfirmed setting is applied again, or removed if the Spec no longer has it.
 func TestUnconfirmedGuestSettingsAreAppliedAgain(t *testing.T) {
-	got := map[string]string{change.SSHKeys: change.Sent(change.SSHKeys, "a", "a\nb"), change.DNS: change.Sent(change.DNS, "192.0.2.1", "192.0.2.2")}
+	got := map[string]string{change.SSHKeys: change.MarkSent(change.SSHKeys, "a", "a\nb"), change.DNS: change.MarkSent(change.DNS, "192.0.2.1", "192.0.2.2")}
 	for _, c := range []struct {
 		keys, dns string
 		changes   []string
@@ -308,16 +308,16 @@ func TestSingleDiskIsExcludedFromBackups(t *testing.T) {
 func TestNewInterfaceComesUpAtNextStart(t *testing.T) {
 	for _, address := range []string{"198.51.100.5/24", "DHCP"} {
 		want := map[string]string{"net0.ip": "DHCP", "net1.ip": address}
-		got := change.Unplugged(want, 1) // an earlier net1 was removed
+		got := change.WithoutRemovedNICs(want, 1) // an earlier net1 was removed
 		if changes := changeTexts(change.DiffGuestSettings(want, got)); changes != "net1.ip RESTART" {
 			t.Errorf("%s: changes = %q, want a restart for net1.ip", address, changes)
 		}
 
-		got["net1.ip"] = change.Arrived(change.Sent("net1.ip", "", address))
+		got["net1.ip"] = change.MarkPending(change.MarkSent("net1.ip", "", address))
 		if early := change.ResolveAddresses(got, []string{"192.0.2.5"}, false); early != nil {
 			t.Errorf("%s: ResolveAddresses before the start = %v, want nil", address, early)
 		}
-		if waiting := change.Waiting(want, got); len(waiting) != 1 {
+		if waiting := change.PendingAddresses(want, got); len(waiting) != 1 {
 			t.Errorf("%s: Waiting = %q, want one setting", address, waiting)
 		}
 

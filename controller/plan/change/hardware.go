@@ -93,15 +93,15 @@ const Protection = "protection"
 
 // Protects reports whether options switch the protection flag on.
 func Protects(options map[string]string) bool {
-	return options[Protection] != "" && parse.Same(Protection, options[Protection], "1")
+	return options[Protection] != "" && parse.SameValue(Protection, options[Protection], "1")
 }
 
-// Protect returns the change that switches the protection flag on.
-func Protect() *homelabv1.Change {
+// ProtectionChange returns the change that switches the protection flag on.
+func ProtectionChange() *homelabv1.Change {
 	return &homelabv1.Change{Setting: "options." + Protection, To: "1", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}
 }
 
 // SetsProtection reports whether a change switches the protection flag on.
 func SetsProtection(c *homelabv1.Change) bool {
-	return setting.Parse(c).IsOption(setting.Options, Protection) && parse.Same(Protection, c.GetTo(), "1")
+	return setting.Parse(c).IsOption(setting.Options, Protection) && parse.SameValue(Protection, c.GetTo(), "1")
 }

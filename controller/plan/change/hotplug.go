@@ -14,10 +14,10 @@ import (
 type hotplugRule struct {
 	keys    []setting.Key
 	options *regexp.Regexp // an empty match stands for the key or the device itself
-	live    func(vm plugs, c *homelabv1.Change) bool
+	live    func(vm hotplugVM, c *homelabv1.Change) bool
 }
 
-func newHotplugRule(options string, live func(plugs, *homelabv1.Change) bool, keys ...setting.Key) hotplugRule {
+func newHotplugRule(options string, live func(hotplugVM, *homelabv1.Change) bool, keys ...setting.Key) hotplugRule {
 	return hotplugRule{keys, regexp.MustCompile("^(" + options + ")$"), live}
 }
 
@@ -28,20 +28,20 @@ var hotplugRules = []hotplugRule{
 	newHotplugRule(`firewall|link_down|rate|trunks`, always, setting.NIC),
 	newHotplugRule(`(iops|m?bps)(_\w+)?|backup|replicate|shared`, always, setting.SystemDisk, setting.DataDisk),
 	// With 0, the VM has no balloon device.
-	newHotplugRule(`balloon`, func(_ plugs, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }, setting.Options),
-	newHotplugRule(`hotplug`, func(_ plugs, c *homelabv1.Change) bool {
+	newHotplugRule(`balloon`, func(_ hotplugVM, c *homelabv1.Change) bool { return c.GetFrom() != "0" && c.GetTo() != "0" }, setting.Options),
+	newHotplugRule(`hotplug`, func(_ hotplugVM, c *homelabv1.Change) bool {
 		both := c.GetFrom() + c.GetTo()
 		return !strings.Contains(both, "cpu") && !strings.Contains(both, "memory")
 	}, setting.Options),
-	newHotplugRule(`tablet`, func(vm plugs, _ *homelabv1.Change) bool { return vm.canHotPlug("usb") }, setting.Options),
-	newHotplugRule(``, func(vm plugs, _ *homelabv1.Change) bool {
+	newHotplugRule(`tablet`, func(vm hotplugVM, _ *homelabv1.Change) bool { return vm.canHotPlug("usb") }, setting.Options),
+	newHotplugRule(``, func(vm hotplugVM, _ *homelabv1.Change) bool {
 		return vm.canHotPlug("usb") && usbSystems.MatchString(vm.have.GetOptions()["ostype"]) && !withoutXHCI.MatchString(vm.have.GetMachine())
 	}, setting.USB),
 	// Another bridge or VLAN, and a larger disk, need no new device.
-	newHotplugRule(``, func(vm plugs, c *homelabv1.Change) bool {
+	newHotplugRule(``, func(vm hotplugVM, c *homelabv1.Change) bool {
 		return setting.Parse(c).Op == setting.Modify || vm.canHotPlug("network")
 	}, setting.NIC),
-	newHotplugRule(``, func(vm plugs, c *homelabv1.Change) bool {
+	newHotplugRule(``, func(vm hotplugVM, c *homelabv1.Change) bool {
 		return setting.Parse(c).Op != setting.Add || vm.canHotPlug("disk")
 	}, setting.SystemDisk, setting.DataDisk),
 }
@@ -51,13 +51,13 @@ var (
 	withoutXHCI = regexp.MustCompile(`-([2-6]\.\d+|7\.0)\b`) // machine versions before 7.1
 )
 
-func always(plugs, *homelabv1.Change) bool { return true }
+func always(hotplugVM, *homelabv1.Change) bool { return true }
 
-// plugs is a VM before and after a change.
-type plugs struct{ have, target *homelabv1.Hardware }
+// hotplugVM is a VM before and after a change.
+type hotplugVM struct{ have, target *homelabv1.Hardware }
 
 // canHotPlug reports whether the VM's setting hotplug has a kind of device, whenever that setting itself changes.
-func (vm plugs) canHotPlug(kind string) bool {
+func (vm hotplugVM) canHotPlug(kind string) bool {
 	return hotPlugs(vm.have, kind) && hotPlugs(vm.target, kind)
 }
 
@@ -66,7 +66,7 @@ func hotPlugs(hw *homelabv1.Hardware, kind string) bool {
 }
 
 // cost returns the cost of a change that has the given cost in the Spec's reference.
-func (vm plugs) cost(c *homelabv1.Change, usual homelabv1.ChangeCost) homelabv1.ChangeCost {
+func (vm hotplugVM) cost(c *homelabv1.Change, usual homelabv1.ChangeCost) homelabv1.ChangeCost {
 	parsed := setting.Parse(c)
 	switch i := slices.IndexFunc(hotplugRules, func(r hotplugRule) bool { return parsed.Is(r.keys...) && r.options.MatchString(parsed.Option) }); {
 	case i < 0:

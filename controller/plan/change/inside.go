@@ -47,7 +47,7 @@ func GuestSettings(sp *spec.Spec, g *spec.Guest) map[string]string {
 				all[Gateway] = network.Gateway.String()
 			}
 		}
-		all[AddressOf(i)] = address
+		all[AddressSetting(i)] = address
 	}
 	return all
 }
@@ -84,7 +84,7 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 		return nil
 	}
 
-	var l list
+	var l changeList
 	for _, name := range differingKeys(want, got) {
 		from := got[name]
 		to := want[name]
@@ -93,7 +93,7 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 		case setting.ParseName(name).Is(setting.K3sLabels): // compared with the Node instead
 		case name == SSHKeys:
 			l.compareSSHKeys(splitLines(from), splitLines(to))
-		case name == Gateway, setting.ParseName(name).IsAddress() && got[AddressOf(0)] != "": // from is empty for a new interface
+		case name == Gateway, setting.ParseName(name).IsAddress() && got[AddressSetting(0)] != "": // from is empty for a new interface
 			l.compareAddress(name, from, to)
 		case name == DNS && to != "", name == Search:
 			l.add(name, strings.TrimPrefix(from, "?"), to, homelabv1.ChangeCost_CHANGE_COST_LIVE)
@@ -121,10 +121,10 @@ func differingKeys(a, b map[string]string) []string {
 	return keys
 }
 
-// Sent returns the value to record for an in-guest setting while the result of its change is unknown. A
+// MarkSent returns the value to record for an in-guest setting while the result of its change is unknown. A
 // question mark precedes each value that may have arrived. Such a setting is applied again, whatever the Spec
 // wants by then.
-func Sent(name, from, to string) string {
+func MarkSent(name, from, to string) string {
 	if setting.ParseName(name).IsAddress() {
 		return address{parseAddress(from).has, to, sent}.String()
 	}
@@ -141,7 +141,7 @@ func Sent(name, from, to string) string {
 }
 
 // compareSSHKeys adds a difference for each key, as the whole line of authorized_keys.
-func (l *list) compareSSHKeys(from, to []string) {
+func (l *changeList) compareSSHKeys(from, to []string) {
 	for _, key := range to {
 		if !slices.Contains(from, key) {
 			l.add(SSHKeys, "", key, homelabv1.ChangeCost_CHANGE_COST_LIVE)

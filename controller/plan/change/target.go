@@ -105,7 +105,7 @@ func mergeSettings(want, have, applied map[string]string) map[string]string {
 		switch wanted, ok := want[name]; {
 		case !ok && ours:
 		case !ok, strings.HasPrefix(name, "tpmstate") && allocates.MatchString(wanted),
-			parse.Includes(name, value, wanted) && (!ours || parse.Same(name, before, wanted)):
+			parse.Includes(name, value, wanted) && (!ours || parse.SameValue(name, before, wanted)):
 			all[name] = value
 		}
 	}

@@ -42,8 +42,8 @@ func recreateText(c *homelabv1.Change) string {
 	return fmt.Sprintf("its address on %s is %s, but the Spec says %s", nic, from, to)
 }
 
-// OfSpec maps a Proxmox configuration key to its setting. It returns "" if the Spec does not manage the key.
-func OfSpec(key string, g *spec.Guest) string {
+// SettingOfProxmoxKey maps a Proxmox configuration key to its setting. It returns "" if the Spec does not manage the key.
+func SettingOfProxmoxKey(key string, g *spec.Guest) string {
 	number, _ := strconv.Atoi(strings.TrimLeft(key, "abcdefghijklmnopqrstuvwxyz"))
 	switch bare := strings.TrimRight(key, "0123456789"); {
 	case bare == "cores" || bare == "sockets" || bare == "vcpus":

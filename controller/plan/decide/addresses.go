@@ -23,7 +23,7 @@ func checkAddressFree(p *planner, g *assess.Guest, address string) blocker.Reaso
 		}
 		key := "guests." + min(g.Name, other) + ".networks"
 		return blocker.Refused(fmt.Sprintf("%s has that address and is waiting for the address of %s; guests cannot swap addresses in one step", other, g.Name)).With(
-			p.Edit(key, "first set a free address in %s", key).Then(remediation.Apply).FollowedBy(remediation.Edit(key, "", "then set the final address")).Then(remediation.Apply))
+			p.EditKeyFix(key, "first set a free address in %s", key).Then(remediation.Apply).FollowedBy(remediation.Edit(key, "", "then set the final address")).Then(remediation.Apply))
 	}
 	if name := p.DroppedAt(address); name != "" {
 		return blocker.Refused(name + " has that address, and is no longer in the Spec").With(remediation.Delete.To("to delete it", name))
@@ -45,10 +45,10 @@ func otherGuestAt(p *planner, address string, g *assess.Guest) string {
 // waitsForAddressOf reports whether a guest can get its new address only after last has another one, directly or through
 // further guests. visited are those on the way here.
 func waitsForAddressOf(p *planner, g, last *assess.Guest, visited []string) bool {
-	if g == nil || g.Stated == nil || slices.Contains(visited, g.Name) {
+	if g == nil || g.SpecEntry == nil || slices.Contains(visited, g.Name) {
 		return false
 	}
-	for _, nic := range g.Stated.NICs {
+	for _, nic := range g.SpecEntry.NICs {
 		switch next := otherGuestAt(p, nic.Address.Addr().String(), g); {
 		case next == "":
 		case next == last.Name, waitsForAddressOf(p, p.Guest(next), last, append(visited, g.Name)):
@@ -60,11 +60,11 @@ func waitsForAddressOf(p *planner, g, last *assess.Guest, visited []string) bool
 
 // checkNewAddresses refuses the addresses that a new VM would share with another machine.
 func checkNewAddresses(p *planner, g *assess.Guest, f *blocker.Reasons) {
-	if g.Stated == nil {
+	if g.SpecEntry == nil {
 		return
 	}
-	for i, nic := range g.Stated.NICs {
-		if assess.NewAddress(g.Stated, i, g.Record) {
+	for i, nic := range g.SpecEntry.NICs {
+		if assess.IsNewAddress(g.SpecEntry, i, g.Record) {
 			f.Add(checkAddressOwner(p, g, nic.Address.Addr()))
 		}
 	}
@@ -76,7 +76,7 @@ func checkAddressOwner(p *planner, g *assess.Guest, a netip.Addr) blocker.Reason
 		return blocker.Reason{}
 	}
 	key := "guests." + g.Name + ".networks"
-	return blocker.Refused(fmt.Sprintf("%s is the address of %s", a, owner)).With(p.Edit(key, "change that machine's address, or set a different ip in %s", key).Then(remediation.Plan))
+	return blocker.Refused(fmt.Sprintf("%s is the address of %s", a, owner)).With(p.EditKeyFix(key, "change that machine's address, or set a different ip in %s", key).Then(remediation.Plan))
 }
 
 // checkClusterAddresses refuses a new cluster, and VMs for it, while its addresses are those of something else.
@@ -100,8 +100,8 @@ func checkNetworkOverlap(p *planner) blocker.Reason {
 // k3s does not start with an address that its guest no longer has, and a recreation would not help. So its
 // configuration follows the guest's new address, or the new address of the server that it uses.
 
-// whyFollow says why a node's k3s must use another address, or returns "".
-func whyFollow(p *planner, g *assess.Guest) string {
+// whyK3sNeedsNewAddress says why a node's k3s must use another address, or returns "".
+func whyK3sNeedsNewAddress(p *planner, g *assess.Guest) string {
 	if g.Situation == assess.StillBooting && isReachable(p, g) {
 		return "the guest is unreachable over SSH"
 	}
@@ -110,13 +110,13 @@ func whyFollow(p *planner, g *assess.Guest) string {
 
 // followAddress decides for a guest whose k3s must use another address. Workers follow after all servers (followServers).
 func followAddress(p *planner, g *assess.Guest) need {
-	n := need{follow: whyFollow(p, g)}
+	n := need{follow: whyK3sNeedsNewAddress(p, g)}
 	switch {
-	case p.Drift(g).NewAddress(): // the restart sets the address, and the present one may have been a mistake
+	case p.Drift(g).HasNewAddress(): // the restart sets the address, and the present one may have been a mistake
 		n.restart = changeSettings(p, g)
 	case g.Uses.Old != "" && g.Policy() == spec.PolicyReport:
-		p.block(g, Follow, blocker.Refused(n.follow+"; not repaired, because onUnhealthy is report").With(remediation.Join.To("to make k3s use the new address", g.Name)))
-	case g.Want.IsAgent():
+		p.block(g, FollowAddress, blocker.Refused(n.follow+"; not repaired, because onUnhealthy is report").With(remediation.Join.To("to make k3s use the new address", g.Name)))
+	case g.Want.IsWorker():
 		n.restart = changeSettings(p, g)
 	default:
 		updateK3sAddresses(p, g, n.follow, nil)
@@ -127,29 +127,29 @@ func followAddress(p *planner, g *assess.Guest) need {
 // updateK3sAddresses makes a node's k3s use the present addresses, or says why not. servers get their new addresses first.
 func updateK3sAddresses(p *planner, g *assess.Guest, why string, servers []*assess.Guest) {
 	var f blocker.Reasons
-	f.Add(p.Cluster.MayWrite())
+	f.Add(p.Cluster.CheckWritable())
 	f.Add(checkChangeable(p, g))
 	if g.Want.IsServer() {
-		f.Add(g.Host.ClockOff())
+		f.Add(g.Host.CheckClock())
 	}
-	if p.HealthyVoter(g) {
-		f.Add(checkInterruption(p, g, Follow, RestartsK3s))
-	} else if p.Quorum.Apart.Blocks() {
-		p.noteFleet(p.Quorum.Apart)
+	if p.IsHealthyVoter(g) {
+		f.Add(checkInterruption(p, g, FollowAddress, RestartsK3s))
+	} else if p.Quorum.Partitioned.Blocks() {
+		p.noteFleet(p.Quorum.Partitioned)
 		f.Add(blocker.Skipped("waiting for etcd quorum"))
 	}
 
-	d := Decision{Guest: g, Kind: Follow, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{AwaitGuests: servers}}
+	d := Decision{Guest: g, Kind: FollowAddress, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{AwaitGuests: servers}}
 	if fact.IsYes(p.Node(g).GetReady()) {
 		d.Cause = AddressChanged
 	}
 	if reason := cmp.Or(f.Reason(), p.policy.checkPostponed(d)); reason.Blocks() {
-		p.block(g, Follow, reason.After(why+": "))
+		p.block(g, FollowAddress, reason.WithPrefix(why+": "))
 		return
 	}
 
 	p.add(d)
-	if g.Want.IsServer() && len(p.Drift(g).Hardware())+len(p.Drift(g).Inside()) > 0 {
+	if g.Want.IsServer() && len(p.Drift(g).Hardware())+len(p.Drift(g).GuestSettings()) > 0 {
 		p.note(g, blocker.Info("the other changes are postponed until k3s is healthy again").With(thenApply))
 	}
 }
@@ -178,7 +178,7 @@ func followServers(p *planner, needs needs) {
 	leaving := leavingServers(p)
 	for _, g := range p.guests {
 		n := needs[g.Name]
-		if !g.Want.IsAgent() || p.isBlocked(g) || p.startsGuest(g) || n.moves() {
+		if !g.Want.IsWorker() || p.isBlocked(g) || p.startsGuest(g) || n.moves() {
 			continue
 		}
 
@@ -207,9 +207,9 @@ func leavingServers(p *planner) map[string]string {
 
 // warnOfOtherSubnet warns if a server's new address is in the subnet of no other server.
 func warnOfOtherSubnet(p *planner, g *assess.Guest) {
-	if to := g.Stated.NICs[0]; to.Address.IsValid() && !isInServerSubnet(p, g, to) {
+	if to := g.SpecEntry.NICs[0]; to.Address.IsValid() && !isInServerSubnet(p, g, to) {
 		p.note(g, blocker.Warning(fmt.Sprintf("%s is in a different subnet; the server can only rejoin if the other servers can reach that address", to.Address.Addr())).With(
-			p.Edit("guests."+g.Name, "if they cannot, set the old address in guests.%s.networks", g.Name).Then(remediation.Apply)))
+			p.EditKeyFix("guests."+g.Name, "if they cannot, set the old address in guests.%s.networks", g.Name).Then(remediation.Apply)))
 	}
 }
 

@@ -25,15 +25,15 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 	h := p.Fleet.Hosts[host]
 
 	switch {
-	case g.Stated == nil:
+	case g.SpecEntry == nil:
 		return blocker.Refused("the guest is not in the Spec").With(remediation.Edit("guests."+g.Name, "", "add guests."+g.Name+" to the Spec").Then(remediation.Plan))
 	case host != g.Want.Host:
-		return blocker.Refused(fmt.Sprintf("the Spec places the guest on %s, but the VM is on %s", g.Want.Host, host)).With(p.Set("", "guests."+g.Name+".host", host))
+		return blocker.Refused(fmt.Sprintf("the Spec places the guest on %s, but the VM is on %s", g.Want.Host, host)).With(p.SetKeyFix("", "guests."+g.Name+".host", host))
 	case h == nil || h.Obs == nil:
 		return blocker.Skipped("host " + host + " is unreachable")
 	case len(p.Fleet.Ours[g.Name]) > 0 && (g.VM == nil || !slices.Contains([]int32{0, g.VM.GetVmid()}, op.VMID)):
 		return blocker.Refused("the guest already exists: " + assess.FormatPlaces(p.Fleet.Ours[g.Name]))
-	case g.OlderCopy():
+	case g.IsOlderCopy():
 		return adoptOlderCopy(p, g)
 	case g.Adopted():
 		reason := cmp.Or(checkChangeable(p, g), checkAdoptedK3s(p, g))
@@ -48,7 +48,7 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 		}
 		return reason
 	case vmid == 0:
-		return blocker.Refused(fmt.Sprintf("no VM is specified; add --vmid, or set guests.%s.vmid (%s)", g.Name, p.At("guests."+g.Name)))
+		return blocker.Refused(fmt.Sprintf("no VM is specified; add --vmid, or set guests.%s.vmid (%s)", g.Name, p.KeyPosition("guests."+g.Name)))
 	case h.VMs[vmid] == nil:
 		return blocker.Refused(fmt.Sprintf("there is no VM %d on %s", vmid, host))
 	}
@@ -74,7 +74,7 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 // reclaimGuest reads a guest's identity again through its guest agent, and gives the agent access. The guest's other
 // changes follow in the next plan, which knows what is in the guest.
 func reclaimGuest(p *planner, g *assess.Guest, cause Cause, reason string) {
-	p.add(Decision{Guest: g, Kind: TakeBack, Cause: cause, Reason: reason})
+	p.add(Decision{Guest: g, Kind: Reclaim, Cause: cause, Reason: reason})
 }
 
 // adoptOlderCopy makes the VM of an earlier generation the guest's present one. Generations never decrease, so the VM
@@ -86,10 +86,10 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 		f.Add(g.Blocked)
 	}
 	if !g.Host.Obs.GetTakesBack() {
-		f.Add(assess.OldAgent(g.Host.Name, "to adopt an older copy"))
+		f.Add(assess.ExplainOldAgent(g.Host.Name, "to adopt an older copy"))
 	}
 	if g.Record.UUID != g.VM.GetUuid() && len(p.Fleet.Unseen) > 0 {
-		f.Unknown("the guest's current VM may be on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("the guest's current VM may be on a host that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	if reason := f.Reason(); reason.Blocks() {
 		return reason
@@ -112,22 +112,22 @@ func checkAdoption(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
 	f.Add(checkChangeable(p, g))
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("the guest may exist on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("the guest may exist on a host that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 
 	switch vm := g.VM; {
 	case !fact.IsYes(vm.GetReadable()):
-		f.Unknown("the configuration of VM %d cannot be read%s", g.VMID, blocker.Because(vm.GetReadable()))
+		f.Unknown("the configuration of VM %d cannot be read%s", g.VMID, blocker.ReasonSuffix(vm.GetReadable()))
 	case vm.GetHalfBuilt():
 		f.Refuse("VM %d is incomplete", g.VMID)
 	case vm.GetTemplate():
 		f.Refuse("VM %d is a template", g.VMID)
 	case vm.GetUuid() == "":
-		f.Refuse("VM %d has no uuid", g.VMID).Offer(remediation.OnHost(g.Host.Name, "to assign a uuid", "qm set %d --smbios1 uuid=$(uuidgen)", g.VMID))
+		f.Refuse("VM %d has no uuid", g.VMID).AddFixes(remediation.OnHost(g.Host.Name, "to assign a uuid", "qm set %d --smbios1 uuid=$(uuidgen)", g.VMID))
 	case vm.GetMark() != "":
 		for _, place := range p.Fleet.Used[g.VMID] {
 			if place.VM == vm {
-				f.Refuse("VM %d already has an ownership marker: %s", g.VMID, place.WhyNot())
+				f.Refuse("VM %d already has an ownership marker: %s", g.VMID, place.WhyNotOurs())
 			}
 		}
 	}
@@ -148,7 +148,7 @@ func describeAdoption(g *assess.Guest) string {
 		policy = string(g.Want.OnUnhealthy) + ", as set for this guest in the Spec"
 	}
 	return fmt.Sprintf("takes over VM %d%s: uuid %s, %d CPUs, %s memory, disks %s, interfaces %s on %s\nonUnhealthy is %s", vm.GetVmid(), assess.InBrackets(vm.GetName()), vm.GetUuid(),
-		vm.GetCpus(), human.Size(vm.GetMemoryBytes()), assess.List(disks), assess.List(vm.GetMacs()), assess.List(vm.GetBridges()), policy)
+		vm.GetCpus(), human.Size(vm.GetMemoryBytes()), assess.JoinOrNone(disks), assess.JoinOrNone(vm.GetMacs()), assess.JoinOrNone(vm.GetBridges()), policy)
 }
 
 // homelab changes a k3s that another tool has installed only after a takeover, which a person confirms by name. From then
@@ -156,7 +156,7 @@ func describeAdoption(g *assess.Guest) string {
 
 // isTakeoverConfirmed reports whether a person has confirmed the takeover of a node, for this plan or for one that was interrupted.
 func isTakeoverConfirmed(p *planner, g *assess.Guest) bool {
-	if !g.ForeignK3s() || g.Want.K3s == nil || !g.HasJoined() {
+	if !g.HasForeignK3s() || g.Want.K3s == nil || !g.HasJoined() {
 		return false
 	}
 	return g.InTakeover() || slices.Contains(p.Desired.TakeOver, g.Name) || slices.Contains(p.Desired.TakeOver, p.Spec.Name)
@@ -164,19 +164,19 @@ func isTakeoverConfirmed(p *planner, g *assess.Guest) bool {
 
 // checkTakeover returns why a node's k3s cannot be taken over.
 func checkTakeover(p *planner, g *assess.Guest) blocker.Reason {
-	look := g.Look.GetK3S()
+	probe := g.Probe.GetK3S()
 	running := p.Node(g).GetVersion()
-	switch in := look.GetInstallation(); {
-	case !fact.IsYes(look.GetLooked()):
-		return blocker.Skipped("k3s cannot be checked" + blocker.Because(look.GetLooked()))
+	switch in := probe.GetInstallation(); {
+	case !fact.IsYes(probe.GetLooked()):
+		return blocker.Skipped("k3s cannot be checked" + blocker.ReasonSuffix(probe.GetLooked()))
 	case in == nil:
-		return blocker.Refused("the host agent reports no systemd unit for k3s, and may be too old").With(assess.UpgradeAgent(g.Host.Name))
+		return blocker.Refused("the host agent reports no systemd unit for k3s, and may be too old").With(assess.UpgradeAgentFix(g.Host.Name))
 	case g.InTakeover():
 		return blocker.Reason{}
 	case len(in.GetObstacles()) > 0:
 		return explainTakeoverObstacles(in)
-	case running != "" && running != look.GetVersion():
-		return blocker.Refused(fmt.Sprintf("k3s %s is running, but the installed binary is %s", running, look.GetVersion())).With(
+	case running != "" && running != probe.GetVersion():
+		return blocker.Refused(fmt.Sprintf("k3s %s is running, but the installed binary is %s", running, probe.GetVersion())).With(
 			remediation.Restart.To("to finish that upgrade first", g.Name))
 	}
 	return p.CheckDeclared(g)
@@ -193,7 +193,7 @@ func takeoverText(g *assess.Guest) string {
 		return "finish the interrupted takeover"
 	}
 	text := fmt.Sprintf("save and replace the k3s unit %s.service, and restart k3s with the same version, settings and data", g.Installation().GetUnit())
-	if g.Want.IsAgent() {
+	if g.Want.IsWorker() {
 		text += "; its join token becomes the cluster's agent token, or the server token if there is none"
 	}
 	return text
@@ -204,7 +204,7 @@ func warnOfPendingSettings(p *planner, g *assess.Guest) {
 	role := g.Want.K3s.Role
 	running := k3s.Comparable(k3s.ParseValues(p.Node(g).GetSettingsYaml()).SpecConfig(role))
 	inFiles := k3s.Comparable(k3s.ParseValues(g.Installation().GetSettingsYaml()).SpecConfig(role))
-	for _, s := range k3s.Differ(inFiles, running, nil) {
+	for _, s := range k3s.DiffSettings(inFiles, running, nil) {
 		if slices.Contains(g.Installation().GetIgnored(), "--"+s.Key) {
 			continue // the Node records that flag all the same
 		}
@@ -241,7 +241,7 @@ func noteUnconfirmed(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
 
 // checkAdoptedK3s returns why the k3s in a VM prevents its adoption, and otherwise notes what a person should know of it.
 func checkAdoptedK3s(p *planner, g *assess.Guest) blocker.Reason {
-	in, look := p.K3sOf(g)
+	in, probe := p.K3sOf(g)
 	declaration := p.CheckDeclaration(g)
 	leave := remediation.Manual("remove the guest from the Spec; homelab then leaves the VM alone")
 
@@ -249,28 +249,28 @@ func checkAdoptedK3s(p *planner, g *assess.Guest) blocker.Reason {
 	isNode := undeclared || g.Want.K3s != nil
 
 	switch {
-	case isNode && look.GetDatastore() == homelabv1.Datastore_DATASTORE_EXTERNAL:
+	case isNode && probe.GetDatastore() == homelabv1.Datastore_DATASTORE_EXTERNAL:
 		return blocker.Refused("this server uses an external database (datastore-endpoint), which homelab can neither check nor back up").With(leave)
 	case isNode && len(in.GetObstacles()) > 0 && in.GetCaHash() == "":
 		return blocker.Refused("homelab can neither check nor take over this k3s installation: " + strings.Join(in.GetObstacles(), "; ")).With(leave)
 	case undeclared:
 		return declaration
 
-	case look != nil && !fact.IsYes(look.GetLooked()):
-		p.note(g, blocker.Warning("homelab could not check whether the VM runs k3s"+blocker.Because(look.GetLooked())))
+	case probe != nil && !fact.IsYes(probe.GetLooked()):
+		p.note(g, blocker.Warning("homelab could not check whether the VM runs k3s"+blocker.ReasonSuffix(probe.GetLooked())))
 	case len(in.GetObstacles()) > 0:
 		p.note(g, explainTakeoverObstacles(in).As(blocker.Warning))
 	case declaration.Blocks():
 		p.note(g, declaration)
 	case in.GetLayout() == homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN:
-		p.note(g, blocker.Info(fmt.Sprintf("k3s %s keeps running as the unit %s; homelab changes it only after --take-over", look.GetVersion(), in.GetUnit())))
+		p.note(g, blocker.Info(fmt.Sprintf("k3s %s keeps running as the unit %s; homelab changes it only after --take-over", probe.GetVersion(), in.GetUnit())))
 	}
 	return blocker.Reason{}
 }
 
 // checkForeignServers refuses a new node whose settings differ from those of servers that no apply changes.
 func checkForeignServers(p *planner, g *assess.Guest) blocker.Reason {
-	followsSpec := func(s *assess.Guest) bool { return s.HasJoined() && !s.ForeignK3s() }
+	followsSpec := func(s *assess.Guest) bool { return s.HasJoined() && !s.HasForeignK3s() }
 	if len(p.Cluster.Servers()) == 0 || slices.ContainsFunc(p.servers, followsSpec) {
 		return blocker.Reason{}
 	}

@@ -83,7 +83,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		p.block(g, Nothing, g.Blocked)
 	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:
 		createGuest(p, g)
-	case g.Want.Standby():
+	case g.Want.IsStandby():
 		return decideStandby(p, g)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
 		reclaimGuest(p, g, Unhealthy, g.WhyLockedOut()+"; the ownership marker is valid, so access is restored through the QEMU guest agent")
@@ -93,7 +93,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		if reason := setAside(p, g, Unhealthy); reason.Blocks() {
 			p.block(g, SetAside, reason)
 		}
-	case whyFollow(p, g) != "":
+	case whyK3sNeedsNewAddress(p, g) != "":
 		return followAddress(p, g)
 	case needsNewK3s(p, g):
 		if !attachRetainedDisks(p, g) {
@@ -123,7 +123,7 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 	until := g.Condition.DueAt
 	if isK3sStarting(p, g) {
 		until = g.ReadyBy()
-	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.OfK3s() {
+	} else if _, log, _ := strings.Cut(g.K3sActive().GetReason(), "\n"); log != "" && g.Condition.IsK3sFault() {
 		p.note(g, blocker.Info("last lines of the k3s log:\n"+log))
 	}
 
@@ -150,9 +150,9 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 	case r.kind != Nothing:
 		repairInPlace(p, g, r)
 	case g.Situation == assess.StillBooting && g.VM.GetPower() != homelabv1.Power_POWER_RUNNING:
-		p.block(g, Boot, blocker.Skipped(assess.PowerUnknownText(g)).With(waitFix("try again in a minute"), ToWake("if the problem persists", g)))
-	case g.Condition.Doubted:
-		p.block(g, Boot, blocker.Skipped(g.Condition.Reason).With(waitFix("try again in a minute"), ToWake("if the problem persists", g)))
+		p.block(g, Boot, blocker.Skipped(assess.PowerUnknownText(g)).With(waitFix("try again in a minute"), WakeFix("if the problem persists", g)))
+	case g.Condition.HasUncheckedFault:
+		p.block(g, Boot, blocker.Skipped(g.Condition.Reason).With(waitFix("try again in a minute"), WakeFix("if the problem persists", g)))
 	case g.Situation == assess.StillBooting && !g.Condition.Warning.Blocks():
 		awaitBoot(p, g)
 	}

@@ -23,7 +23,7 @@ func describeBackups(p *planner, claims []string) (lines string) {
 
 // noteRestore says how a guest gets its lost volumes back from a backup. It precedes the notes that offer empty disks.
 func noteRestore(p *planner, g *assess.Guest) {
-	restore := p.ToRestore(g)
+	restore := p.RestoreBackupFix(g)
 	if !restore.Exists() {
 		return
 	}
@@ -31,11 +31,11 @@ func noteRestore(p *planner, g *assess.Guest) {
 	note := blocker.Warning("the guest has lost persistent volumes")
 	note.Cause = homelabv1.Cause_CAUSE_HAS_BACKUP
 	if k := p.DiskForUndo(g); k != nil && g.VM != nil {
-		claims, _ := p.HoldOn(*k)
-		_, asMember := checkUndoOfNode(p, g, k)
+		claims, _ := p.ClaimsBlockingExpiry(*k)
+		_, asNode := checkUndoOfNode(p, g, k)
 		_, mounts := checkUndoMounts(p, g, k)
-		if len(claims) > 0 && !cmp.Or(checkUndo(p, g, k), asMember, mounts).Blocks() {
-			note.Offer(remediation.Undo.To("to get them back with the old system disk", g.Name))
+		if len(claims) > 0 && !cmp.Or(checkUndo(p, g, k), asNode, mounts).Blocks() {
+			note.AddFixes(remediation.Undo.To("to get them back with the old system disk", g.Name))
 			restore.Purpose = "alternatively, " + restore.Purpose
 		}
 	}

@@ -39,7 +39,7 @@ func createGuest(p *planner, g *assess.Guest) {
 	}
 
 	if k := p.DiskForUndo(g); k != nil && !g.Record.Recreating {
-		p.note(g, blocker.Info("the old system disk is retained in "+assess.KeptText(k.Describe())).With(remediation.Undo.To("to restore that disk afterwards", g.Name)))
+		p.note(g, blocker.Info("the old system disk is retained in "+assess.RetainedDiskText(k.Describe())).With(remediation.Undo.To("to restore that disk afterwards", g.Name)))
 	}
 	c, needs := provideImages(p, g, reason)
 	c.Slots = g.Disks().Waiting()
@@ -54,7 +54,7 @@ func createGuest(p *planner, g *assess.Guest) {
 
 	returning := growReturningDisks(p, g, diskReturn(p, g, c.Slots))
 	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: returning}})
-	if !g.Want.Standby() {
+	if !g.Want.IsStandby() {
 		d.Starts = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING
 		d.Boots = decideBoot(p, g)
 	}
@@ -98,7 +98,7 @@ func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 
 // noteNewDisks notes a clone that becomes an import.
 func noteNewDisks(p *planner, g *assess.Guest) {
-	if kind := assess.WithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
+	if kind := assess.StorageTypeWithoutTemplates(g); g.Want.Clone == spec.CloneFull && kind != "" {
 		storage, _ := g.Host.Want.Storage(assess.KindDisks)
 		p.note(g, blocker.Info(fmt.Sprintf("the disk is imported instead of cloned, because storage %s (%s) does not support templates", storage, kind)))
 	}
@@ -132,7 +132,7 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 	f.Add(checkPlaceholder(p, g))
 	f.Add(checkOldDisksFound(g))
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("not created, because the guest may exist on a host that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("not created, because the guest may exist on a host that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(checkGoneFromLastHost(p, g))
 
@@ -162,7 +162,7 @@ func checkNameFree(p *planner, g *assess.Guest) blocker.Reason {
 	if len(named) == 0 {
 		return blocker.Reason{}
 	}
-	return blocker.Refused(fmt.Sprintf("VM %d on %s has the same name, but is not this guest: %s", named[0].VM.GetVmid(), named[0].Host, named[0].WhyNot()))
+	return blocker.Refused(fmt.Sprintf("VM %d on %s has the same name, but is not this guest: %s", named[0].VM.GetVmid(), named[0].Host, named[0].WhyNotOurs()))
 }
 
 // checkImageNames refuses a guest whose image or CD is not in the Spec.
@@ -192,22 +192,22 @@ func checkGoneFromLastHost(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case h == nil:
 		return blocker.Refused(was + "is unreachable and no longer in the Spec").With(remediation.RemoveHost.To("if that host is permanently gone", last, "--no-ssh"))
-	case p.Fleet.Shows(h):
+	case p.Fleet.ShowsAllVMs(h):
 		return blocker.Reason{}
 	}
-	return blocker.Refused(was + "cannot be checked: " + h.Silence(p.Now))
+	return blocker.Refused(was + "cannot be checked: " + h.UnreachableReason(p.Now))
 }
 
 // checkAddressOfDroppedGuest refuses a guest whose address a running guest has, which left the Spec.
 func checkAddressOfDroppedGuest(p *planner, g *assess.Guest) blocker.Reason {
 	for _, nic := range g.Want.NICs {
 		if name := p.DroppedAt(nic.Address.Addr().String()); nic.Address.IsValid() && name != "" {
-			ways := assess.RenameOrDelete(g.Name, name)
+			fixes := assess.RenameOrDeleteFixes(g.Name, name)
 			if p.Deletes(name) {
-				ways = []remediation.Way{remediation.Apply.To("once that guest is deleted"), assess.Rename(g.Name, name)}
+				fixes = []remediation.Fix{remediation.Apply.To("once that guest is deleted"), assess.RenameFix(g.Name, name)}
 			}
 			return blocker.Refused(fmt.Sprintf("%s is no longer in the Spec, but still runs as VM %d on %s with the same address %s",
-				name, p.Desired.Guests[name].VMID, p.Fleet.Ours[name][0].Host, nic.Address.Addr())).With(ways...)
+				name, p.Desired.Guests[name].VMID, p.Fleet.Ours[name][0].Host, nic.Address.Addr())).With(fixes...)
 		}
 	}
 	return blocker.Reason{}
@@ -229,7 +229,7 @@ func rollBackGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 // checkRollback returns why an interrupted creation or destruction must not be rolled back now.
 func checkRollback(p *planner, open *assess.Intent) blocker.Reason {
-	return cmp.Or(open.Host.Blocked, p.GuardRollBack(open))
+	return cmp.Or(open.Host.Blocked, p.CheckRollback(open))
 }
 
 // rollBackTemplates removes every half-built template. A plan for single guests removes only those that it needs.
@@ -273,7 +273,7 @@ func checkLostVMIsOff(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Refused(fmt.Sprintf("VM %d is on %s, which was removed but is still running", old.VMID, old.Host)).With(
 			again, remediation.OnHost(old.Host, "to continue without the VM, power off that host; or", "qm stop %d; qm destroy %[1]d", old.VMID))
 	}
-	if l, _ := p.Leaving(g); p.InCluster(g) && !l.Dead() {
+	if l, _ := p.CheckLeave(g); p.InCluster(g) && !l.IsDead() {
 		return blocker.Refused(fmt.Sprintf("VM %d is on %s, which was removed, but the node is still active in the cluster", old.VMID, old.Host)).With(
 			again, remediation.Manual("to continue without the VM, power "+old.Host+" off").FollowedBy(remediation.Apply.To("and after a minute")))
 	}
@@ -303,7 +303,7 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 	switch {
 	case r.UUID == "":
 		return []string{"the contents of the old VM are unknown; the new VM has empty disks"}
-	case r.Fresh() && r.Holder.UUID == "":
+	case r.IsBeforeFirstBoot() && r.Placeholder.UUID == "":
 		return nil
 	}
 
@@ -351,7 +351,7 @@ func noteReplacedVMs(p *planner) {
 		for _, at := range p.OldVMs(name) {
 			vmid := at.VM.GetVmid()
 			p.noteOn(name, at.Host, blocker.Warning(fmt.Sprintf("old VM %d on %s has this guest's address and must not run", vmid, at.Host)).With(
-				remediation.OnHost(at.Host, "to stop it", "qm stop %d", vmid), remediation.OnHost(at.Host, "to destroy it", "qm destroy %d", vmid), assess.Retire(at.Host, "it", fmt.Sprint(vmid), name)))
+				remediation.OnHost(at.Host, "to stop it", "qm stop %d", vmid), remediation.OnHost(at.Host, "to destroy it", "qm destroy %d", vmid), assess.RetireVMFix(at.Host, "it", fmt.Sprint(vmid), name)))
 		}
 	}
 }

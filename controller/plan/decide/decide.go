@@ -65,8 +65,8 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpForgetCluster:    forgetCluster,
 	assess.OpUpdate:           updateGuests,
 	assess.OpDownload:         downloadUpdates,
-	assess.OpHostTurn:         updateHost,
-	assess.OpGate:             verifyReturned,
+	assess.OpHostUpdate:       updateHost,
+	assess.OpHealthCheck:      verifyReturned,
 	assess.OpRemoveKernels:    removeKernels,
 }
 
@@ -157,7 +157,7 @@ var guestOperations = map[assess.OperationKind]func(*planner, *assess.Guest) blo
 // operateOnGuests applies an operation to each guest that it names.
 func operateOnGuests(p *planner, op assess.Operation) {
 	var guests []*assess.Guest
-	for _, name := range op.On() {
+	for _, name := range op.NamedGuests() {
 		g := p.Guest(name)
 		if g == nil {
 			p.noteOn(name, "", explainUnknownGuest(p, name))
@@ -199,9 +199,9 @@ func checkOperation(p *planner, g *assess.Guest, op assess.Operation) blocker.Re
 		return blocker.Refused(fmt.Sprintf("unknown operation %q", op.Kind))
 	case op.Is(assess.OpAdopt):
 		return blocker.Reason{}
-	case p.Desired.OfOthers[g.Name]:
-		return assess.OfAnotherSpec("")
-	case g.Lost != nil && g.Stated == nil:
+	case p.Desired.GuestsOfOtherSpecs[g.Name]:
+		return assess.ExplainOtherSpec("")
+	case g.Lost != nil && g.SpecEntry == nil:
 		if op.Is(assess.OpDelete) {
 			return blocker.Reason{}
 		}
@@ -240,7 +240,7 @@ const requested = "you requested it"
 
 // explainUnknownGuest explains that no guest has a name.
 func explainUnknownGuest(p *planner, name string) blocker.Reason {
-	if len(p.KeptOf(name)) > 0 {
+	if len(p.RetainedDisksOf(name)) > 0 {
 		return explainUndoNotInSpec(name)
 	}
 	return blocker.Refused("there is no guest " + name).With(remediation.Guests.To("see"))

@@ -24,12 +24,12 @@ type Decision struct {
 	// Becomes is the guest afterwards, if the decision recreates or moves it.
 	Becomes *assess.Guest
 	// Alternative is a fix that may make a recreation unnecessary, or zero.
-	Instead remediation.Way
-	// Gate is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
-	Gate  *Gate
-	Doubt FailureRisk // set if the decision is one of the updates that run one at a time
+	Alternative remediation.Fix
+	// HealthCheck is set if the decision interrupts a guest that works, and so waits until verify commands have succeeded.
+	HealthCheck *HealthCheck
+	FailureRisk FailureRisk // set if the decision is one of the updates that run one at a time
 	// Pods is set if the decision terminates the pods on its guest's Node.
-	Pods *PodEnd
+	Pods *PodTermination
 	// Safety is set by the ledger if the decision takes something down.
 	Safety *homelabv1.SafetyCheck
 	// Recovery is set for the changes of a node that the plan brings back.
@@ -66,7 +66,7 @@ const (
 	Forget // delete the record of a guest that has no VM
 	Undo   // give a guest its old system disk back
 	Adopt
-	TakeBack // repair the access to a VM of ours, and its record
+	Reclaim // repair the access to a VM of ours, and its record
 	Rename
 	Change    // change settings that need no restart now
 	Mount     // change the mounts of data disks in a running guest
@@ -86,14 +86,14 @@ const (
 	Init    // create the cluster on its first server
 	Restore // create the cluster from an etcd snapshot
 	Join
-	AwaitReady // wait until the guest's Node is Ready again
-	Follow     // make a node's k3s use a new address
-	Remove     // take a node out of the cluster
-	Expel      // remove the Node and the etcd member of a VM that is gone
-	Clean      // remove the k3s of an old system disk
-	Wipe       // stop the k3s and the applications of a cluster that is discarded
-	Uninstall  // remove that cluster's state
-	SetAside   // remove the k3s of a guest whose data the cluster cannot use
+	AwaitReady      // wait until the guest's Node is Ready again
+	FollowAddress   // make a node's k3s use a new address
+	Remove          // take a node out of the cluster
+	RemoveStaleNode // remove the Node and the etcd member of a VM that is gone
+	Clean           // remove the k3s of an old system disk
+	Wipe            // stop the k3s and the applications of a cluster that is discarded
+	Uninstall       // remove that cluster's state
+	SetAside        // remove the k3s of a guest whose data the cluster cannot use
 	RestartK3s
 	Update // change settings of k3s that need no restart
 	Label
@@ -101,7 +101,7 @@ const (
 	Uncordon
 	FinishRestart // uncordon a Node that an interrupted run drained
 	Defrag        // shrink the database of a server's etcd member
-	Disarm        // end etcd's alarm NOSPACE
+	DisarmAlarm   // end etcd's alarm NOSPACE
 
 	// These protect a later decision, or check an earlier one.
 	Check
@@ -125,10 +125,10 @@ const (
 	Fetch
 	Template
 	Prune
-	FreeKept
-	FreeData   // destroy the placeholder VM that gets the data disks of a guest that is destroyed
-	FreeHolder // destroy any other placeholder VM
-	Sweep
+	FreeRetainedDisk
+	FreeDataDisks   // destroy the placeholder VM that gets the data disks of a guest that is destroyed
+	FreePlaceholder // destroy any other placeholder VM
+	RemoveHostKeys
 )
 
 // Cause says why a decision is made. The policies depend on it.
@@ -166,13 +166,13 @@ type Startup struct {
 	Rejoin string              // if not empty, it joins the cluster, for this reason
 }
 
-// TakesTurn reports whether the decision is an interruption from which the guest comes back. Workers follow a new address
+// IsRollingInterruption reports whether the decision is an interruption from which the guest comes back. Workers follow a new address
 // together, and what a person stops or removes is not expected back.
-func (d *Decision) TakesTurn() bool {
+func (d *Decision) IsRollingInterruption() bool {
 	switch d.Kind {
 	case Install:
 		return true
-	case Follow:
+	case FollowAddress:
 		return d.Guest.Want.IsServer()
 	case Recreate, Restart, MoveFiles, Migrate, Resume, Reset, RestartK3s:
 		return d.Disrupts != NoDisruption
@@ -188,17 +188,17 @@ func (d *Decision) IsEmpty() bool {
 
 // Shrinks reports whether the decision deletes a guest as part of an apply.
 func (d *Decision) Shrinks() bool {
-	return (d.Kind == Delete || d.Kind == Expel) && d.Cause == SpecChanged
+	return (d.Kind == Delete || d.Kind == RemoveStaleNode) && d.Cause == SpecChanged
 }
 
 // RemovesDeadVoter reports whether the decision takes a voter that is down out of etcd.
 func (d *Decision) RemovesDeadVoter() bool {
-	return (d.Shrinks() || d.Kind == Expel) && d.Departure.Votes() && d.Departure.Dead()
+	return (d.Shrinks() || d.Kind == RemoveStaleNode) && d.Departure.Votes() && d.Departure.IsDead()
 }
 
 // Joins reports whether the decision ends with the guest in the cluster.
 func (d *Decision) Joins() bool {
-	return d.Rejoin != "" || slices.Contains([]Kind{Init, Restore, Join, AwaitReady, Follow}, d.Kind)
+	return d.Rejoin != "" || slices.Contains([]Kind{Init, Restore, Join, AwaitReady, FollowAddress}, d.Kind)
 }
 
 // Details holds the values that the steps of a decision need. Each Kind uses only a few of the fields.
@@ -218,32 +218,32 @@ type Details struct {
 	// PausesCluster is true if the plan says that Kubernetes does not answer while the guest is off.
 	PausesCluster bool
 
-	Renaming    *Renaming
-	Intent      *assess.Intent
-	Creation    *Creation
-	Departure   *MemberRemoval
-	Destruction *Destruction
-	Return      *DiskReturn
-	Offline     *OfflineChanges
-	Restarting  *Restarting
-	Joining     *Joining
-	Swap        *DiskSwap
-	Route       *assess.Migration
-	Snippet     *SnippetWork
-	Image       *ImageWork
-	Pruning     *Pruning
-	Kept        *assess.KeptDisk
-	Freeing     *HolderRemoval
-	Held        *assess.HolderState
-	Sweeping    *FileCleanup
+	Renaming           *Renaming
+	Intent             *assess.Intent
+	Creation           *Creation
+	Departure          *NodeRemoval
+	Destruction        *Destruction
+	Return             *DiskReturn
+	Offline            *OfflineChanges
+	Restarting         *Restarting
+	Joining            *Joining
+	Swap               *DiskSwap
+	Migration          *assess.Migration
+	Snippet            *SnippetWork
+	Image              *ImageWork
+	Pruning            *Pruning
+	Retained           *assess.RetainedDisk
+	PlaceholderRemoval *PlaceholderRemoval
+	PlaceholderVM      *assess.PlaceholderVM
+	FileCleanup        *FileCleanup
 }
 
 // Renaming names the VMs that get a guest's new name.
 type Renaming struct {
-	From, To string
-	VM       bool // the guest's own VM
-	Kept     []assess.KeptDisk
-	Holders  []inventory.Place
+	From, To     string
+	VM           bool // the guest's own VM
+	Retained     []assess.RetainedDisk
+	Placeholders []inventory.Place
 }
 
 // Creation describes a new VM.
@@ -260,8 +260,8 @@ type Creation struct {
 	New *homelabv1.NewGuest
 }
 
-// MemberRemoval describes how a node leaves the cluster. Without Via, the cluster has nothing of it.
-type MemberRemoval struct {
+// NodeRemoval describes how a node leaves the cluster. Without Via, the cluster has nothing of it.
+type NodeRemoval struct {
 	cluster.Removal
 	Via            *assess.Guest
 	Reason         string
@@ -276,21 +276,21 @@ type MemberRemoval struct {
 // Destruction describes what happens to the disks of a VM that is destroyed.
 type Destruction struct {
 	Loss               *homelabv1.Loss
-	Kept               *homelabv1.KeptDisk // the system disk, if it is retained
-	RollbackDiskVMUUID string              // the VM that already retains the disk, after an interrupted run
-	Holder             records.Holder      // the VM that gets the data disks
+	Retained           *homelabv1.KeptDisk   // the system disk, if it is retained
+	RollbackDiskVMUUID string                // the VM that already retains the disk, after an interrupted run
+	Placeholder        records.PlaceholderVM // the VM that gets the data disks
 }
 
 // DiskReturn describes data disks that come back from a placeholder VM. Without Slots, only the empty placeholder VM is removed.
 type DiskReturn struct {
-	Holder records.Holder
-	Slots  []string
-	Growth []*homelabv1.Change // for the disks that are smaller than the Spec says
+	Placeholder records.PlaceholderVM
+	Slots       []string
+	Growth      []*homelabv1.Change // for the disks that are smaller than the Spec says
 }
 
 // OfflineChanges are changes that are made while the VM is stopped.
 type OfflineChanges struct {
-	Holder                     records.Holder
+	Placeholder                records.PlaceholderVM
 	Released, Returned, Others []*homelabv1.Change // disks to the placeholder VM, disks from it, and the rest
 }
 
@@ -317,8 +317,8 @@ type Joining struct {
 
 // DiskSwap describes an undo.
 type DiskSwap struct {
-	Back *assess.KeptDisk
-	Away *homelabv1.KeptDisk // the present system disk; nil if the VM has none
+	Incoming *assess.RetainedDisk
+	Outgoing *homelabv1.KeptDisk // the present system disk; nil if the VM has none
 	// HasCluster is true if the old disk of the only server has the cluster's present data, so that its k3s starts as it is.
 	HasCluster bool
 	Cleans     bool // the old disk has data of the cluster, which is removed before the join
@@ -348,10 +348,10 @@ type Pruning struct {
 	Template              *inventory.Place // nil for a file
 }
 
-// HolderRemoval describes a placeholder VM that is destroyed with its data disks.
-type HolderRemoval struct {
-	Holder records.Holder
-	Loss   *homelabv1.Loss
+// PlaceholderRemoval describes a placeholder VM that is destroyed with its data disks.
+type PlaceholderRemoval struct {
+	Placeholder records.PlaceholderVM
+	Loss        *homelabv1.Loss
 }
 
 // FileCleanup names the files of deleted guests on a host.

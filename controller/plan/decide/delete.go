@@ -17,14 +17,14 @@ import (
 // deleteGuest destroys a guest permanently. Its data disks stay.
 func deleteGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Lost != nil {
-		if g.Stated != nil {
+		if g.SpecEntry != nil {
 			return blocker.Refused("the VM was lost with host " + g.Lost.Host).With(remediation.Edit("guests."+g.Name, "", "first remove the guest from the Spec").Then(remediation.Apply, "--prune"))
 		}
 		return deleteLostGuest(p, g, Requested, "you requested the deletion")
 	}
 
 	p.requireConfirmation(g.Name)
-	if g.Stated != nil {
+	if g.SpecEntry != nil {
 		p.note(g, blocker.Warning(fmt.Sprintf("the guest is still in the last applied Spec; unless you remove %s from your file, the next apply creates it again", g.Name)))
 	}
 	if g.VM == nil {
@@ -51,7 +51,7 @@ func deleteWithVM(p *planner, g *assess.Guest, cause Cause, reason string) (clus
 // removeStaleNode removes the Node and the etcd member of a dropped guest that has no VM, or returns why not. Once its
 // record is gone, nothing would.
 func removeStaleNode(p *planner, g *assess.Guest, cause Cause, reason string) blocker.Reason {
-	if !p.InCluster(g) || g.Stated != nil {
+	if !p.InCluster(g) || g.SpecEntry != nil {
 		return blocker.Reason{}
 	}
 	if l, obstacle := checkLeave(p, g); !l.Any() && (!obstacle.Blocks() || !g.Record.Lifecycle().InCluster() || cause == Requested) {
@@ -60,7 +60,7 @@ func removeStaleNode(p *planner, g *assess.Guest, cause Cause, reason string) bl
 	l, obstacle := checkStaleRemoval(p, g, "the VM no longer exists, but the node is still in the cluster")
 	if !obstacle.Blocks() {
 		via, _ := healthyServer(p, g)
-		p.add(Decision{Guest: assess.AsRecorded(g), Kind: Expel, Cause: cause, Details: Details{Departure: &MemberRemoval{Removal: l, Via: via, Reason: reason + ", and the VM no longer exists"}}})
+		p.add(Decision{Guest: assess.AsRecorded(g), Kind: RemoveStaleNode, Cause: cause, Details: Details{Departure: &NodeRemoval{Removal: l, Via: via, Reason: reason + ", and the VM no longer exists"}}})
 	}
 	return obstacle
 }
@@ -70,13 +70,13 @@ func checkAllHostsSeen(p *planner) blocker.Reason {
 	if len(p.Fleet.Unseen) == 0 {
 		return blocker.Reason{}
 	}
-	return blocker.Skipped("the guest may exist on a host that cannot be checked: " + blocker.FewReasons(p.Fleet.Unseen, 3))
+	return blocker.Skipped("the guest may exist on a host that cannot be checked: " + blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 }
 
 // forgetGuest deletes the record of a guest that is known to have no VM.
 func forgetGuest(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
-	case g.Situation != assess.Absent && g.Stated == nil && len(p.Work.Intents[g.Name]) > 0: // an apply would leave it alone
+	case g.Situation != assess.Absent && g.SpecEntry == nil && len(p.Work.Intents[g.Name]) > 0: // an apply would leave it alone
 		return blocker.Refused("the creation of the VM was interrupted").With(remediation.ClearOrphans.To("first delete the incomplete VM"))
 	case g.Situation != assess.Absent:
 		return blocker.Refused("the creation of the VM was interrupted").With(remediation.Apply.To("first finish creating it"))
@@ -99,7 +99,7 @@ func forgetGuest(p *planner, g *assess.Guest) blocker.Reason {
 func deleteDeadServers(p *planner, guests []*assess.Guest) (rest []*assess.Guest) {
 	var dead []*assess.Guest
 	for _, g := range guests {
-		if l, _ := p.Leaving(g); l.Votes() && l.Dead() {
+		if l, _ := p.CheckLeave(g); l.Votes() && l.IsDead() {
 			dead = append(dead, g)
 		} else {
 			rest = append(rest, g)
@@ -117,7 +117,7 @@ func deleteDroppedGuests(p *planner, guests []*assess.Guest) {
 	}
 
 	for _, g := range p.servers {
-		switch l, _ := p.Leaving(g); {
+		switch l, _ := p.CheckLeave(g); {
 		case len(guests) == 0 || !p.joins(g):
 		case !l.Votes():
 			t.Voters++
@@ -130,7 +130,7 @@ func deleteDroppedGuests(p *planner, guests []*assess.Guest) {
 	t = deleteSequentially(p, withoutNeededNodes(p, guests), t)
 	if n := len(p.deletedVoters); n > 0 {
 		last := p.deletedVoters[n-1]
-		warnOfTolerance(p, last.Guest, cluster.Removal{Member: last.Departure.Member, Left: t})
+		warnOfTolerance(p, last.Guest, cluster.Removal{Member: last.Departure.Member, Remaining: t})
 	}
 }
 
@@ -155,13 +155,13 @@ func withoutNeededNodes(p *planner, guests []*assess.Guest) []*assess.Guest {
 // the address of a guest that the plan deletes.
 func unjoinedNodes(p *planner) (names []string) {
 	for _, g := range p.Spec.Unplaced {
-		if g.IsK3sNode() && !g.Standby() {
+		if g.IsK3sNode() && !g.IsStandby() {
 			names = append(names, g.Name)
 		}
 	}
 
 	for _, g := range p.guests {
-		wanted := g.Want.IsK3sNode() && !g.Want.Standby() && g.Situation != assess.HostDisabled
+		wanted := g.Want.IsK3sNode() && !g.Want.IsStandby() && g.Situation != assess.HostDisabled
 		isNew := (!g.Record.Lifecycle().InCluster() || g.Record.Lifecycle().VM == records.VMDeleted) && !p.AwaitsRename(g) && !fact.IsYes(p.Node(g).GetReady())
 		inherits := slices.ContainsFunc(g.Want.NICs, func(nic spec.NIC) bool {
 			owner := p.DroppedAt(nic.Address.Addr().String())
@@ -194,12 +194,12 @@ func deleteSequentially(p *planner, guests []*assess.Guest, t cluster.Tally) clu
 		then := &planner{State: p.WithVoters(t), ledger: p.ledger, capacity: p.capacity}
 		if reason := deleteDroppedGuest(then, g); reason.Blocks() {
 			p.block(g, Delete, reason)
-			if l, _ := p.Leaving(g); l.Votes() && l.Dead() {
+			if l, _ := p.CheckLeave(g); l.Votes() && l.IsDead() {
 				p.stuckVoter = g.Name
 			}
 		}
 		if d := p.lastDecision(g, func(d *Decision) bool { return d.Departure != nil && d.Departure.Votes() }); d != nil {
-			t = d.Departure.Left
+			t = d.Departure.Remaining
 			p.deletedVoters = append(p.deletedVoters, d)
 		}
 	}
@@ -215,7 +215,7 @@ func deleteDroppedGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Lost != nil:
 		obstacle = deleteLostGuest(p, g, SpecChanged, reason)
 	case obstacle.Blocks():
-	case p.stuckVoter != "" && p.HealthyVoter(g):
+	case p.stuckVoter != "" && p.IsHealthyVoter(g):
 		obstacle = blocker.Skipped(p.stuckVoter + " is down and must be removed first, or the cluster would tolerate fewer failures")
 	case rollBackGuest(p, g).Blocks(): // already noted
 	case g.VM == nil:
@@ -229,7 +229,7 @@ func deleteDroppedGuest(p *planner, g *assess.Guest) blocker.Reason {
 			p.requireConfirmation(g.Name)
 		}
 	}
-	return obstacle.After("not deleted yet (" + reason + "): ")
+	return obstacle.WithPrefix("not deleted yet (" + reason + "): ")
 }
 
 func disruptionOfDeletion(g *assess.Guest) Disruption {
@@ -244,8 +244,8 @@ func disruptionOfDeletion(g *assess.Guest) Disruption {
 func checkSpecHasServer(p *planner, g *assess.Guest) blocker.Reason {
 	joined := func(g *assess.Guest) bool { return g.Record.Lifecycle().InCluster() }
 	switch {
-	case !g.HoldsCluster() || g.Stated != nil || p.JoinsExisting():
-	case slices.ContainsFunc(p.Guests, (*assess.Guest).HoldsCluster):
+	case !g.HasClusterData() || g.SpecEntry != nil || p.JoinsExisting():
+	case slices.ContainsFunc(p.Guests, (*assess.Guest).HasClusterData):
 	case p.Spec.K3s != nil && p.ClusterExists && !p.Cluster.Answers(), p.Spec.K3s == nil && slices.ContainsFunc(p.Guests, joined):
 		return blocker.Refused("no other server of the cluster is left in the Spec").With(
 			remediation.Edit("guests", "", "add a server back to the Spec").Then(remediation.Apply), remediation.Edit("guests", "", "to destroy the whole cluster, add all its guests back to the Spec").Then(remediation.Destroy))

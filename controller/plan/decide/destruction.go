@@ -47,36 +47,36 @@ func checkDestruction(p *planner, g *assess.Guest, what purpose, named bool) (cl
 
 	checkContents(p, g, named, &f)
 	f.Add(checkPlaceholder(p, g))
-	if !limit.Blocks() && len(g.Disks().HeldAfterwards()) > 0 && !p.capacity.VMIDs.ReserveHolder(g) {
-		f.Refuse("the data disks need a placeholder VM, but %s", p.NoFreeVMID())
+	if !limit.Blocks() && len(g.Disks().PlaceholderSlotsAfterDetach()) > 0 && !p.capacity.VMIDs.ReservePlaceholder(g) {
+		f.Refuse("the data disks need a placeholder VM, but %s", p.NoFreeVMIDText())
 	}
 
 	var l cluster.Removal
 	if what == asLastResort && p.InCluster(g) {
 		if via, _ := healthyServer(p, g); via != nil {
-			l, _ = p.Leaving(g)
+			l, _ = p.CheckLeave(g)
 		}
 	}
 	if now && p.InCluster(g) {
-		next := cmp.Or(g.Stated, g.Want)
+		next := cmp.Or(g.SpecEntry, g.Want)
 		rejoinsAsServer := what == forRecreation && next.IsServer() && next.IsK3sNode()
 		l = checkDeparture(p, g, rejoinsAsServer, &f)
 		if what == forDeletion && l.Votes() {
 			f.Add(checkTokenRotation(p, g))
 		}
 		if byApplyInPlace := p.Desired.Operation == nil && g.Target == nil; what == forRecreation && byApplyInPlace && isOneOfTwoServers(p, g) {
-			f.Refuse("with only two servers, a server is recreated only on explicit request").Offer(remediation.Recreate.To("to recreate it", g.Name))
+			f.Refuse("with only two servers, a server is recreated only on explicit request").AddFixes(remediation.Recreate.To("to recreate it", g.Name))
 		}
 	}
 
 	if what == forRecreation || what == forRestore || what == asLastResort {
-		checkComeback(p, g, &f)
+		checkRecreatable(p, g, &f)
 	}
 	return l, f.Reason()
 }
 
-// checkComeback adds the reasons for which a destroyed guest could not be created again, or not join again.
-func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
+// checkRecreatable adds the reasons for which a destroyed guest could not be created again, or not join again.
+func checkRecreatable(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if why := g.VM.GetBound(); why != "" {
 		f.Refuse("%s", why)
 	}
@@ -86,7 +86,7 @@ func checkComeback(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if p.InCluster(g) {
 		f.Add(checkJoin(p, g))
 		if g.Want.IsServer() {
-			f.Add(g.Host.ClockOff())
+			f.Add(g.Host.CheckClock())
 		}
 	}
 }
@@ -109,8 +109,8 @@ func checkSafetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d guests are unhealthy: %s (safety limit: %d)",
 			len(unhealthy), t.Guests, blocker.JoinFirst(unhealthy, shown), most)).With(safetyLimitFixes(p, g)...)
 	}
-	if most := max(1, t.Hosts/3); len(t.Silent) > most {
-		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts are unreachable: %s (safety limit: %d)", len(t.Silent), t.Hosts, blocker.JoinFirst(t.Silent, shown), most))
+	if most := max(1, t.Hosts/3); len(t.Unreachable) > most {
+		return blocker.Refused(fmt.Sprintf("no VM is deleted or recreated while %d of %d hosts are unreachable: %s (safety limit: %d)", len(t.Unreachable), t.Hosts, blocker.JoinFirst(t.Unreachable, shown), most))
 	}
 	return blocker.Reason{}
 }
@@ -120,7 +120,7 @@ func hasNeverWorked(g *assess.Guest) bool { return g.SettingsKnown() && !g.WasHe
 
 // safetyLimitFixes says how a person can still have an unhealthy guest recreated. A guest that is named, or stopped with
 // hlctl, does not count. Servers that still vote stay on, so there is no such advice while their votes are unknown.
-func safetyLimitFixes(p *planner, g *assess.Guest) []remediation.Way {
+func safetyLimitFixes(p *planner, g *assess.Guest) []remediation.Fix {
 	const mostNames = 30 // in one command
 	const unrelated = "if the failures are unrelated"
 
@@ -139,7 +139,7 @@ func safetyLimitFixes(p *planner, g *assess.Guest) []remediation.Way {
 			break
 		}
 		if len(stop) == mostNames {
-			return []remediation.Way{remediation.Stop.To(unrelated+", stop each of the other unhealthy guests", "NAME").Then(remediation.Recreate, g.Name)}
+			return []remediation.Fix{remediation.Stop.To(unrelated+", stop each of the other unhealthy guests", "NAME").Then(remediation.Recreate, g.Name)}
 		}
 		if other := p.Guest(name); name != g.Name && other.VM != nil && !fact.IsYes(p.EtcdMember(other).GetHealthy()) {
 			stop = append(stop, name)
@@ -150,9 +150,9 @@ func safetyLimitFixes(p *planner, g *assess.Guest) []remediation.Way {
 	case !within():
 		return nil
 	case len(stop) == 0:
-		return []remediation.Way{remediation.Recreate.To(unrelated, g.Name)}
+		return []remediation.Fix{remediation.Recreate.To(unrelated, g.Name)}
 	}
-	return []remediation.Way{remediation.Stop.To(unrelated, stop...).Then(remediation.Recreate, g.Name)}
+	return []remediation.Fix{remediation.Stop.To(unrelated, stop...).Then(remediation.Recreate, g.Name)}
 }
 
 // checkContents adds the reasons against destroying what the VM holds.
@@ -162,15 +162,15 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 	for _, name := range volumeStorages(vm) {
 		switch s := g.Host.Storages[name]; {
 		case s == nil && !fact.IsYes(g.Host.Obs.GetStoragesKnown()):
-			f.Unknown("the storages of %s are unknown%s", g.Host.Name, blocker.Because(g.Host.Obs.GetStoragesKnown()))
+			f.Unknown("the storages of %s are unknown%s", g.Host.Name, blocker.ReasonSuffix(g.Host.Obs.GetStoragesKnown()))
 		case s != nil && !fact.IsYes(s.GetActive()) && !fact.IsNo(s.GetActive()):
-			f.Unknown("cannot determine whether storage %s is active%s", name, blocker.Because(s.GetActive()))
+			f.Unknown("cannot determine whether storage %s is active%s", name, blocker.ReasonSuffix(s.GetActive()))
 		}
 	}
 
 	for _, d := range vm.GetDrives() {
 		if d.GetInSnapshot() && slices.Contains(g.Disks().Outgoing(), d.GetSlot()) {
-			f.Refuse("data disk %s cannot be retained, because VM snapshots (%s) use it", d.GetSlot(), strings.Join(vm.GetSnapshots(), ", ")).Offer(assess.DeleteSnapshots(g, "to delete the snapshots"))
+			f.Refuse("data disk %s cannot be retained, because VM snapshots (%s) use it", d.GetSlot(), strings.Join(vm.GetSnapshots(), ", ")).AddFixes(assess.DeleteSnapshotsFix(g, "to delete the snapshots"))
 		}
 	}
 
@@ -181,7 +181,7 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 		f.Unknown("the uptime of %s is unknown, so its guests may still be booting", g.Host.Name)
 	}
 	for _, what := range additionalLosses(g) {
-		f.Refuse("%s", what).Offer(withDestroyFlags(requestedCommand(p), "to destroy the VM anyway", g.Name))
+		f.Refuse("%s", what).AddFixes(withDestroyFlags(requestedCommand(p), "to destroy the VM anyway", g.Name))
 	}
 }
 
@@ -189,7 +189,7 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 	g := p.AtTarget(old)
 	if len(p.Fleet.Unseen) > 0 {
-		f.Unknown("not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.FewReasons(p.Fleet.Unseen, 3))
+		f.Unknown("not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(checkNameFree(p, g))
 	f.Add(checkOldDisksFound(g))
@@ -197,7 +197,7 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 	checkImageNames(p, g, f)
 	checkNewAddresses(p, g, f)
 	if w := int32(g.Want.VMID); w != 0 && w != g.VMID {
-		f.Refuse("the guest is VM %d, but the Spec says VMID %d, and a VMID cannot change", g.VMID, w).Offer(p.Set("", "guests."+g.Name+".vmid", fmt.Sprint(g.VMID)))
+		f.Refuse("the guest is VM %d, but the Spec says VMID %d, and a VMID cannot change", g.VMID, w).AddFixes(p.SetKeyFix("", "guests."+g.Name+".vmid", fmt.Sprint(g.VMID)))
 	}
 	p.capacity.CheckRecreation(g, f)
 }
@@ -210,12 +210,12 @@ func checkNotOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Reason{}
 	}
 	switch {
-	case g.Want.IsServer() && !p.InCluster(g) && !fact.IsNo(g.Look.GetK3S().GetServerData()):
-		return blocker.Skipped("no cluster was found, but this server may have the only copy of a cluster's data" + blocker.Because(g.Look.GetK3S().GetServerData())).With(
-			ToWake("start the server so that it can be checked", g))
-	case g.Want.K3s == nil && g.Stated == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
-		return blocker.Skipped("the guest's role in the cluster is unknown, because the Kubernetes API does not respond" + blocker.Because(p.Cluster.API))
-	case g.Want.IsAgent() && !p.InCluster(g) && !g.Record.GivenUp && !fact.IsNo(g.Look.GetK3S().GetAgentData()):
+	case g.Want.IsServer() && !p.InCluster(g) && !fact.IsNo(g.Probe.GetK3S().GetServerData()):
+		return blocker.Skipped("no cluster was found, but this server may have the only copy of a cluster's data" + blocker.ReasonSuffix(g.Probe.GetK3S().GetServerData())).With(
+			WakeFix("start the server so that it can be checked", g))
+	case g.Want.K3s == nil && g.SpecEntry == nil && g.Record.NodeName == "" && !fact.IsYes(p.Cluster.API):
+		return blocker.Skipped("the guest's role in the cluster is unknown, because the Kubernetes API does not respond" + blocker.ReasonSuffix(p.Cluster.API))
+	case g.Want.IsWorker() && !p.InCluster(g) && !g.Record.ClusterDiscarded && !fact.IsNo(g.Probe.GetK3S().GetAgentData()):
 		return checkHiddenCluster(p)
 	}
 	return blocker.Reason{}
@@ -225,11 +225,11 @@ func checkNotOnlyCopy(p *planner, g *assess.Guest) blocker.Reason {
 func checkHiddenCluster(p *planner) blocker.Reason {
 	const unknown = "no cluster was found, but the guest may still belong to one: "
 	if len(p.Fleet.Unseen) > 0 {
-		return blocker.Skipped(unknown + blocker.FewReasons(p.Fleet.Unseen, 3))
+		return blocker.Skipped(unknown + blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	for _, s := range p.Servers {
-		if data := s.Look.GetK3S().GetServerData(); s.MayHaveBooted() && !s.Record.GivenUp && !fact.IsNo(data) {
-			return blocker.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, blocker.Because(data))).With(waitFix("when that server responds, run the same command again"))
+		if data := s.Probe.GetK3S().GetServerData(); s.MayHaveBooted() && !s.Record.ClusterDiscarded && !fact.IsNo(data) {
+			return blocker.Skipped(fmt.Sprintf("%sserver %s cannot be checked%s", unknown, s.Name, blocker.ReasonSuffix(data))).With(waitFix("when that server responds, run the same command again"))
 		}
 	}
 	return blocker.Reason{}
@@ -238,11 +238,11 @@ func checkHiddenCluster(p *planner) blocker.Reason {
 // decideDestruction decides what happens to the disks of a VM that is destroyed. The system disk of a guest that moves is
 // not retained, because such a guest has nothing to lose.
 func decideDestruction(p *planner, g *assess.Guest, what purpose) *Destruction {
-	d := &Destruction{Holder: p.capacity.VMIDs.Holder(g)}
+	d := &Destruction{Placeholder: p.capacity.VMIDs.Placeholder(g)}
 	if what != forRecreation || g.Target == nil {
-		d.Kept, d.RollbackDiskVMUUID = retainSystemDisk(p, g, what)
+		d.Retained, d.RollbackDiskVMUUID = retainSystemDisk(p, g, what)
 	}
-	d.Loss = listLoss(p, g, what, d.Kept)
+	d.Loss = listLoss(p, g, what, d.Retained)
 	return d
 }
 
@@ -255,15 +255,15 @@ func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reaso
 
 // listLoss lists what the destruction of the guest's VM takes with it (package loss). If the list includes a
 // person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that disk is retained.
-func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDisk) *homelabv1.Loss {
-	l := loss.Of(g.VM, append(g.Disks().Outgoing(), kept.GetSlot())...)
+func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.KeptDisk) *homelabv1.Loss {
+	l := loss.Of(g.VM, append(g.Disks().Outgoing(), retained.GetSlot())...)
 	lost := additionalLosses(g)
 	warn := func(text string) { p.note(g, blocker.Warning(text)) }
 
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
-	case kept != nil && len(claims) > 0:
+	case retained != nil && len(claims) > 0:
 		warn(fmt.Sprintf("persistent volumes (%s) remain on the old system disk, which does not expire while Kubernetes has them", blocker.JoinFirst(claims, 3)))
-	case kept != nil:
+	case retained != nil:
 	case !known:
 		lost = append(lost, "the system disk may have persistent volumes")
 	case len(claims) > 0:
@@ -287,7 +287,7 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 			warnOfClaims(p, g, slot, "they remain on that disk, in a placeholder VM")
 		case g.Disks().WantedMounts()[slot] != g.Disks().Mounts()[slot]:
 			warnOfClaims(p, g, slot, unmountedFate)
-		case g.Stated != nil && g.Stated.NodeName() != g.Want.NodeName():
+		case g.SpecEntry != nil && g.SpecEntry.NodeName() != g.Want.NodeName():
 			warnOfClaims(p, g, slot, "no pod can use them, because they remain bound to node "+g.Want.NodeName()+" (set k3s.name to keep that name)")
 		}
 	}
@@ -296,7 +296,7 @@ func listLoss(p *planner, g *assess.Guest, what purpose, kept *homelabv1.KeptDis
 		p.requireConfirmation(g.Name)
 	}
 	for _, v := range g.VM.GetVolumes() {
-		if parse.Foreign(v.GetVolid(), g.VM.GetVmid()) {
+		if parse.IsForeign(v.GetVolid(), g.VM.GetVmid()) {
 			p.note(g, blocker.Info(foreignText(v)+", so it is only detached"))
 		}
 	}
@@ -334,7 +334,7 @@ func additionalLosses(g *assess.Guest) []string {
 }
 
 func foreignText(v *homelabv1.Volume) string {
-	if parse.OfKubernetes(v.GetVolid()) {
+	if parse.IsCSIVolume(v.GetVolid()) {
 		return fmt.Sprintf("%s (%s) is a Kubernetes volume", v.GetVolid(), v.GetSlot())
 	}
 	return fmt.Sprintf("volume %s (%s) belongs to VMID %d", v.GetVolid(), v.GetSlot(), parse.Owner(v.GetVolid()))

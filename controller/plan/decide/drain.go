@@ -45,7 +45,7 @@ func drainHost(p *planner, op assess.Operation) {
 		return
 	}
 
-	if reason := awaitOtherHosts(p, h); reason.Blocks() {
+	if reason := checkOtherHostsAreBack(p, h); reason.Blocks() {
 		p.noteHost(h.Name, reason.As(blocker.Warning))
 	}
 	warnOfOtherVMs(p, h, "keep running until the host shuts down")
@@ -88,7 +88,7 @@ func checkDrain(p *planner, h *inventory.Host) blocker.Reason {
 	case h.Obs == nil && drained:
 		return blocker.Unchanged("the host is already drained, and is now unreachable")
 	case h.Obs == nil:
-		return blocker.Skipped(h.Silence(p.Now) + "; its guests cannot be checked")
+		return blocker.Skipped(h.UnreachableReason(p.Now) + "; its guests cannot be checked")
 	}
 	return h.Blocked
 }
@@ -134,7 +134,7 @@ func findOtherHosts(p *planner, guests []*assess.Guest) (stay, move []*assess.Gu
 			continue
 		}
 
-		route, moving, why := bestRoute(p, g)
+		route, moving, why := bestMigration(p, g)
 		if route == nil {
 			p.note(g, blocker.Info("stopped, because the guest cannot migrate to another host"+why))
 			stay = append(stay, g)
@@ -152,17 +152,17 @@ type destination struct {
 	guest *assess.Guest // the guest, on its way to the target
 }
 
-func (d destination) live() bool { return d.Stops == "" }
+func (d destination) live() bool { return d.StopReason == "" }
 
-// bestRoute chooses where Proxmox migrates a guest. If no host can take it, it returns the reasons of the first few.
-func bestRoute(p *planner, g *assess.Guest) (best *assess.Migration, moved *assess.Guest, why string) {
+// bestMigration chooses where Proxmox migrates a guest. If no host can take it, it returns the reasons of the first few.
+func bestMigration(p *planner, g *assess.Guest) (best *assess.Migration, moved *assess.Guest, why string) {
 	if g.Situation != assess.Booted {
 		return nil, nil, " before it has booted"
 	}
 
 	var possible []destination
 	var reasons []string
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		if h == g.Host || h.Drained || !p.Fleet.SamePVE(g.Host, h) {
 			continue
 		}
@@ -204,7 +204,7 @@ func serversBeside(p *planner, moving *assess.Guest) (names []string) {
 	}
 
 	for _, g := range p.Servers {
-		if g.Host == moving.Target && !g.Want.Standby() {
+		if g.Host == moving.Target && !g.Want.IsStandby() {
 			names = append(names, g.Name)
 		}
 	}
@@ -236,12 +236,12 @@ func checkProtection(p *planner, g *assess.Guest) blocker.Reason {
 	if g.VM == nil {
 		return blocker.Reason{}
 	}
-	return p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM)
+	return p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM)
 }
 
 // checkStopWithHost is checkChangeable without the protections.
 func checkStopWithHost(g *assess.Guest) blocker.Reason {
-	return cmp.Or(g.Host.Blocked, assess.LockOrTask(g.VM, g.VM.GetTasks()))
+	return cmp.Or(g.Host.Blocked, assess.CheckLockAndTasks(g.VM, g.VM.GetTasks()))
 }
 
 // whyLeftToProxmox says why a guest is not stopped before its host goes down, or returns "".
@@ -334,7 +334,7 @@ func noteStillOff(p *planner, h *inventory.Host, list []assess.UnmanagedGuest) {
 	}
 }
 
-func startCommandFix(host string, b assess.UnmanagedGuest) remediation.Way {
+func startCommandFix(host string, b assess.UnmanagedGuest) remediation.Fix {
 	program := "qm"
 	if b.Container {
 		program = "pct"
@@ -343,7 +343,7 @@ func startCommandFix(host string, b assess.UnmanagedGuest) remediation.Way {
 }
 
 // overrideFix returns the command that takes a host down despite something.
-func overrideFix(p *planner, h *inventory.Host, purpose string, names ...string) remediation.Way {
+func overrideFix(p *planner, h *inventory.Host, purpose string, names ...string) remediation.Fix {
 	op := p.Desired.Operation
 	args := []string{h.Name}
 	for _, name := range slices.Concat(op.Overrides(), names) {
@@ -371,7 +371,7 @@ func undrainHost(p *planner, op assess.Operation) {
 	drain, drained := p.Desired.Drained[h.Name]
 	reboot := op.Reboot()
 	if reboot != nil {
-		if reason := awaitHost(p, h, reboot); reason.Blocks() {
+		if reason := checkHostIsBack(p, h, reboot); reason.Blocks() {
 			p.noteHost(h.Name, reason)
 			return
 		}
@@ -383,7 +383,7 @@ func undrainHost(p *planner, op assess.Operation) {
 		p.noteHost(h.Name, blocker.Unchanged("the host is not drained"))
 		return
 	case h.Obs == nil:
-		p.noteHost(h.Name, blocker.Skipped(h.Silence(p.Now)).With(remediation.Apply.To("to start its guests when the host is reachable")))
+		p.noteHost(h.Name, blocker.Skipped(h.UnreachableReason(p.Now)).With(remediation.Apply.To("to start its guests when the host is reachable")))
 		return
 	}
 
@@ -422,10 +422,10 @@ func undrainHost(p *planner, op assess.Operation) {
 // startAfterDrain starts a guest that ran before its host was drained. It reports whether the guest is on its way back.
 func startAfterDrain(p *planner, g *assess.Guest) bool {
 	switch {
-	case g.Want.Standby():
+	case g.Want.IsStandby():
 		p.block(g, Start, blocker.Info("not started, because the Spec says state: stopped").With(remediation.Start.To("to start it", g.Name)))
 	case movedByHA(p, g) != "":
-		p.note(g, g.Blocked.As(blocker.Warning).After("Proxmox HA has moved the VM: "))
+		p.note(g, g.Blocked.As(blocker.Warning).WithPrefix("Proxmox HA has moved the VM: "))
 	case g.Blocked.Blocks():
 		p.block(g, Start, g.Blocked)
 	case g.Situation == assess.Stopped && checkProtection(p, g).Blocks():

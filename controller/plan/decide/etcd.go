@@ -52,9 +52,9 @@ func defragmentEtcd(p *planner, _ assess.Operation) {
 	var servers []*assess.Guest
 	for _, s := range p.servers {
 		switch obstacle := checkEtcdMaintenance(p, s); {
-		case !s.HoldsCluster():
+		case !s.HasClusterData():
 		case obstacle.Blocks():
-			p.block(s, Defrag, obstacle.After("not defragmented: "))
+			p.block(s, Defrag, obstacle.WithPrefix("not defragmented: "))
 		default:
 			servers = append(servers, s)
 		}
@@ -65,19 +65,19 @@ func defragmentEtcd(p *planner, _ assess.Operation) {
 
 	before := p.result.Decisions[len(p.result.Decisions)-1]
 	for _, s := range servers {
-		space := s.Look.GetK3S().GetEtcd().GetSpace()
+		space := s.Probe.GetK3S().GetEtcd().GetSpace()
 		reason := "the database size is " + human.Size(space.GetBytes())
 		if space.GetQuotaBytes() > 0 {
 			reason += ", and the quota is " + human.Size(space.GetQuotaBytes())
 		}
-		before = p.add(Decision{Guest: s, Kind: Defrag, Cause: Requested, Reason: reason, Details: Details{Needs: []*Decision{before}, EtcdFull: p.Cluster.Full()}})
+		before = p.add(Decision{Guest: s, Kind: Defrag, Cause: Requested, Reason: reason, Details: Details{Needs: []*Decision{before}, EtcdFull: p.Cluster.IsEtcdFull()}})
 	}
 
 	reason := "that all etcd members have free space"
-	if p.Cluster.Full() {
+	if p.Cluster.IsEtcdFull() {
 		reason += ", then clear the NOSPACE alarm"
 	}
-	p.add(Decision{Guest: before.Guest, Kind: Disarm, Cause: Requested, Reason: reason})
+	p.add(Decision{Guest: before.Guest, Kind: DisarmAlarm, Cause: Requested, Reason: reason})
 	warnOfPause(p)
 }
 
@@ -88,11 +88,11 @@ func checkDefragmentation(p *planner) blocker.Reason {
 	case p.Spec.K3s == nil || !p.ClusterExists:
 		return blocker.Refused("there is no cluster")
 	case slices.Contains(c.Alarms, k3s.AlarmCorrupt):
-		return blocker.Refused("etcd has raised the CORRUPT alarm, which defragmentation cannot repair").With(remediation.RestoreSome("to restore the cluster"))
+		return blocker.Refused("etcd has raised the CORRUPT alarm, which defragmentation cannot repair").With(remediation.RestoreSnapshot("to restore the cluster"))
 	case c.Split != "":
-		return c.WhySplit()
+		return c.ExplainSplit()
 	case !fact.IsYes(c.Etcd):
-		return cmp.Or(p.Quorum.Missing(nil), blocker.Skipped("etcd does not respond"+blocker.Because(c.Etcd)))
+		return cmp.Or(p.Quorum.CheckEnoughServers(nil), blocker.Skipped("etcd does not respond"+blocker.ReasonSuffix(c.Etcd)))
 	}
 
 	for _, s := range p.servers { // an older agent reports a full etcd member as unhealthy
@@ -100,7 +100,7 @@ func checkDefragmentation(p *planner) blocker.Reason {
 			return reason
 		}
 	}
-	if ok, why := k3s.CanPause(c.Voters, c.Healthy, c.Full()); !ok {
+	if ok, why := k3s.CanPause(c.Voters, c.Healthy, c.IsEtcdFull()); !ok {
 		return blocker.Refused(why).With(remediation.Apply.To("first repair the other servers"))
 	}
 	return blocker.Reason{}
@@ -112,7 +112,7 @@ func checkDefragmentation(p *planner) blocker.Reason {
 // noteFullEtcd names the cause of all that waits for etcd, unless the plan ends it or discards the cluster.
 func noteFullEtcd(p *planner) {
 	op := p.Desired.Operation
-	if !p.Cluster.Full() || op.Is(assess.OpDefrag, assess.OpRestore, assess.OpDestroy) || slices.ContainsFunc(p.servers, p.updatesK3s) {
+	if !p.Cluster.IsEtcdFull() || op.Is(assess.OpDefrag, assess.OpRestore, assess.OpDestroy) || slices.ContainsFunc(p.servers, p.updatesK3s) {
 		return
 	}
 	reason := blocker.Warning("etcd is full (NOSPACE), so Kubernetes rejects all changes").With(remediation.Defrag.To("to free space"))
@@ -123,12 +123,12 @@ func noteFullEtcd(p *planner) {
 }
 
 // awaitWrites is joinNodes while etcd is full.
-func awaitWrites(p *planner, members []*assess.Guest) {
-	for _, g := range members {
+func awaitWrites(p *planner, nodes []*assess.Guest) {
+	for _, g := range nodes {
 		switch {
 		case p.isBlocked(g):
 		case !g.Record.Lifecycle().InCluster():
-			p.block(g, Join, p.Cluster.MayWrite().After("cannot join: "))
+			p.block(g, Join, p.Cluster.CheckWritable().WithPrefix("cannot join: "))
 		case p.actsOn(g):
 		case g.Condition.Health == assess.Unhealthy:
 			p.block(g, Join, blocker.Skipped(g.Condition.Text(p.Now)))
@@ -141,7 +141,7 @@ func awaitWrites(p *planner, members []*assess.Guest) {
 // raiseQuota restarts the servers of a full etcd with the Spec's larger quota. Each start of k3s disarms the alarm, and
 // after the last one no etcd member raises it again.
 func raiseQuota(p *planner) {
-	if !p.Cluster.Full() || p.Spec.K3s == nil || p.policy.omits(SpecChanged) {
+	if !p.Cluster.IsEtcdFull() || p.Spec.K3s == nil || p.policy.omits(SpecChanged) {
 		return
 	}
 	quota := k3s.Quota(p.Spec.K3s.Config)
@@ -156,17 +156,17 @@ func raiseQuota(p *planner) {
 		if upToDate := len(changes) == 0 && !s.Record.Updating; upToDate || !p.policy.showsNotesFor(s.Name) || p.startsGuest(s) {
 			continue
 		}
-		if s.ForeignK3s() {
+		if s.HasForeignK3s() {
 			p.note(s, blocker.Warning("the etcd quota is not raised, because homelab has not taken over k3s on this server").With(remediation.Manual("change etcd-arg with the tool that installed k3s")))
 			continue
 		}
 
 		if reason := cmp.Or(checkAgentReportsEtcdSize(s), checkOnlyEtcdFlagsChange(changes)); reason.Blocks() {
-			p.noteFleet(reason.After("the etcd quota is not raised: "))
+			p.noteFleet(reason.WithPrefix("the etcd quota is not raised: "))
 			return
 		}
 		if reason := checkEtcdMaintenance(p, s); reason.Blocks() {
-			p.note(s, reason.After("the etcd quota is not raised on this server: "))
+			p.note(s, reason.WithPrefix("the etcd quota is not raised on this server: "))
 			continue
 		}
 
@@ -197,8 +197,8 @@ func checkOnlyEtcdFlagsChange(changes []*homelabv1.Change) blocker.Reason {
 
 // checkAgentReportsEtcdSize refuses a server whose agent reaches etcd, but does not know its size.
 func checkAgentReportsEtcdSize(s *assess.Guest) blocker.Reason {
-	if v := s.Look.GetK3S().GetEtcd(); fact.IsYes(v.GetKnown()) && v.GetSpace() == nil {
-		return blocker.Refused(fmt.Sprintf("the host agent on %s does not report the size of etcd, so it is probably too old", s.Host.Name)).With(assess.UpgradeAgent(s.Host.Name))
+	if v := s.Probe.GetK3S().GetEtcd(); fact.IsYes(v.GetKnown()) && v.GetSpace() == nil {
+		return blocker.Refused(fmt.Sprintf("the host agent on %s does not report the size of etcd, so it is probably too old", s.Host.Name)).With(assess.UpgradeAgentFix(s.Host.Name))
 	}
 	return blocker.Reason{}
 }

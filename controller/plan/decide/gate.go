@@ -15,8 +15,8 @@ import (
 // it, also by an earlier run, and those of the cluster. A repair does not wait, because the commands may fail for that very
 // guest. Package rollout puts the checks between the updates. If a check cannot run, checkMayInterrupt leaves those updates for a later plan.
 
-// Gate describes what must pass before a guest that works is interrupted, or a host is changed.
-type Gate struct {
+// HealthCheck describes what must pass before a guest that works is interrupted, or a host is changed.
+type HealthCheck struct {
 	// Via is the server that runs k3s.verify; nil if there is nothing to run for this guest.
 	Via *assess.Guest
 }
@@ -26,10 +26,10 @@ type FailureRisk int
 
 // The values of FailureRisk.
 const (
-	NoDoubt    FailureRisk = iota
-	Unverified             // an earlier run interrupted the guest, and did not reach its checks
-	Failed                 // the guest has failed its checks
-	Broken                 // the guest is unhealthy, and may keep a workload down or make k3s.verify fail
+	NoFailureRisk FailureRisk = iota
+	Unverified                // an earlier run interrupted the guest, and did not reach its checks
+	Failed                    // the guest has failed its checks
+	Broken                    // the guest is unhealthy, and may keep a workload down or make k3s.verify fail
 )
 
 func failureRiskOf(p *planner, g *assess.Guest) FailureRisk {
@@ -37,8 +37,8 @@ func failureRiskOf(p *planner, g *assess.Guest) FailureRisk {
 	case g.Condition.Health == assess.Unhealthy && g.Want.IsK3sNode():
 		return Broken
 	case !isUnverified(p, g):
-		return NoDoubt
-	case g.Record.GateFailure(p.Spec, g.Want) != "":
+		return NoFailureRisk
+	case g.Record.HealthCheckFailure(p.Spec, g.Want) != "":
 		return Failed
 	}
 	return Unverified
@@ -63,20 +63,20 @@ func addHealthChecks(p *planner) {
 		if d.Blocked.Blocks() {
 			continue
 		}
-		if d.TakesTurn() {
-			d.Doubt = failureRiskOf(p, d.Guest)
+		if d.IsRollingInterruption() {
+			d.FailureRisk = failureRiskOf(p, d.Guest)
 		}
 		if !needsHealthCheck(p, d, gated) {
 			continue
 		}
 
 		gated = true
-		d.Gate = &Gate{}
+		d.HealthCheck = &HealthCheck{}
 		if d.Guest != nil && d.Guest.Condition.Health == assess.Healthy {
-			d.Gate.Via = clusterVerifier(p, d.Guest)
+			d.HealthCheck.Via = clusterVerifier(p, d.Guest)
 		}
 
-		if g := d.Outcome(); d.TakesTurn() && !g.Want.Standby() {
+		if g := d.Outcome(); d.IsRollingInterruption() && !g.Want.IsStandby() {
 			if len(g.Want.Verify) > 0 && !p.blockReason(g, Boot).Blocks() {
 				verifyGuest(p, g, d.Cause)
 			}
@@ -91,13 +91,13 @@ func addHealthChecks(p *planner) {
 
 // needsHealthCheck reports whether a decision waits for the checks. A person's drain does only after a move, whose checks need the servers
 // that it stops.
-func needsHealthCheck(p *planner, d *Decision, afterGate bool) bool {
+func needsHealthCheck(p *planner, d *Decision, afterHealthCheck bool) bool {
 	switch {
 	case d.Kind == HostInstall, d.Kind == Reboot:
 		return true
 	case d.Kind == Drain, d.Kind == Stop:
-		return d.Cause == HostDrained && (afterGate || p.Desired.Operation.Reboot() != nil)
-	case !d.TakesTurn(), d.EtcdFull:
+		return d.Cause == HostDrained && (afterHealthCheck || p.Desired.Operation.Reboot() != nil)
+	case !d.IsRollingInterruption(), d.EtcdFull:
 		return false
 	}
 	health := d.Guest.Condition.Health
@@ -110,11 +110,11 @@ func checkMayInterrupt(p *planner, g *assess.Guest) blocker.Reason {
 	health := g.Condition.Health
 	named := p.Desired.Operation.Is(assess.OpRestart, assess.OpRecreate)
 	mayWork := health == assess.Healthy || (health == assess.Unknown && !named)
-	if !mayWork || g.Record.FailedVerify(g.Want) {
+	if !mayWork || g.Record.HasFailedVerify(g.Want) {
 		return blocker.Reason{}
 	}
 
-	if reason := awaitOthers(p, g.Name); reason.Blocks() {
+	if reason := checkOthersVerifiable(p, g.Name); reason.Blocks() {
 		return reason
 	}
 	if verifiesCluster(p, g) && len(p.Quorum.Voters) > 0 && findVerifier(p, g) == nil {
@@ -129,8 +129,8 @@ type blockedHealthCheck struct {
 	why   blocker.Reason
 }
 
-// awaitOthers returns why the health checks between nodes cannot pass because of another guest than the named one.
-func awaitOthers(p *planner, guest string) blocker.Reason {
+// checkOthersVerifiable returns why the health checks between nodes cannot pass because of another guest than the named one.
+func checkOthersVerifiable(p *planner, guest string) blocker.Reason {
 	for _, h := range p.blockedHealthChecks() {
 		if h.guest != guest {
 			return h.why
@@ -153,7 +153,7 @@ func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 	if p.AwaitsRename(g) && p.Desired.Guests[g.Want.Was].AwaitsVerify(g.Want) {
 		return blocker.Skipped(g.Name + " must be renamed and pass its verify commands first").With(thenApply)
 	}
-	failed := g.Record.GateFailure(p.Spec, g.Want) != ""
+	failed := g.Record.HealthCheckFailure(p.Spec, g.Want) != ""
 	isNew := g.Record.ReadyAt.IsZero() && !g.Record.Recreating && !failed
 	if !isUnverified(p, g) || isNew || !g.HostInService() {
 		return blocker.Reason{}
@@ -173,11 +173,11 @@ func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 		if g.Off() && g.Record.Lifecycle().Stop.IsRecorded() {
 			back = remediation.Start.To("to start it", g.Name)
 		}
-		return blocker.Skipped(first+", but that guest is not healthy").With(back, p.Edit(key, "to continue without that check, remove %s", key))
+		return blocker.Skipped(first+", but that guest is not healthy").With(back, p.EditKeyFix(key, "to continue without that check, remove %s", key))
 	case failed && op == nil && g.Target != nil:
 		return blocker.Skipped(first + ", after its move to " + g.Target.Name).With(thenApply)
 	case g.Record.AwaitsVerify(g.Want):
-		return checkChangeable(p, g).After(first + ", but they cannot run now: ")
+		return checkChangeable(p, g).WithPrefix(first + ", but they cannot run now: ")
 	}
 	return blocker.Reason{}
 }
@@ -202,8 +202,8 @@ func verifyLeftovers(p *planner) {
 		if g.Record.AwaitsVerify(g.Want) {
 			if reason := checkChangeable(p, g); !reason.Blocks() {
 				verifyGuest(p, g, Interrupted)
-			} else if g.Record.FailedVerify(g.Want) {
-				p.note(g, reason.After("the verify commands failed and cannot be retried: "))
+			} else if g.Record.HasFailedVerify(g.Want) {
+				p.note(g, reason.WithPrefix("the verify commands failed and cannot be retried: "))
 			}
 		}
 		if g.Record.AwaitsClusterVerify(p.Spec, g.Want) {
@@ -215,7 +215,7 @@ func verifyLeftovers(p *planner) {
 // needsVerify reports whether the verify commands are due: after any work on a running guest, and again after
 // they failed.
 func needsVerify(p *planner, g *assess.Guest) bool {
-	if len(g.Want.Verify) == 0 || g.Want.Standby() || p.isBlocked(g) || p.has(g, TakeBack) {
+	if len(g.Want.Verify) == 0 || g.Want.IsStandby() || p.isBlocked(g) || p.has(g, Reclaim) {
 		return false
 	}
 	if p.actsOn(g) {
@@ -288,7 +288,7 @@ func checkSoakObservable(g *assess.Guest) blocker.Reason {
 	case g.VM == nil:
 		return blocker.Skipped(fmt.Sprintf("%s was just recreated and must stay healthy for %s first, but cannot be checked now", g.Name, g.Want.Timeouts.Soak))
 	}
-	return g.Host.Blocked.After(fmt.Sprintf("%s was just recreated and must stay healthy for %s first: ", g.Name, g.Want.Timeouts.Soak))
+	return g.Host.Blocked.WithPrefix(fmt.Sprintf("%s was just recreated and must stay healthy for %s first: ", g.Name, g.Want.Timeouts.Soak))
 }
 
 // awaitSoak makes the decisions of a kind wait for the soak of a guest. g may be nil.
@@ -302,7 +302,7 @@ func awaitSoak(p *planner, g *assess.Guest, precedes Kind) {
 // the steps that wait for their workloads.
 
 // PodTermination says how a decision treats the pods that it terminates on its guest's Node.
-type PodEnd struct {
+type PodTermination struct {
 	// Guarded is false for a repair and for guests stop, which wait for no workload.
 	Guarded bool
 	// KeepsBudgets is true if pods that cannot be evicted prevent even a restart.
@@ -318,20 +318,20 @@ func guardWorkloads(p *planner) {
 			continue
 		}
 		if p.Desired.Operation.Is(assess.OpStop) {
-			d.Pods = &PodEnd{}
+			d.Pods = &PodTermination{}
 			continue
 		}
 
 		repair := p.policy.heal || d.Cause == Unhealthy || d.Guest.Condition.Health == assess.Unhealthy
-		d.Pods = &PodEnd{
+		d.Pods = &PodTermination{
 			Guarded:      !repair,
-			KeepsBudgets: p.Spec.K3s.KeepsBudgets(p.Desired.Operation.InWindow()) && !p.Desired.IgnoreBudgets[d.Guest.Name],
+			KeepsBudgets: p.Spec.K3s.RespectsBudgets(p.Desired.Operation.InWindow()) && !p.Desired.IgnoreBudgets[d.Guest.Name],
 		}
 		if d.Kind == Recreate || d.Kind == Delete {
 			d.Pods.LostClaims, _ = claimsOnDisk(p, d.Guest, diskslot.System)
 		}
 
-		comesBack := d.TakesTurn() || p.joins(d.Guest)
+		comesBack := d.IsRollingInterruption() || p.joins(d.Guest)
 		if !repair && comesBack {
 			awaitWorkloads(p, d.Outcome(), d.Cause)
 		}
@@ -347,10 +347,10 @@ func (d *Decision) drains() bool {
 // stopsUndrained reports whether a decision terminates the pods of a working Node without a drain, because no other Node could
 // take them, or because a person stops the guest.
 func stopsUndrained(p *planner, d *Decision) bool {
-	inTurn := d.TakesTurn() && (d.Disrupts == StopsVM || d.Kind == MoveFiles)
+	inSequence := d.IsRollingInterruption() && (d.Disrupts == StopsVM || d.Kind == MoveFiles)
 	withHost := d.Kind == Stop && d.Cause == HostDrained && !p.has(d.Guest, Drain)
 	byName := d.Kind == Stop && d.Cause == Requested && p.Desired.Operation.Is(assess.OpStop)
-	if !inTurn && !withHost && !byName {
+	if !inSequence && !withHost && !byName {
 		return false
 	}
 	return d.Guest.Condition.Health == assess.Healthy && p.InCluster(d.Guest) && anyServer(p) != nil

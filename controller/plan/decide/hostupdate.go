@@ -31,7 +31,7 @@ func updateHost(p *planner, op assess.Operation) {
 	if installs {
 		reason = cmp.Or(reason, checkPackageInstall(pk))
 	}
-	reason = cmp.Or(reason, checkHostBlockedVersions(p, h, installs, reboot != nil), awaitOthers(p, ""))
+	reason = cmp.Or(reason, checkHostBlockedVersions(p, h, installs, reboot != nil), checkOthersVerifiable(p, ""))
 	var stop []*assess.Guest
 	var pauses bool
 	if reboot != nil && !reason.Blocks() {
@@ -87,7 +87,7 @@ func resumeHostUpdate(p *planner, h *inventory.Host, op assess.Operation) (repea
 	pk := p.Desired.Inspection.Hosts[h.Name].GetPackages()
 	hostLacks := slices.Contains(op.Maintenance.Hosts, h.Name) && (!assess.HasAllUpdates(pk) || assess.WhyAnotherKernel(pk) != "")
 	guests := slices.DeleteFunc(inUpdateOrder(p, op), func(g *assess.Guest) bool { return assess.HasAllUpdates(p.Packages(g)) })
-	sent := p.Desired.Maintenance[records.HostMachine(h.Name)].Turn == op.Reboot().BootID
+	sent := p.Desired.Maintenance[records.HostMachine(h.Name)].HostUpdateID == op.Reboot().BootID
 	starting := slices.IndexFunc(p.guests, isStarting)
 
 	switch {
@@ -119,10 +119,10 @@ func checkHostBlockedVersions(p *planner, h *inventory.Host, installs, reboots b
 	pk := p.HostPackages(h)
 	var gets records.PackageSet
 	if reboots {
-		gets = p.AfterBoot(machine, pk)
+		gets = p.PackagesAwaitingBoot(machine, pk)
 	}
 	if installs {
-		gets = gets.And(records.Pending(pk))
+		gets = gets.Merge(records.PendingPackages(pk))
 	}
 	return checkBlockedVersions(p, machine, gets)
 }
@@ -133,7 +133,7 @@ func checkHostMaintenance(p *planner, h *inventory.Host) blocker.Reason {
 	reboot := p.Desired.Operation.Reboot()
 	switch {
 	case h.Obs == nil:
-		return blocker.Skipped(h.Silence(p.Now)).With(remediation.Manual("check that " + h.Name + " is powered on and reachable, or name only the other hosts"))
+		return blocker.Skipped(h.UnreachableReason(p.Now)).With(remediation.Manual("check that " + h.Name + " is powered on and reachable, or name only the other hosts"))
 	case h.Blocked.Blocks():
 		return h.Blocked
 	case h.Obs.GetBootId() == "":
@@ -164,7 +164,7 @@ func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pause
 	if found.GetBusy() != "" && !passes {
 		return false, blocker.Skipped("cannot reboot now: " + found.GetBusy()).With(waitFix("try again afterwards"))
 	}
-	if reason := awaitUndrain(p, h); reason.Blocks() {
+	if reason := checkOthersUndrained(p, h); reason.Blocks() {
 		return false, reason
 	}
 	if reason := checkPendingAddresses(p, stop); reason.Blocks() {
@@ -174,7 +174,7 @@ func checkHostReboot(p *planner, h *inventory.Host, stop []*assess.Guest) (pause
 	outage := checkHostOutage(p, assess.Shutdown{Host: h, Reboots: true})
 	var against blocker.Reasons
 	against.Add(outage.blocked)
-	against.Add(awaitOtherHosts(p, h))
+	against.Add(checkOtherHostsAreBack(p, h))
 	return outage.pausesCluster(), against.Reason()
 }
 
@@ -194,9 +194,9 @@ func recheckHostIdle(p *planner) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// awaitUndrain returns why no host reboots while another is back, and its guests may still be off or cordoned.
-func awaitUndrain(p *planner, h *inventory.Host) blocker.Reason {
-	for _, other := range p.Fleet.Order {
+// checkOthersUndrained returns why no host reboots while another is back, and its guests may still be off or cordoned.
+func checkOthersUndrained(p *planner, h *inventory.Host) blocker.Reason {
+	for _, other := range p.Fleet.SortedHosts {
 		if _, drained := p.Desired.Drained[other.Name]; drained && other != h && other.Obs != nil && !other.Drained {
 			return blocker.Skipped("cannot reboot until " + other.Name + " is undrained").With(
 				remediation.Undrain.To("to start and uncordon the guests on that host", other.Name))
@@ -205,8 +205,8 @@ func awaitUndrain(p *planner, h *inventory.Host) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// awaitHost returns why the guests of a host that reboots are not started yet, or no longer awaited.
-func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
+// checkHostIsBack returns why the guests of a host that reboots are not started yet, or no longer awaited.
+func checkHostIsBack(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
 	var why string
 	back := hasRebooted(p, h, r) && !h.Blocked.Blocks()
 	switch {
@@ -239,7 +239,7 @@ func awaitHost(p *planner, h *inventory.Host, r *assess.Reboot) blocker.Reason {
 // verifyReturned waits until all is back on a host that has rebooted, and its guests stay healthy, and pass their verify commands.
 func verifyReturned(p *planner, op assess.Operation) {
 	guests := inUpdateOrder(p, op)
-	if reason := awaitInstances(p, op.Host, guests); reason.Blocks() {
+	if reason := checkInstancesAreBack(p, op.Host, guests); reason.Blocks() {
 		p.noteHost(op.Host, reason)
 		return
 	}
@@ -247,7 +247,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 		p.noteHost(op.Host, blocker.Unchanged("everything that starts with the host is running"))
 	}
 
-	var member *assess.Guest
+	var node *assess.Guest
 	for _, g := range guests {
 		if movedByHA(p, g) != "" || (g.Off() && staysOff(p, g)) {
 			continue // the previous stage has added a note
@@ -256,8 +256,8 @@ func verifyReturned(p *planner, op assess.Operation) {
 			p.noteHost(op.Host, blocker.Refused(g.Name+" is not running after the reboot, so no other host is changed").With(eventLogFix(g)))
 			continue
 		}
-		if reason := cmp.Or(g.Blocked, g.Host.Blocked, assess.LockOrTask(g.VM, assess.TasksBesidesStart(g.VM))); reason.Blocks() {
-			p.noteHost(op.Host, reason.After(g.Name+" cannot be checked after the reboot, so no other host is changed: "))
+		if reason := cmp.Or(g.Blocked, g.Host.Blocked, assess.CheckLockAndTasks(g.VM, assess.TasksBesidesStart(g.VM))); reason.Blocks() {
+			p.noteHost(op.Host, reason.WithPrefix(g.Name+" cannot be checked after the reboot, so no other host is changed: "))
 			continue
 		}
 
@@ -271,46 +271,46 @@ func verifyReturned(p *planner, op assess.Operation) {
 			verifyGuest(p, g, HostDrained)
 		}
 		if g.Want.IsK3sNode() {
-			member = g
+			node = g
 		}
 	}
 
-	if member != nil {
-		verifyCluster(p, member, HostDrained)
+	if node != nil {
+		verifyCluster(p, node, HostDrained)
 	}
 }
 
 // No host reboots while something is missing that ran on another, and that Proxmox should have started again. It may be the
 // other half of a pair. The host's record has the list, so that this outlasts the command and the controller.
 
-func asUnmanaged(a records.Awaited) assess.UnmanagedGuest {
+func asUnmanaged(a records.AwaitedVM) assess.UnmanagedGuest {
 	return assess.UnmanagedGuest{VMID: a.VMID, Name: a.Name, Container: a.Container}
 }
 
 // awaitedOn returns the instances that a host's record awaits, except those that --despite names. No override applies to the
 // host that reboots: the first stage has removed the instances that were already missing, so the record only lists those that
 // ran when the command began.
-func awaitedOn(p *planner, host string) []records.Awaited {
+func awaitedOn(p *planner, host string) []records.AwaitedVM {
 	machine := records.HostMachine(host)
 	m := p.Maintenance(machine)
 	if p.Desired.Operation.Host != host {
-		m.StopAwaiting(func(a records.Awaited) bool { return p.IsWaived(machine, a) })
+		m.StopAwaiting(func(a records.AwaitedVM) bool { return p.IsWaived(machine, a) })
 	}
 	return m.Awaited
 }
 
 // absentInstances lists the VMs and containers that are not back after a host's reboot.
-type absence struct {
+type absentInstances struct {
 	missing, delayed []assess.UnmanagedGuest
 	// overdue is true if the timeout of a missing instance has expired. left is the longest remaining time.
 	overdue bool
 	left    time.Duration
 }
 
-func findAbsence(p *planner, host string, awaited []records.Awaited) (found absence) {
+func findAbsentInstances(p *planner, host string, awaited []records.AwaitedVM) (found absentInstances) {
 	h := p.Fleet.Hosts[host]
 	for _, a := range awaited {
-		switch r := p.ReturnOf(host, a); {
+		switch r := p.ReturnStatusOf(host, a); {
 		case r.Missing:
 			var left time.Duration
 			if h != nil && h.Obs != nil {
@@ -328,7 +328,7 @@ func findAbsence(p *planner, host string, awaited []records.Awaited) (found abse
 }
 
 // String says what is awaited, or returns "".
-func (a absence) String() string {
+func (a absentInstances) String() string {
 	switch {
 	case len(a.missing) > 0:
 		return "Proxmox has not started " + blocker.JoinFirst(describeUnmanaged(a.missing), assess.MaxNamed)
@@ -338,16 +338,16 @@ func (a absence) String() string {
 	return ""
 }
 
-// awaitInstances returns why the update of a host that has rebooted is not over. Of its guests, only the start delays count here.
-func awaitInstances(p *planner, host string, guests []*assess.Guest) blocker.Reason {
+// checkInstancesAreBack returns why the update of a host that has rebooted is not over. Of its guests, only the start delays count here.
+func checkInstancesAreBack(p *planner, host string, guests []*assess.Guest) blocker.Reason {
 	awaited := awaitedOn(p, host)
 	for _, g := range guests {
 		if up := assess.StartDelay(g.VM); up > 0 && !g.Off() && !checkProtection(p, g).Blocks() {
-			awaited = append(awaited, records.Awaited{VMID: g.VMID, Name: g.Name, Up: up})
+			awaited = append(awaited, records.AwaitedVM{VMID: g.VMID, Name: g.Name, Up: up})
 		}
 	}
 
-	found := findAbsence(p, host, awaited)
+	found := findAbsentInstances(p, host, awaited)
 	switch {
 	case found.String() == "":
 		return blocker.Reason{}
@@ -360,8 +360,8 @@ func awaitInstances(p *planner, host string, guests []*assess.Guest) blocker.Rea
 	return reason
 }
 
-// awaitOtherHosts returns why h must not go down while something is missing on another host.
-func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
+// checkOtherHostsAreBack returns why h must not go down while something is missing on another host.
+func checkOtherHostsAreBack(p *planner, h *inventory.Host) blocker.Reason {
 	for _, machine := range slices.Sorted(maps.Keys(p.Desired.Maintenance)) {
 		host := machine.Name()
 		other := p.Fleet.Hosts[host]
@@ -369,11 +369,11 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 			continue
 		}
 
-		found := findAbsence(p, host, awaitedOn(p, host))
+		found := findAbsentInstances(p, host, awaitedOn(p, host))
 		if len(found.missing) > 0 {
-			way := bringBackFix(p, host, found.missing[0])
+			fix := bringBackFix(p, host, found.missing[0])
 			if other == nil || other.Obs == nil {
-				way = remediation.Status.To("to see what " + host + " needs")
+				fix = remediation.Status.To("to see what " + host + " needs")
 			}
 			var vmids []string
 			for _, missing := range found.missing {
@@ -381,7 +381,7 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 			}
 
 			text := "not running since " + host + " went down: " + blocker.JoinFirst(describeUnmanaged(found.missing), assess.MaxNamed)
-			reason := blocker.Refused(text + "\nif that is half of a redundant pair, the other half may go down with " + h.Name).With(way)
+			reason := blocker.Refused(text + "\nif that is half of a redundant pair, the other half may go down with " + h.Name).With(fix)
 			if p.Desired.Operation.Is(assess.OpDrain) {
 				return reason
 			}
@@ -396,7 +396,7 @@ func awaitOtherHosts(p *planner, h *inventory.Host) blocker.Reason {
 }
 
 // bringBackFix says how to start something that ran on a host, on the node that has it now.
-func bringBackFix(p *planner, host string, b assess.UnmanagedGuest) remediation.Way {
+func bringBackFix(p *planner, host string, b assess.UnmanagedGuest) remediation.Fix {
 	if h := p.Fleet.Hosts[host]; h != nil {
 		for _, v := range h.Obs.GetClusterVmids() {
 			if v.GetVmid() == b.VMID && v.GetNode() != h.Obs.GetNodeName() {
@@ -418,11 +418,11 @@ func isInService(p *planner, host string) bool {
 }
 
 // absentNAS returns the servers of a guest's disks that Proxmox has not brought back on its host.
-func absentNAS(p *planner, g *assess.Guest) absence {
-	servers := slices.DeleteFunc(awaitedOn(p, g.Host.Name), func(a records.Awaited) bool {
+func absentNAS(p *planner, g *assess.Guest) absentInstances {
+	servers := slices.DeleteFunc(awaitedOn(p, g.Host.Name), func(a records.AwaitedVM) bool {
 		return !slices.ContainsFunc(volumeStorages(g.VM), func(name string) bool { return slices.Contains(a.Serves, name) })
 	})
-	return findAbsence(p, g.Host.Name, servers)
+	return findAbsentInstances(p, g.Host.Name, servers)
 }
 
 // whyStillBooting says what a host that answers has yet to do for the guests that ran before, or returns "".

@@ -113,7 +113,7 @@ func fetchFromTemplate(p *planner, h *inventory.Host, work ImageWork, cause Caus
 		reason += ", which was rebuilt"
 	}
 	if others := copying.Disk.GetOtherSlots(); len(others) > 0 {
-		reason += "; guests do not get the template's " + assess.List(others)
+		reason += "; guests do not get the template's " + assess.JoinOrNone(others)
 	}
 
 	copied := once(origin.Host, copying, reason)
@@ -171,10 +171,10 @@ func fetchImages(p *planner, op assess.Operation) {
 		image := p.Spec.Images[name]
 		switch {
 		case image == nil:
-			p.noteFleet(blocker.Refused(fmt.Sprintf("there is no image %s in the Spec (available: %s)", name, assess.List(p.Spec.ImageNames()))))
+			p.noteFleet(blocker.Refused(fmt.Sprintf("there is no image %s in the Spec (available: %s)", name, assess.JoinOrNone(p.Spec.ImageNames()))))
 			continue
 		case op.Newest && (image.SHA256 != "" || image.SHA512 != ""):
-			p.noteFleet(cannot("image " + name + " is pinned by a checksum in the Spec").With(p.Edit("images."+name, "set the new checksum").Then(remediation.Apply)))
+			p.noteFleet(cannot("image " + name + " is pinned by a checksum in the Spec").With(p.EditKeyFix("images."+name, "set the new checksum").Then(remediation.Apply)))
 			continue
 		}
 
@@ -186,7 +186,7 @@ func fetchImages(p *planner, op assess.Operation) {
 		switch h := p.Fleet.Hosts[op.Host]; {
 		case len(hosts) > 0:
 		case h != nil && !h.Want.Enabled:
-			p.noteHost(h.Name, blocker.Refused(fmt.Sprintf("host %s is disabled, so image %s is not fetched to it", h.Name, name)).With(p.Correct("hosts."+h.Name+".enabled")))
+			p.noteHost(h.Name, blocker.Refused(fmt.Sprintf("host %s is disabled, so image %s is not fetched to it", h.Name, name)).With(p.CorrectKeyFix("hosts."+h.Name+".enabled")))
 		default:
 			p.noteHost(op.Host, cannot("no guest on an enabled host uses image "+name).With(remediation.FetchImages.To("to fetch it to a specific host", name, "--host", "HOST")))
 		}
@@ -199,7 +199,7 @@ func fetchImages(p *planner, op assess.Operation) {
 // hostsForImage returns the hosts that an image is fetched to: the host named in only, or else all with a guest of that image.
 func hostsForImage(p *planner, image, only string) []*inventory.Host {
 	var hosts []*inventory.Host
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		wanted := slices.ContainsFunc(p.guests, func(g *assess.Guest) bool {
 			return g.Want.Host == h.Name && (g.Want.Image == image || g.Want.CDROM == image)
 		})
@@ -223,18 +223,18 @@ func fetchImageToHost(p *planner, h *inventory.Host, c *assess.ImageChoice, newe
 	key := assess.StorageKey(h, kind)
 	switch {
 	case h.Obs == nil:
-		obstacle = blocker.Skipped(h.Silence(p.Now))
+		obstacle = blocker.Skipped(h.UnreachableReason(p.Now))
 	case obstacle.Blocks():
 	case p.Work.Transfers[c.FetchID(h.Name)]:
 		obstacle = blocker.Busy("step " + c.FetchID(h.Name) + " is still running")
 	case storage == "":
-		obstacle = blocker.Refused(fmt.Sprintf("%s has no storage for image %s", h.Name, c.Entry.Name)).With(p.Correct(key))
+		obstacle = blocker.Refused(fmt.Sprintf("%s has no storage for image %s", h.Name, c.Entry.Name)).With(p.CorrectKeyFix(key))
 	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
-		obstacle = blocker.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()))).With(p.Correct(key))
+		obstacle = blocker.Refused(fmt.Sprintf("storage %s does not exist on %s; it has %s", storage, h.Name, assess.StorageList(h.Obs.GetStorages()))).With(p.CorrectKeyFix(key))
 	case fact.IsNo(s.GetActive()):
-		obstacle = blocker.Refused(fmt.Sprintf("storage %s of %s is not active%s", storage, h.Name, blocker.Because(s.GetActive()))).With(assess.Activate(p.State, h, kind))
+		obstacle = blocker.Refused(fmt.Sprintf("storage %s of %s is not active%s", storage, h.Name, blocker.ReasonSuffix(s.GetActive()))).With(assess.ActivateStorageFix(p.State, h, kind))
 	case !fact.IsYes(s.GetActive()):
-		obstacle = blocker.Skipped(fmt.Sprintf("cannot determine whether storage %s of %s is active%s", storage, h.Name, blocker.Because(s.GetActive())))
+		obstacle = blocker.Skipped(fmt.Sprintf("cannot determine whether storage %s of %s is active%s", storage, h.Name, blocker.ReasonSuffix(s.GetActive())))
 	case !newest && assess.HasImage(h, c):
 		obstacle = blocker.Unchanged("image " + c.Entry.Name + " is already downloaded")
 	default:
@@ -289,15 +289,15 @@ func pruneImages(p *planner, _ assess.Operation) {
 
 // prunableHosts returns the hosts whose VMs are known and that take steps, and says why the others are skipped.
 func prunableHosts(p *planner) (hosts []*inventory.Host) {
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		switch {
 		case !h.Want.Enabled:
 		case h.Obs == nil:
-			p.noteHost(h.Name, blocker.Skipped(h.Silence(p.Now)))
+			p.noteHost(h.Name, blocker.Skipped(h.UnreachableReason(p.Now)))
 		case h.Blocked.Blocks():
 			p.noteHost(h.Name, h.Blocked)
 		case !fact.IsYes(h.Obs.GetVmsKnown()):
-			p.noteHost(h.Name, blocker.Skipped("the VMs on "+h.Name+" could not be listed"+blocker.Because(h.Obs.GetVmsKnown())))
+			p.noteHost(h.Name, blocker.Skipped("the VMs on "+h.Name+" could not be listed"+blocker.ReasonSuffix(h.Obs.GetVmsKnown())))
 		default:
 			hosts = append(hosts, h)
 		}
@@ -394,11 +394,11 @@ func clonesOf(p *planner, template inventory.Place, removes map[*homelabv1.Virtu
 // whyKeepTemplate says why a template of ours is not removed now, or returns "". The agent looks for clones again
 // before it removes one.
 func whyKeepTemplate(p *planner, vm *homelabv1.VirtualMachine, clones []string) string {
-	switch guard := p.Guard("", vm); {
+	switch guard := p.CheckVMChange("", vm); {
 	case len(clones) > 0:
 		return "it has linked clones: " + strings.Join(clones, ", ")
 	case !fact.IsYes(vm.GetReadable()):
-		return "its configuration cannot be read" + blocker.Because(vm.GetReadable())
+		return "its configuration cannot be read" + blocker.ReasonSuffix(vm.GetReadable())
 	case describeExtraDisks(vm) != "":
 		return "it also contains " + describeExtraDisks(vm)
 	case guard.Blocks():
@@ -450,7 +450,7 @@ func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 
 	for _, other := range p.Desired.Others {
 		for name, image := range other.Spec.Images {
-			present := assess.Desired{Images: other.Images}.Present(image)
+			present := assess.Desired{Images: other.Images}.CurrentImage(image)
 			n.add(present.SHA256)
 			if present.SHA256 == "" {
 				n.names[name] = true
@@ -470,7 +470,7 @@ func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 		}
 	}
 
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		for _, part := range h.Obs.GetImageParts() {
 			switch {
 			case !part.GetActive(): // an interrupted transfer keeps nothing
@@ -497,7 +497,7 @@ func imagesOfGuests(p *planner, gone map[string]bool) *neededImages {
 // existsOnlyAsRecord reports whether a guest has left the Spec and is known to have no VM on any host.
 func existsOnlyAsRecord(p *planner, r records.Guest) bool {
 	h := p.Fleet.Hosts[r.Host]
-	if allSeen := h != nil && p.Fleet.Shows(h) && len(p.Fleet.Unseen) == 0; !allSeen || p.Spec.Guests[r.Name] != nil {
+	if allSeen := h != nil && p.Fleet.ShowsAllVMs(h) && len(p.Fleet.Unseen) == 0; !allSeen || p.Spec.Guests[r.Name] != nil {
 		return false
 	}
 	return len(p.Fleet.Ours[r.Name]) == 0 && !slices.ContainsFunc(h.Obs.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == r.UUID })

@@ -18,17 +18,17 @@ import (
 
 // joinNodes creates the cluster if there is none, and joins the guests that have not joined yet.
 func joinNodes(p *planner, needs needs) {
-	members := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
-	if len(members) == 0 || p.Spec.K3s == nil {
+	nodes := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
+	if len(nodes) == 0 || p.Spec.K3s == nil {
 		return
 	}
-	if !fact.IsYes(p.Cluster.API) && slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return p.has(g, TakeBack) }) {
+	if !fact.IsYes(p.Cluster.API) && slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return p.has(g, Reclaim) }) {
 		return // the next plan can ask the cluster
 	}
 
 	if p.Cluster.Lost != "" {
-		p.noteFleet(p.Cluster.WhyLost())
-		for _, g := range members {
+		p.noteFleet(p.Cluster.ExplainLost())
+		for _, g := range nodes {
 			if !p.isBlocked(g) {
 				p.block(g, Join, blocker.Skipped("waiting for the new cluster"))
 			}
@@ -36,20 +36,20 @@ func joinNodes(p *planner, needs needs) {
 		return
 	}
 	if p.Cluster.Split != "" {
-		p.noteFleet(p.Cluster.WhySplit())
+		p.noteFleet(p.Cluster.ExplainSplit())
 	}
 	if p.Cluster.FailedConversion.Blocks() {
 		p.noteFleet(p.Cluster.FailedConversion)
 	}
-	if p.Cluster.Full() {
-		awaitWrites(p, members)
+	if p.Cluster.IsEtcdFull() {
+		awaitWrites(p, nodes)
 		return
 	}
 
 	if !p.ClusterExists {
-		members = withSurvivorsFirst(p, members)
-		if first, reason := initCluster(p, members); first == nil {
-			for _, g := range members {
+		nodes = withSurvivorsFirst(p, nodes)
+		if first, reason := initCluster(p, nodes); first == nil {
+			for _, g := range nodes {
 				if !p.isBlocked(g) || p.actsOn(g) {
 					p.block(g, Join, reason)
 				}
@@ -58,9 +58,9 @@ func joinNodes(p *planner, needs needs) {
 		}
 	}
 
-	joinAll(p, slices.DeleteFunc(members, func(g *assess.Guest) bool {
+	joinAll(p, slices.DeleteFunc(nodes, func(g *assess.Guest) bool {
 		rejoins := p.has(g, Recreate) && p.ClusterExists // as part of its recreation
-		handledByOtherRule := p.has(g, Rename, TakeBack) || needs[g.Name].follow != "" || needs[g.Name].newK3s
+		handledByOtherRule := p.has(g, Rename, Reclaim) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 		return rejoins || p.joins(g) || handledByOtherRule
 	}))
 	noteUnreachableCluster(p)
@@ -71,9 +71,9 @@ func noteUnreachableCluster(p *planner) {
 	told := slices.ContainsFunc(p.result.Notes, func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WAITING || n.GetGuest()+n.GetHost() == ""
 	})
-	silent := p.ClusterExists && !fact.IsYes(p.Cluster.API)
+	unreachable := p.ClusterExists && !fact.IsYes(p.Cluster.API)
 	explained := told || len(p.Fleet.Unseen) > 0 || p.Quorum.HasBlockedVoter()
-	if !silent || explained || !p.isIdle() {
+	if !unreachable || explained || !p.isIdle() {
 		return
 	}
 	if p.Spec.K3s.Existing != nil && !slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return g.VM != nil }) {
@@ -86,7 +86,7 @@ func noteUnreachableCluster(p *planner) {
 			reason = reason.With(remediation.Restart.To("k3s is not running on "+g.Name, g.Name))
 		}
 	}
-	p.noteFleet(cmp.Or(p.Quorum.Missing(nil).As(blocker.Warning), reason.With(assess.IfClusterStaysDown...)))
+	p.noteFleet(cmp.Or(p.Quorum.CheckEnoughServers(nil).As(blocker.Warning), reason.With(assess.ClusterDownFixes...)))
 }
 
 // joinAll joins those of the guests that need it, to the existing cluster or to the one that this plan creates.
@@ -117,26 +117,26 @@ func joinAll(p *planner, guests []*assess.Guest) {
 	for _, d := range joins {
 		g := d.Guest
 		if strayVIP.Blocks() && !d.Joining.Returns {
-			p.block(g, Join, strayVIP.After("cannot join: "))
+			p.block(g, Join, strayVIP.WithPrefix("cannot join: "))
 			continue
 		}
 		if p.VIPProvider != "" && g.Want.IsServer() { // a server brings our kube-vip with it
-			p.block(g, Join, blocker.Refused("cannot join: k3s.endpoint.vip is the address of "+p.VIPProvider).With(p.OtherVIP()))
+			p.block(g, Join, blocker.Refused("cannot join: k3s.endpoint.vip is the address of "+p.VIPProvider).With(p.ChangeVIPFix()))
 			continue
 		}
 		if stranger != nil && g.Want.IsServer() {
 			p.block(g, Join, blocker.Skipped(fmt.Sprintf("cannot join: servers join one at a time, and %s is still an etcd learner",
-				cluster.MemberName(stranger))).With(cluster.AwaitLearner))
+				cluster.MemberName(stranger))).With(cluster.AwaitLearnerFix))
 			continue
 		}
 
 		if d.Departure != nil && d.Departure.Votes() && servers > 1 { // etcd accepts no new server while any voter is down
-			p.add(Decision{Guest: g, Kind: Expel, Cause: Missing, Details: Details{Departure: d.Departure}})
+			p.add(Decision{Guest: g, Kind: RemoveStaleNode, Cause: Missing, Details: Details{Departure: d.Departure}})
 		}
 		if hasOldClusterData(g) && !p.has(g, SetAside) && (!hasVote(p, g) || d.Departure != nil) {
 			p.add(Decision{Guest: g, Kind: Clean, Cause: Interrupted})
 		}
-		if p.has(g, Expel) {
+		if p.has(g, RemoveStaleNode) {
 			d.Departure = nil
 		}
 		p.admit(d)
@@ -147,7 +147,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 // learner, so no server can join beside it.
 func foreignLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 	for _, e := range p.Cluster.Members {
-		if p.ClusterExists && e.GetLearner() && !slices.ContainsFunc(joins, func(d *Decision) bool { return d.Guest.Want.IsServer() && d.Guest.Member().Owns(e) }) {
+		if p.ClusterExists && e.GetLearner() && !slices.ContainsFunc(joins, func(d *Decision) bool { return d.Guest.Want.IsServer() && d.Guest.ClusterGuest().Owns(e) }) {
 			return e
 		}
 	}
@@ -160,15 +160,15 @@ func newJoinDecision(p *planner, g *assess.Guest, stale *cluster.Removal) *Decis
 	if g.Want.IsServer() {
 		d.Reason = "as server"
 		d.Joining.Votes = g.Record.Lifecycle().InCluster() && hasVote(p, g) && stale == nil
-		d.Joining.Learner = slices.ContainsFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool { return e.GetLearner() && g.Member().Owns(e) })
+		d.Joining.Learner = slices.ContainsFunc(p.Cluster.Members, func(e *homelabv1.EtcdMember) bool { return e.GetLearner() && g.ClusterGuest().Owns(e) })
 	}
 
 	if stale != nil {
 		via, _ := healthyServer(p, g)
-		d.Departure = &MemberRemoval{Removal: *stale, Via: via, Reason: "the " + stale.What() + " of an earlier VM must be removed before the guest joins"}
+		d.Departure = &NodeRemoval{Removal: *stale, Via: via, Reason: "the " + stale.ObjectsText() + " of an earlier VM must be removed before the guest joins"}
 		return d
 	}
-	if staysMember := p.InRecreation != nil && g.HasJoined(); !p.ClusterExists && !staysMember {
+	if staysNode := p.InRecreation != nil && g.HasJoined(); !p.ClusterExists && !staysNode {
 		return d
 	}
 
@@ -207,14 +207,14 @@ func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
 	case !g.Record.Lifecycle().InCluster(), p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStart(p, g).Blocks():
 		return false
-	case g.Want.IsServer() && g.Host.ClockOff().Blocks():
+	case g.Want.IsServer() && g.Host.CheckClock().Blocks():
 		return false // decideJoin reports it
-	case p.Quorum.Returning(p.revives):
+	case p.Quorum.IsRecovering(p.revives):
 		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Unhealthy, Reason: readyAgain})
 		return true
 	}
 
-	missing := p.Quorum.Missing(p.revives)
+	missing := p.Quorum.CheckEnoughServers(p.revives)
 	if missing.Blocks() {
 		p.noteFleet(missing)
 		p.block(g, Join, blocker.Skipped("waiting for etcd quorum"))
@@ -233,7 +233,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	if !p.ClusterExists {
 		reason := checkK3sInstall(p, g)
 		if reason.Blocks() && !p.isBlocked(g) {
-			return refuse(reason.After("cannot join: "))
+			return refuse(reason.WithPrefix("cannot join: "))
 		}
 		return nil, !reason.Blocks()
 	}
@@ -246,11 +246,11 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.StillBooting):
 		return nil, false
 	case state == cluster.Stray:
-		return refuse(blocker.Skipped(why).With(p.UnusableData(g).Ways(g.Name)...).With(remediation.Apply.To("once it has booted")))
+		return refuse(blocker.Skipped(why).With(p.UnusableData(g).Fixes(g.Name)...).With(remediation.Apply.To("once it has booted")))
 	case state == cluster.Stale:
 		l, reason := checkStaleRemoval(p, g, why)
 		if reason.Blocks() {
-			return refuse(reason.After("cannot join: "))
+			return refuse(reason.WithPrefix("cannot join: "))
 		}
 		stale = &l
 	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Lifecycle().InCluster() && isMembershipKnown(p, g):
@@ -264,7 +264,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 		return refuse(blocker.Skipped(why))
 	}
 
-	reason := cmp.Or(checkK3sInstall(p, g), p.Cluster.MayJoin())
+	reason := cmp.Or(checkK3sInstall(p, g), p.Cluster.CheckJoin())
 	switch {
 	case reason.Blocks():
 	case g.HasJoined() && stale == nil: // it only comes back, with its own settings
@@ -273,7 +273,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 		reason = checkJoin(p, g)
 	}
 	if reason.Blocks() {
-		return refuse(reason.After("cannot join: "))
+		return refuse(reason.WithPrefix("cannot join: "))
 	}
 	return stale, true
 }
@@ -300,7 +300,7 @@ func checkK3sInstall(p *planner, g *assess.Guest) blocker.Reason {
 	}
 
 	if g.Want.IsServer() {
-		f.Add(g.Host.ClockOff())
+		f.Add(g.Host.CheckClock())
 	}
 	if !g.HasJoined() && g.Host != nil && g.Host.Obs != nil {
 		assess.CheckK3sFiles(p.State, g, &f)
@@ -316,7 +316,7 @@ func joinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case !p.ClusterExists:
 		return explainNoCluster()
 	case g.Situation != assess.Booted:
-		return blocker.Refused("the guest has not booted" + blocker.Because(g.Look.GetBooted())).With(ToWake("to start it", g))
+		return blocker.Refused("the guest has not booted" + blocker.ReasonSuffix(g.Probe.GetBooted())).With(WakeFix("to start it", g))
 	case g.Uses.Why != "":
 		updateK3sAddresses(p, g, g.Uses.Why, nil)
 	default:
@@ -339,7 +339,7 @@ func checkJoin(p *planner, g *assess.Guest) blocker.Reason {
 
 // checkDatastore returns why the cluster's datastore does not let a guest join in the role that the Spec gives it.
 func checkDatastore(p *planner, g *assess.Guest) blocker.Reason {
-	switch next := cmp.Or(g.Stated, g.Want); {
+	switch next := cmp.Or(g.SpecEntry, g.Want); {
 	case !next.IsK3sNode():
 		return blocker.Reason{}
 	case next.IsServer():
@@ -367,7 +367,7 @@ func checkJoinExisting(p *planner, g *assess.Guest) blocker.Reason {
 	switch {
 	case !g.Want.IsK3sNode() || p.Spec.K3s == nil || p.Spec.K3s.Existing == nil:
 	case !p.Cluster.Answers() && !slices.ContainsFunc(p.guests, func(o *assess.Guest) bool { return o.Record.Lifecycle().InCluster() }):
-		return blocker.Skipped("not created until the server in k3s.existing responds" + blocker.Because(p.Cluster.API))
+		return blocker.Skipped("not created until the server in k3s.existing responds" + blocker.ReasonSuffix(p.Cluster.API))
 	}
 	return blocker.Reason{}
 }
@@ -394,18 +394,18 @@ func checkJoinVersion(p *planner, g *assess.Guest) blocker.Reason {
 }
 
 // versionMismatchFixes returns the fixes for a join that is refused while a server still runs another version of k3s.
-func versionMismatchFixes(p *planner, g *assess.Guest, has string) []remediation.Way {
+func versionMismatchFixes(p *planner, g *assess.Guest, has string) []remediation.Fix {
 	upgrade := remediation.Apply.To("to upgrade the cluster first")
 	fails := p.Node(g) != nil && g.Condition.Health != assess.Healthy
 	switch begun := upgradeHasBegun(p, g); {
 	case begun && fact.IsNo(p.EtcdMember(g).GetHealthy()):
-		return []remediation.Way{remediation.Remove.To("to remove the old etcd member, which blocks the upgrade", g.Name).Then(remediation.Apply)}
+		return []remediation.Fix{remediation.Remove.To("to remove the old etcd member, which blocks the upgrade", g.Name).Then(remediation.Apply)}
 	case begun: // k3s does not go back
-		return []remediation.Way{upgrade}
-	case fails || len(p.UnhealthyMembers) > 0:
-		return []remediation.Way{p.Set("the upgrade requires healthy nodes; to repair them first, ", "k3s.version", has).Then(remediation.Apply)}
+		return []remediation.Fix{upgrade}
+	case fails || len(p.UnhealthyNodes) > 0:
+		return []remediation.Fix{p.SetKeyFix("the upgrade requires healthy nodes; to repair them first, ", "k3s.version", has).Then(remediation.Apply)}
 	}
-	return []remediation.Way{upgrade, p.Set("if the version is wrong, ", "k3s.version", has)}
+	return []remediation.Fix{upgrade, p.SetKeyFix("if the version is wrong, ", "k3s.version", has)}
 }
 
 // differsOnlyInPatch reports whether a server of k3s.existing differs from the Spec only in its patch release. Kubernetes
@@ -414,7 +414,7 @@ func differsOnlyInPatch(p *planner, n *homelabv1.Node) bool {
 	want, err1 := k3s.ParseVersion(p.Spec.K3s.Version)
 	have, err2 := k3s.ParseVersion(n.GetVersion())
 	foreign := p.JoinsExisting() && p.GuestOfNode(n.GetName()) == nil
-	return foreign && err1 == nil && err2 == nil && want.SameData(have)
+	return foreign && err1 == nil && err2 == nil && want.SameDataFormat(have)
 }
 
 // upgradeHasBegun reports whether a server other than g has the Spec's version of k3s, and all others may get it.
@@ -435,17 +435,17 @@ func upgradeHasBegun(p *planner, g *assess.Guest) bool {
 // checkCriticalSettings refuses critical settings that no other server has, or will have after this plan. For a worker only
 // cluster-cidr counts, which decides the addresses of its Node.
 func checkCriticalSettings(p *planner, g *assess.Guest) blocker.Reason {
-	next := g.Stated
+	next := g.SpecEntry
 	if next == nil || !next.IsK3sNode() {
 		return blocker.Reason{}
 	}
 
-	own, _ := p.Drift(g).Critical(next.K3s)
+	own, _ := p.Drift(g).CriticalSettings(next.K3s)
 	keeps := keepsOwnSettings(p, g) && !p.Desired.Operation.Recreates()
 
 	var reason blocker.Reason
 	for _, s := range compareServers(p, g) {
-		differ := slices.DeleteFunc(s.differ, func(d k3s.Setting) bool {
+		differ := slices.DeleteFunc(s.differ, func(d k3s.SettingChange) bool {
 			// A cluster that another tool built has its own range, and its workers need not know it.
 			concernsAgents := d.Key == "cluster-cidr" && (!s.foreign || d.To != "" || strings.Contains(d.From, ":"))
 			hasItToo := keeps && isOwnSetting(g, d) && slices.Contains(own, d)
@@ -465,7 +465,7 @@ func keepsOwnSettings(p *planner, g *assess.Guest) bool {
 }
 
 // isOwnSetting reports whether a guest differs from the Spec by a setting that no Spec has given it.
-func isOwnSetting(g *assess.Guest, d k3s.Setting) bool {
+func isOwnSetting(g *assess.Guest, d k3s.SettingChange) bool {
 	return d.To == "" && g.Record.K3s[d.Key] == ""
 }
 
@@ -473,41 +473,41 @@ func isOwnSetting(g *assess.Guest, d k3s.Setting) bool {
 type comparedServer struct {
 	name    string
 	foreign bool // no apply changes its settings
-	differ  []k3s.Setting
+	differ  []k3s.SettingChange
 }
 
 // compareServers compares a guest's entry with each other server whose settings are known, whoever manages it.
 func compareServers(p *planner, g *assess.Guest) (all []comparedServer) {
 	for _, s := range p.servers {
-		differ, known := p.Drift(s).Critical(g.Stated.K3s)
+		differ, known := p.Drift(s).CriticalSettings(g.SpecEntry.K3s)
 		if s.Name != g.Name && known {
-			differ = slices.DeleteFunc(differ, func(d k3s.Setting) bool { return p.updatesK3s(s) && k3s.WhyFixed(d.Key) == "" })
-			all = append(all, comparedServer{name: s.Name, foreign: s.ForeignK3s(), differ: differ})
+			differ = slices.DeleteFunc(differ, func(d k3s.SettingChange) bool { return p.updatesK3s(s) && k3s.WhyImmutable(d.Key) == "" })
+			all = append(all, comparedServer{name: s.Name, foreign: s.HasForeignK3s(), differ: differ})
 		}
 	}
 
 	for _, n := range p.UnmanagedServers() {
 		if settings := n.GetSettingsYaml(); settings != "" {
-			all = append(all, comparedServer{name: n.GetName(), foreign: true, differ: p.SharedDiffer(settings, g.Stated.K3s, true)})
+			all = append(all, comparedServer{name: n.GetName(), foreign: true, differ: p.DiffSharedSettings(settings, g.SpecEntry.K3s, true)})
 		}
 	}
 	return all
 }
 
 // explainSettingMismatch refuses a critical setting that the server s does not have.
-func explainSettingMismatch(p *planner, s comparedServer, d k3s.Setting) blocker.Reason {
+func explainSettingMismatch(p *planner, s comparedServer, d k3s.SettingChange) blocker.Reason {
 	key := assess.ConfigPrefix + d.Key
 	text := action.ChangeText(&homelabv1.Change{Setting: key, From: d.From, To: d.To})
-	correct := p.Edit(key, "set %s to %s to match %s", key, strings.ReplaceAll(d.From, " ", ", "), s.name)
+	correct := p.EditKeyFix(key, "set %s to %s to match %s", key, strings.ReplaceAll(d.From, " ", ", "), s.name)
 	if d.From == "" {
-		correct = p.Edit(key, "remove %s from the Spec", key)
+		correct = p.EditKeyFix(key, "remove %s from the Spec", key)
 	}
 	correct.Value = strings.ReplaceAll(d.From, " ", ", ")
 	if !p.Desired.Operation.Is(assess.OpRestore) {
 		correct = correct.Then(remediation.Apply)
 	}
 
-	if why := k3s.WhyFixed(d.Key); why != "" {
+	if why := k3s.WhyImmutable(d.Key); why != "" {
 		return blocker.Refused("this change is not possible in this cluster (" + text + "): " + why).With(correct)
 	}
 	if s.foreign {
@@ -523,8 +523,8 @@ func checkTokenRotation(p *planner, g *assess.Guest) blocker.Reason {
 	var old []string
 	for _, s := range p.servers {
 		switch {
-		case s.Name == g.Name || !s.Record.Lifecycle().InCluster() || s.Look.GetK3S().GetTokenId() == "":
-		case !p.OldToken(s) || p.updatesK3s(s):
+		case s.Name == g.Name || !s.Record.Lifecycle().InCluster() || s.Probe.GetK3S().GetTokenId() == "":
+		case !p.HasOldToken(s) || p.updatesK3s(s):
 			return blocker.Reason{}
 		default:
 			old = append(old, s.Name)

@@ -40,12 +40,12 @@ func needsNewK3s(p *planner, g *assess.Guest) bool {
 		return false
 	case p.Desired.Destroy[g.Name], g.Situation != assess.Booted, g.Target != nil, g.Record.Recreating:
 		return false
-	case g.ForeignK3s():
+	case g.HasForeignK3s():
 		return g.InTakeover() && g.Condition.Health != assess.Healthy
-	case !g.Condition.OfK3s(), isK3sStarting(p, g), fact.IsNo(g.Look.GetK3S().GetProvided()):
+	case !g.Condition.IsK3sFault(), isK3sStarting(p, g), fact.IsNo(g.Probe.GetK3S().GetProvided()):
 		return false
 	}
-	return g.Look.GetK3S().GetVersion() == p.Spec.K3s.Version && slices.ContainsFunc(p.Drift(g).K3s(), func(c *homelabv1.Change) bool {
+	return g.Probe.GetK3S().GetVersion() == p.Spec.K3s.Version && slices.ContainsFunc(p.Drift(g).K3s(), func(c *homelabv1.Change) bool {
 		return c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S && !setting.Parse(c).Is(setting.K3sVersion)
 	})
 }
@@ -75,7 +75,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 
 	takeover := ""
 	switch {
-	case !g.ForeignK3s():
+	case !g.HasForeignK3s():
 	case !isTakeoverConfirmed(p, g):
 		noteUnconfirmed(p, g, drift)
 		return k3sUpdate{}
@@ -92,7 +92,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	var changes []*homelabv1.Change
 	for _, c := range drift {
 		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_REFUSED {
-			p.noteFleet(blocker.Refused("this change is not possible (" + action.ChangeText(c) + "): " + k3s.WhyFixed(setting.Parse(c).Option)))
+			p.noteFleet(blocker.Refused("this change is not possible (" + action.ChangeText(c) + "): " + k3s.WhyImmutable(setting.Parse(c).Option)))
 		} else {
 			changes = append(changes, c)
 		}
@@ -102,7 +102,7 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	switch {
 	case len(changes) == 0 && !g.Record.Updating && takeover == "":
 		return k3sUpdate{}
-	case p.Cluster.Full(): // see raiseQuota
+	case p.Cluster.IsEtcdFull(): // see raiseQuota
 		return k3sUpdate{}
 	case p.VIPTaken != "": // every update writes the manifest of kube-vip
 		p.noteFleet(blocker.Refused("k3s is not changed until k3s.endpoint.vip is a free address"))
@@ -122,9 +122,9 @@ func updateK3s(p *planner, g *assess.Guest, needs needs) k3sUpdate {
 	case !obstacle.Blocks():
 		return k3sUpdate{reason: reason, changes: changes, takeover: takeover}
 	case obstacle.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED: // the same for all nodes
-		p.noteFleet(obstacle.After(what + " is not possible: "))
+		p.noteFleet(obstacle.WithPrefix(what + " is not possible: "))
 	default:
-		p.note(g, obstacle.After(what+" is postponed: "))
+		p.note(g, obstacle.WithPrefix(what+" is postponed: "))
 	}
 	return k3sUpdate{}
 }
@@ -140,7 +140,7 @@ func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, ne
 
 	// A worker cannot be recreated before all servers have the new version, so they do not wait for it.
 	finishes := g.Want.IsServer() && action.Upgrades(changes) && upgradeHasBegun(p, g)
-	for _, other := range p.UnhealthyMembers {
+	for _, other := range p.UnhealthyNodes {
 		switch c := other.Condition; {
 		case other.Name == g.Name && (g.Record.Updating || g.InTakeover()), finishes && !other.Want.IsServer():
 		case needs[other.Name].newK3s:
@@ -156,7 +156,7 @@ func checkK3sUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change, ne
 func warnOfVIP(p *planner) {
 	warnOfSharedVIPRole(p)
 	if p.VIPTaken != "" {
-		p.noteFleet(blocker.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip", p.VIPTaken, p.Spec.K3s.VIP)).With(p.OtherVIP()))
+		p.noteFleet(blocker.Warning(fmt.Sprintf("%s has the address %s, which is also k3s.endpoint.vip", p.VIPTaken, p.Spec.K3s.VIP)).With(p.ChangeVIPFix()))
 	}
 }
 
@@ -171,7 +171,7 @@ func upgradeNodes(p *planner, op assess.Operation) {
 		p.noteFleet(blocker.Info(fmt.Sprintf("channel %s points to the older release %s, so the cluster stays on %s", op.Channel, op.Release, op.Version)))
 	}
 	if op.Pinned != "" && op.Pinned != p.Spec.K3s.Version {
-		p.noteFleet(blocker.Warning("the Spec still says " + op.Pinned).With(p.Set("before the next apply, ", "k3s.version", op.Version)))
+		p.noteFleet(blocker.Warning("the Spec still says " + op.Pinned).With(p.SetKeyFix("before the next apply, ", "k3s.version", op.Version)))
 	}
 
 	restartGuests(p, nil)
@@ -206,24 +206,24 @@ func versionAfterUpgrade(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Unchanged("runs k3s " + has)
 	}
 	why := cmp.Or(g.Blocked, blocker.Skipped(cmp.Or(g.Condition.Text(p.Now), "the node cannot be checked")).With(eventLogFix(g)))
-	return why.As(blocker.Skipped).After("k3s is not upgraded: ")
+	return why.As(blocker.Skipped).WithPrefix("k3s is not upgraded: ")
 }
 
 // canReplaceManifests reports whether a node may get the Spec's manifests, and notes why not. With an older agent,
 // k3s would delete an object that only moves to another file.
 func canReplaceManifests(p *planner, g *assess.Guest) bool {
 	if reason := assess.CheckManifests(p.State, g); reason.Blocks() {
-		p.note(g, reason.After("k3s is not changed: "))
+		p.note(g, reason.WithPrefix("k3s is not changed: "))
 		return false
 	}
-	if !g.Want.IsServer() || g.Look.GetK3S().GetManifests() != nil {
+	if !g.Want.IsServer() || g.Probe.GetK3S().GetManifests() != nil {
 		return true
 	}
 	l, known := p.Drift(g).Manifests()
 	if known && len(l.Moved) == 0 {
 		return true
 	}
-	p.note(g, assess.OldAgent(g.Host.Name, "to preserve the objects of a changed manifest").After("k3s is not changed: "))
+	p.note(g, assess.ExplainOldAgent(g.Host.Name, "to preserve the objects of a changed manifest").WithPrefix("k3s is not changed: "))
 	return false
 }
 
@@ -272,7 +272,7 @@ func warnOfSharedVIPRole(p *planner) {
 	for _, name := range slices.Sorted(maps.Keys(p.Spec.K3s.Manifests)) {
 		if strings.Contains(p.Spec.K3s.Manifests[name], k3s.UpstreamVIPRole) {
 			text := fmt.Sprintf("manifest %s and k3s.endpoint.vip conflict over ClusterRole %s", name, k3s.UpstreamVIPRole)
-			p.noteFleet(blocker.Warning(text).With(p.Edit("k3s.manifests", "rename the objects of your own kube-vip")))
+			p.noteFleet(blocker.Warning(text).With(p.EditKeyFix("k3s.manifests", "rename the objects of your own kube-vip")))
 		}
 	}
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// RefusedVersion returns why a node cannot go to the Spec's version of k3s.
-func RefusedVersion(st *assess.State) blocker.Reason {
+// CheckK3sVersion returns why a node cannot go to the Spec's version of k3s.
+func CheckK3sVersion(st *assess.State) blocker.Reason {
 	p := newPlanner(st)
 	for _, g := range p.guests {
-		follows := (!g.ForeignK3s() || isTakeoverConfirmed(p, g)) && !isAheadOfServers(p, g)
+		follows := (!g.HasForeignK3s() || isTakeoverConfirmed(p, g)) && !isAheadOfServers(p, g)
 		if reason := checkVersionChange(p, p.Drift(g).K3s()); reason.Blocks() && follows {
 			return reason
 		}
@@ -40,11 +40,11 @@ func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason 
 }
 
 // intermediateVersionFix returns the fix that leads to a version or channel in between: the same command for an upgrade, else the edit.
-func intermediateVersionFix(p *planner, to, releases string) remediation.Way {
+func intermediateVersionFix(p *planner, to, releases string) remediation.Fix {
 	if p.Desired.Operation.Is(assess.OpUpgrade) {
 		return remediation.Upgrade.To("first run", to)
 	}
-	return p.Edit("k3s.version", "first set k3s.version to a release %s", releases).Then(remediation.Apply)
+	return p.EditKeyFix("k3s.version", "first set k3s.version to a release %s", releases).Then(remediation.Apply)
 }
 
 // checkUpgrade returns why the cluster cannot go from a version of k3s to the Spec's.
@@ -55,13 +55,13 @@ func checkUpgrade(p *planner, from string) blocker.Reason {
 		return blocker.Refused(fmt.Sprintf("%q is not a k3s release", from))
 	}
 
-	stay := p.Set("", "k3s.version", from)
+	stay := p.SetKeyFix("", "k3s.version", from)
 	restore := remediation.Snapshots.To("to downgrade, restore a snapshot from before the upgrade; to list the snapshots").Then(remediation.Restore, "SNAPSHOT")
 	back := p.Desired.Operation != nil && p.Desired.Operation.Back
 	switch {
 	case want.Compare(have) < 0 && !want.SameMinor(have):
 		return blocker.Refused("k3s cannot be downgraded to an earlier minor version, because the cluster's data was written by "+from).With(stay, restore)
-	case want.Compare(have) < 0 && !want.SameData(have):
+	case want.Compare(have) < 0 && !want.SameDataFormat(have):
 		return blocker.Refused(fmt.Sprintf("%s has etcd 3.5, which cannot read the data of etcd 3.6 in %s", want, from)).With(stay, restore)
 	case want.Compare(have) < 0 && !back:
 		return blocker.Refused("the cluster runs a newer k3s version, and apply never downgrades").With(stay, remediation.Upgrade.To("or, to downgrade", want.String(), "--back"))
@@ -113,7 +113,7 @@ func unreadyServer(p *planner, want k3s.Version, hasNewer, ready func(k3s.Versio
 
 // isAheadOfServers reports whether a worker, and no server, runs a newer k3s than the Spec's. Only --back downgrades that worker.
 func isAheadOfServers(p *planner, g *assess.Guest) bool {
-	if op := p.Desired.Operation; !g.Want.IsAgent() || p.Spec.K3s == nil || (op != nil && op.Back) {
+	if op := p.Desired.Operation; !g.Want.IsWorker() || p.Spec.K3s == nil || (op != nil && op.Back) {
 		return false
 	}
 	isNewer := func(n *homelabv1.Node) bool { return k3s.IsNewer(n.GetVersion(), p.Spec.K3s.Version) }
@@ -122,7 +122,7 @@ func isAheadOfServers(p *planner, g *assess.Guest) bool {
 
 // warnOfOldStandby names a standby that is still a node, and is off while its k3s would be upgraded.
 func warnOfOldStandby(p *planner, g *assess.Guest) {
-	if p.Spec.K3s != nil && g.Want.Standby() && k3s.IsNewer(p.Spec.K3s.Version, p.Node(g).GetVersion()) {
+	if p.Spec.K3s != nil && g.Want.IsStandby() && k3s.IsNewer(p.Spec.K3s.Version, p.Node(g).GetVersion()) {
 		p.note(g, blocker.Warning("this standby is off, so it stays on k3s "+p.Node(g).GetVersion()).With(
 			remediation.Start.To("to upgrade it", g.Name).Then(remediation.Upgrade, p.Spec.K3s.Version)))
 	}

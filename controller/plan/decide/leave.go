@@ -16,19 +16,19 @@ import (
 // checkLeave returns what the cluster loses when a guest leaves, and why the guest must stay. One of two servers may
 // leave only if a person removes, deletes or recreates it by name.
 func checkLeave(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason) {
-	l, reason := p.Leaving(g)
+	l, reason := p.CheckLeave(g)
 	if p.demoted != "" && p.demoted != g.Name && l.Votes() && !reason.Blocks() {
 		return l, blocker.Skipped(p.demoted + " stops being a server in this plan, which changes the quorum").With(waitFix("try again afterwards"))
 	}
 
 	removed := p.Desired.Operation.Is(assess.OpRemove) && p.Desired.Operation.Names(g.Name)
 	switch {
-	case l.Only:
+	case l.IsOnlyVoter:
 		return l, reason.With(onlyServerFix(p, g))
-	case l.First && (removed || p.Deletes(g.Name) || isRecreatedByName(p, g)):
+	case l.LeavesBeforeStop && (removed || p.Deletes(g.Name) || isRecreatedByName(p, g)):
 		return l, blocker.Reason{}
 	}
-	l.First = false
+	l.LeavesBeforeStop = false
 	return l, reason
 }
 
@@ -41,8 +41,8 @@ func isRecreatedByName(p *planner, g *assess.Guest) bool {
 
 // isOneOfTwoServers reports whether the guest is one of two healthy servers, and can take itself out of etcd.
 func isOneOfTwoServers(p *planner, g *assess.Guest) bool {
-	l, _ := p.Leaving(g)
-	return l.First && g.Situation == assess.Booted
+	l, _ := p.CheckLeave(g)
+	return l.LeavesBeforeStop && g.Situation == assess.Booted
 }
 
 // checkDeparture adds the reasons against taking a node out of the cluster, and returns what the cluster loses.
@@ -51,7 +51,7 @@ func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reaso
 	l, reason := checkLeave(p, g)
 	f.Add(reason)
 	if asServer || l.Member != nil { // while etcd has another learner, no server may leave or join
-		f.Add(p.Cluster.OtherLearner(g.Member()))
+		f.Add(p.Cluster.CheckOtherLearner(g.ClusterGuest()))
 	}
 	if l.Any() && !reason.Blocks() {
 		_, none := healthyServer(p, g)
@@ -62,8 +62,8 @@ func checkDeparture(p *planner, g *assess.Guest, asServer bool, f *blocker.Reaso
 
 // decideDeparture describes how a node leaves the cluster. Its pods move away first. If some stay, nothing more happens,
 // unless a person named the guest with --ignore-budgets.
-func decideDeparture(p *planner, g *assess.Guest, l cluster.Removal, reason string) *MemberRemoval {
-	d := &MemberRemoval{Removal: l, Reason: reason}
+func decideDeparture(p *planner, g *assess.Guest, l cluster.Removal, reason string) *NodeRemoval {
+	d := &NodeRemoval{Removal: l, Reason: reason}
 	if !l.Any() {
 		return d
 	}
@@ -77,7 +77,7 @@ func decideDeparture(p *planner, g *assess.Guest, l cluster.Removal, reason stri
 func ignoreBudgets(p *planner, g *assess.Guest) bool {
 	named := p.Desired.IgnoreBudgets[g.Name]
 	if named {
-		p.note(g, blocker.Warning("--ignore-budgets: "+DrainLimitText(g)+", so data that exists only on this node may be lost"))
+		p.note(g, blocker.Warning("--ignore-budgets: "+DrainTimeoutText(g)+", so data that exists only on this node may be lost"))
 	}
 	return named
 }
@@ -85,7 +85,7 @@ func ignoreBudgets(p *planner, g *assess.Guest) bool {
 // healthyServer returns a server other than g through which the cluster can be changed: a voter with a Ready Node that
 // answers over SSH, on a host that may do etcd work. Otherwise it returns nil and the reason. g may be nil.
 func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, blocker.Reason) {
-	if reason := p.Cluster.MayWrite(); reason.Blocks() {
+	if reason := p.Cluster.CheckWritable(); reason.Blocks() {
 		return nil, reason
 	}
 	return serverFor(p, g, "no other server can remove this node from the cluster")
@@ -94,7 +94,7 @@ func healthyServer(p *planner, g *assess.Guest) (*assess.Guest, blocker.Reason) 
 // serverFor is healthyServer for work that writes nothing. none is the beginning of the reason.
 func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, blocker.Reason) {
 	if p.Cluster.Lost != "" {
-		return nil, p.Cluster.WhyLost().As(blocker.Skipped)
+		return nil, p.Cluster.ExplainLost().As(blocker.Skipped)
 	}
 
 	var f blocker.Reasons
@@ -110,7 +110,7 @@ func serverFor(p *planner, g *assess.Guest, none string) (*assess.Guest, blocker
 		}
 		f.AddOnce(reason)
 	}
-	return nil, cmp.Or(f.Reason().As(blocker.Skipped).After(none+": "), blocker.Skipped(none))
+	return nil, cmp.Or(f.Reason().As(blocker.Skipped).WithPrefix(none+": "), blocker.Skipped(none))
 }
 
 // checkServerUsable returns why the cluster cannot be reached through a server during this plan.
@@ -126,16 +126,16 @@ func checkServerUsable(p *planner, s *assess.Guest) blocker.Reason {
 
 // checkClusterReachable returns why the cluster cannot be reached through a server now. While etcd is full, its API need not answer.
 func checkClusterReachable(p *planner, s *assess.Guest) blocker.Reason {
-	switch k := s.Look.GetK3S(); {
+	switch k := s.Probe.GetK3S(); {
 	case s.Host.Blocked.Blocks():
 		return s.Host.Blocked
-	case s.Host.ClockOff().Blocks():
-		return s.Host.ClockOff()
-	case !fact.IsYes(s.Look.GetSsh()) || !fact.IsYes(s.Look.GetBooted()):
-		return blocker.Skipped(s.Name + " cannot be checked" + blocker.Because(s.Look.GetSsh()))
-	case !fact.IsYes(cluster.EtcdOf(k).GetKnown()), !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.Full():
-		return blocker.Skipped("k3s on " + s.Name + " does not respond" + blocker.Because(k.GetNodes().GetKnown()))
-	case !p.HealthyVoter(s):
+	case s.Host.CheckClock().Blocks():
+		return s.Host.CheckClock()
+	case !fact.IsYes(s.Probe.GetSsh()) || !fact.IsYes(s.Probe.GetBooted()):
+		return blocker.Skipped(s.Name + " cannot be checked" + blocker.ReasonSuffix(s.Probe.GetSsh()))
+	case !fact.IsYes(cluster.EtcdOf(k).GetKnown()), !fact.IsYes(k.GetNodes().GetKnown()) && !p.Cluster.IsEtcdFull():
+		return blocker.Skipped("k3s on " + s.Name + " does not respond" + blocker.ReasonSuffix(k.GetNodes().GetKnown()))
+	case !p.IsHealthyVoter(s):
 		return blocker.Skipped(s.Name + " is not a healthy etcd member")
 	}
 	return blocker.Reason{}
@@ -149,9 +149,9 @@ func checkStaleRemoval(p *planner, g *assess.Guest, why string) (cluster.Removal
 		return l, reason.Below(why)
 	}
 
-	if !l.Dead() {
+	if !l.IsDead() {
 		if owner := p.DroppedWithNode(g.Want.NodeName()); owner != "" && owner != g.Name && !p.Deletes(owner) {
-			return l, blocker.Refused(owner + " is no longer in the Spec, but still runs as node " + g.Want.NodeName()).With(assess.RenameOrDelete(g.Name, owner)...)
+			return l, blocker.Refused(owner + " is no longer in the Spec, but still runs as node " + g.Want.NodeName()).With(assess.RenameOrDeleteFixes(g.Name, owner)...)
 		}
 		return l, blocker.Skipped(why+"; that node is still active, so an old VM or another machine may be using the same name").With(
 			remediation.K3sStatus.To("to see its address"), remediation.Manual("power off that machine").Then(remediation.Apply))
@@ -160,7 +160,7 @@ func checkStaleRemoval(p *planner, g *assess.Guest, why string) (cluster.Removal
 	if _, reason := healthyServer(p, g); reason.Blocks() {
 		return l, reason.Below(why)
 	}
-	return l, p.Cluster.OtherLearner(g.Member())
+	return l, p.Cluster.CheckOtherLearner(g.ClusterGuest())
 }
 
 // warnOfTolerance warns that the cluster survives fewer failures once a voter has left.
@@ -170,12 +170,12 @@ func warnOfTolerance(p *planner, g *assess.Guest, l cluster.Removal) {
 	}
 
 	before := p.Cluster.Tally().Spare()
-	after := l.Left.Spare()
+	after := l.Remaining.Spare()
 	var text string
 	switch {
-	case l.Left.Voters == 1:
+	case l.Remaining.Voters == 1:
 		text = "only one server remains, with the only copy of the cluster's data; if it fails, the cluster stops (use three servers for high availability)"
-	case l.Left.Voters == 2:
+	case l.Remaining.Voters == 2:
 		text = "two servers remain, and the cluster stops if either fails (use one or three servers)"
 	case after < before:
 		text = fmt.Sprintf("the number of servers that can fail drops to %d (currently %d)", max(after, 0), max(before, 0))
@@ -191,7 +191,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Want.K3s == nil || p.Spec.K3s == nil:
 		return blocker.Refused("the guest is not a cluster node in the Spec")
 	case g.Host.Obs == nil:
-		return removeUnreachable(p, g, g.Host.Silence(p.Now))
+		return removeUnreachable(p, g, g.Host.UnreachableReason(p.Now))
 	case g.Situation == assess.Absent:
 		return removeUnreachable(p, g, "the guest has no VM")
 	}
@@ -199,7 +199,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
 	l := checkDeparture(p, g, false, &f)
 	if g.Situation != assess.Booted && g.Situation != assess.Stopped {
-		f.Refuse("cannot determine whether k3s is stopped%s; a running server would join again", blocker.Because(g.Look.GetBooted())).Offer(remediation.Stop.To("first stop the guest", g.Name))
+		f.Refuse("cannot determine whether k3s is stopped%s; a running server would join again", blocker.ReasonSuffix(g.Probe.GetBooted())).AddFixes(remediation.Stop.To("first stop the guest", g.Name))
 	}
 	if l.Votes() {
 		f.Add(checkTokenRotation(p, g))
@@ -221,7 +221,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 func warnOfRemoval(p *planner, g *assess.Guest, l cluster.Removal) {
 	warnOfTolerance(p, g, l)
-	if g.Want.IsK3sNode() && g.Stated != nil {
+	if g.Want.IsK3sNode() && g.SpecEntry != nil {
 		p.note(g, blocker.Warning("the next apply joins the node again, because it is still in the Spec").With(
 			remediation.Edit("guests."+g.Name+".k3s", "", "remove guests."+g.Name+".k3s, or set state: stopped")))
 	}
@@ -233,12 +233,12 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	switch {
 	case reason.Blocks() || !l.Any():
 		return reason
-	case !l.Dead():
+	case !l.IsDead():
 		return blocker.Refused(why + "; not removed, because the cluster still reports the node or its etcd member as healthy").With(waitFix("if the node has only just stopped, try again in a minute"))
 	}
 
 	server, reason := healthyServer(p, g)
-	reason = cmp.Or(reason, p.Cluster.OtherLearner(g.Member()))
+	reason = cmp.Or(reason, p.Cluster.CheckOtherLearner(g.ClusterGuest()))
 	if reason.Blocks() {
 		return reason
 	}
@@ -247,7 +247,7 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 	if g.Host.Obs == nil {
 		p.note(g, blocker.Warning(why+"; k3s may still be running, and may try to join as a new node when the host returns"))
 	}
-	removal := &MemberRemoval{Removal: l, Via: server, Reason: requested}
+	removal := &NodeRemoval{Removal: l, Via: server, Reason: requested}
 	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Details: Details{Departure: removal}})
 	return blocker.Reason{}
 }
@@ -265,11 +265,11 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	switch {
 	case g.Situation != assess.Booted:
-		f.Refuse("the guest is unreachable%s", blocker.Because(g.Look.GetBooted())).Offer(ToWake("to start it", g), remediation.Recreate.To("or, to recreate it", g.Name))
+		f.Refuse("the guest is unreachable%s", blocker.ReasonSuffix(g.Probe.GetBooted())).AddFixes(WakeFix("to start it", g), remediation.Recreate.To("or, to recreate it", g.Name))
 	case !g.Want.IsK3sNode():
 		f.Refuse("the Spec says state: stopped, so the guest is not in the cluster")
 	}
-	f.Add(g.Host.ClockOff())
+	f.Add(g.Host.CheckClock())
 	f.Add(checkJoin(p, g))
 	f.Add(p.CheckReproducible(g, assess.SameDisk))
 	if reason := f.Reason(); reason.Blocks() {
@@ -299,7 +299,7 @@ func needsSettingAside(p *planner, g *assess.Guest) bool {
 func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 	stray := p.UnusableData(g)
 	if needsPerson := !stray.Proven && cause != Requested; needsPerson || stray.Overwritten {
-		return blocker.Refused(stray.Text()).With(stray.Ways(g.Name)...)
+		return blocker.Refused(stray.Text()).With(stray.Fixes(g.Name)...)
 	}
 
 	d := Decision{Guest: g, Kind: SetAside, Cause: cause, Reason: stray.Why}
@@ -310,7 +310,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 
 	var f blocker.Reasons
 	if g.Want.IsServer() {
-		f.Add(g.Host.ClockOff())
+		f.Add(g.Host.CheckClock())
 	}
 	f.Add(checkJoin(p, g))
 	f.Add(p.CheckReproducible(g, assess.SameDisk))
@@ -333,7 +333,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 		addReinstallCheck(p, g)
 	}
 
-	d.Departure = &MemberRemoval{Removal: l, Reason: stray.Why}
+	d.Departure = &NodeRemoval{Removal: l, Reason: stray.Why}
 	if l.Any() {
 		d.Departure.Via, _ = healthyServer(p, g)
 	}
@@ -346,15 +346,15 @@ func checkSetAside(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason
 	if reason := checkStart(p, g); reason.Blocks() {
 		return cluster.Removal{}, reason
 	}
-	if reason := p.Cluster.MayJoin(); reason.Blocks() {
+	if reason := p.Cluster.CheckJoin(); reason.Blocks() {
 		return cluster.Removal{}, reason
 	}
 
 	var f blocker.Reasons
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
-	caughtUp := cluster.SelfName(g.Look.GetK3S()) == l.Member.GetName() // a restored server can, between its boot and its halt
+	caughtUp := cluster.SelfName(g.Probe.GetK3S()) == l.Member.GetName() // a restored server can, between its boot and its halt
 	if fact.IsYes(l.Member.GetHealthy()) && !caughtUp {
-		f.Refuse("the cluster already has a healthy etcd member with this guest's name (%s)", cluster.MemberName(l.Member)).Offer(remediation.K3sMembers.To("see"))
+		f.Refuse("the cluster already has a healthy etcd member with this guest's name (%s)", cluster.MemberName(l.Member)).AddFixes(remediation.K3sMembers.To("see"))
 	}
 	return l, f.Reason()
 }
@@ -388,7 +388,7 @@ func rejoinStray(p *planner, g *assess.Guest) blocker.Reason {
 // it, because a restore keeps the CA and the token.
 func checkStrayVIP(p *planner) blocker.Reason {
 	for _, s := range p.servers {
-		if s.Look.GetK3S().GetHoldsVip() && p.UnusableData(s).Why != "" && !p.has(s, SetAside) {
+		if s.Probe.GetK3S().GetHoldsVip() && p.UnusableData(s).Why != "" && !p.has(s, SetAside) {
 			return blocker.Skipped(s.Name + " has the virtual IP, but is not in the cluster").With(eventLogFix(s))
 		}
 	}

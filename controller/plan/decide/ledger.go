@@ -170,13 +170,13 @@ func (l *ledger) updatesK3s(g *assess.Guest) bool {
 
 // freesPlaceholder reports whether the plan destroys a placeholder VM that belongs to no guest of the Spec.
 func (l *ledger) freesPlaceholder(placeholder *homelabv1.VirtualMachine) bool {
-	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreeHolder && d.Held.VM == placeholder })
+	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool { return d.Kind == FreePlaceholder && d.PlaceholderVM.VM == placeholder })
 }
 
 // renamesPlaceholder reports whether the plan gives a placeholder VM its guest's new name.
 func (l *ledger) renamesPlaceholder(placeholder *homelabv1.VirtualMachine) bool {
 	return slices.ContainsFunc(l.result.Decisions, func(d *Decision) bool {
-		return d.Renaming != nil && slices.ContainsFunc(d.Renaming.Holders, func(at inventory.Place) bool { return at.VM == placeholder })
+		return d.Renaming != nil && slices.ContainsFunc(d.Renaming.Placeholders, func(at inventory.Place) bool { return at.VM == placeholder })
 	})
 }
 
@@ -252,7 +252,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 	case g.VM == nil, g.Situation == assess.Unfinished:
 		// A guest that has no record of a recreation and no placeholder VM was destroyed on purpose, or never created.
 		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished
-		disksWait := len(g.Holders) > 0 && !g.Record.Lifecycle().Stop.IsRecorded()
+		disksWait := len(g.Placeholders) > 0 && !g.Record.Lifecycle().Stop.IsRecorded()
 		return missing && g.Lost == nil && (g.Record.Recreating || disksWait)
 	case health == assess.Healthy, health == assess.Standby, g.Restored():
 		return false
@@ -262,7 +262,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 		return false // a person ran hlctl k3s remove
 	case g.Situation == assess.Stopped && wasStoppedByUser(p, g):
 		return false
-	case g.WasHealthy(), g.Blocked.Blocks(), g.Off() && g.HoldsCluster() && p.ClusterExists && !p.Cluster.HasQuorum():
+	case g.WasHealthy(), g.Blocked.Blocks(), g.Off() && g.HasClusterData() && p.ClusterExists && !p.Cluster.HasQuorum():
 		return true
 	}
 
@@ -284,5 +284,5 @@ func wasStoppedByUser(p *planner, g *assess.Guest) bool {
 	if stop := g.Record.Lifecycle().Stop; stop.IsRecorded() {
 		return stop == records.KeptOff && !slices.Contains(p.Desired.Drained[g.Host.Name].Guests, g.Name)
 	}
-	return p.ShutDownByPerson(g)
+	return p.WasShutDownByUser(g)
 }

@@ -22,13 +22,13 @@ import (
 
 // mountNow gives a running guest the Spec's mounts, as far as it has their disks.
 func mountNow(p *planner, g *assess.Guest) {
-	unsure := func(slot string) bool { return g.Disks().MountFailed(slot) || g.Disks().Moving()[slot] != "" }
+	unsure := func(slot string) bool { return g.Disks().MountFailed(slot) || g.Disks().InterruptedMoves()[slot] != "" }
 	wanted := g.Disks().MountChanges(g.Disks().Mounts(), unsure)
 	changes := allowedMounts(p, g, withInterruptedMoves(g, wanted))
-	if len(changes) == 0 || g.Situation != assess.Booted || g.Stated == nil {
+	if len(changes) == 0 || g.Situation != assess.Booted || g.SpecEntry == nil {
 		return
 	}
-	if onlyBlocked := p.isBlocked(g) && !p.actsOn(g); onlyBlocked || p.has(g, Create, Recreate, Undo, Reset, Rename, TakeBack) {
+	if onlyBlocked := p.isBlocked(g) && !p.actsOn(g); onlyBlocked || p.has(g, Create, Recreate, Undo, Reset, Rename, Reclaim) {
 		return
 	}
 
@@ -36,16 +36,16 @@ func mountNow(p *planner, g *assess.Guest) {
 	if len(changes) == 0 {
 		return
 	}
-	if g.Want.Standby() {
+	if g.Want.IsStandby() {
 		p.note(g, blocker.Info(ChangeTexts(changes)+" is postponed until the next start, because the Spec says state: stopped"))
 		return
 	}
 
 	var f blocker.Reasons
-	f.Add(assess.MayMount(g))
+	f.Add(assess.CheckMountSupport(g))
 	f.Add(checkChangeable(p, g))
 	if reason := f.Reason(); reason.Blocks() {
-		noteSkippedMounts(p, g, reason.After(ChangeTexts(changes)+" is postponed: "))
+		noteSkippedMounts(p, g, reason.WithPrefix(ChangeTexts(changes)+" is postponed: "))
 		return
 	}
 
@@ -71,7 +71,7 @@ func mountNow(p *planner, g *assess.Guest) {
 		noteSkippedMounts(p, g, blocker.Info(moveText(moves)+"services that use the directory must be stopped").With(remediation.Apply.To("to move the files")))
 	default:
 		if reason := moveFiles(p, g, moves); reason.Blocks() {
-			noteSkippedMounts(p, g, reason.After(moveText(moves)))
+			noteSkippedMounts(p, g, reason.WithPrefix(moveText(moves)))
 		}
 	}
 }
@@ -87,8 +87,8 @@ func noteSkippedMounts(p *planner, g *assess.Guest, reason blocker.Reason) {
 
 // checkDisksMounted refuses to discard a cluster while k3s could not start again in a server.
 func checkDisksMounted(g *assess.Guest) blocker.Reason {
-	for _, m := range g.Look.GetMounts() {
-		wentWithK3s := m.GetPath() == k3s.StorageDir && !fact.IsYes(g.Look.GetK3S().GetServerData())
+	for _, m := range g.Probe.GetMounts() {
+		wentWithK3s := m.GetPath() == k3s.StorageDir && !fact.IsYes(g.Probe.GetK3S().GetServerData())
 		if !m.GetMounted() && !wentWithK3s && g.Disks().WantedMounts()[m.GetSlot()] != "" {
 			return blocker.Refused(fmt.Sprintf("data disk %s of server %s is not mounted at %s, and k3s does not start without it", m.GetSlot(), g.Name, m.GetPath())).With(
 				remediation.Apply.To("to mount it"), remediation.Edit("guests."+g.Name+".dataDisks", "", "to continue without it, remove the disk's mount key from the Spec"))
@@ -100,10 +100,10 @@ func checkDisksMounted(g *assess.Guest) blocker.Reason {
 // mountAtBoot completes the decision that boots a guest with the mounts that it lacks by then.
 func mountAtBoot(p *planner, g *assess.Guest) {
 	boot := p.lastDecision(g, func(d *Decision) bool { return d.Boots })
-	if boot == nil || boot.Kind == Wipe || g.Stated == nil {
+	if boot == nil || boot.Kind == Wipe || g.SpecEntry == nil {
 		return
 	}
-	if boot.Kind == Migrate && g.Want.Standby() { // mountNow has said so
+	if boot.Kind == Migrate && g.Want.IsStandby() { // mountNow has said so
 		return
 	}
 
@@ -113,7 +113,7 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	case Create, Recreate:
 		changes = ds.MountChanges(nil, nil)
 	case Undo:
-		changes = mountsAfterUndo(g, boot.Swap.Back)
+		changes = mountsAfterUndo(g, boot.Swap.Incoming)
 	default:
 		// A new data disk has no file system.
 		changes = ds.MountChanges(ds.Mounts(), func(slot string) bool { return !ds.Has(slot) })
@@ -124,7 +124,7 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 		changes = slices.DeleteFunc(changes, func(c *homelabv1.Change) bool { return slices.Contains(SettingsOf(now.Mounts), c.GetSetting()) })
 	}
 
-	switch reason := assess.MayMount(g); {
+	switch reason := assess.CheckMountSupport(g); {
 	case len(changes) == 0:
 	case reason.Blocks():
 		p.note(g, reason)
@@ -185,7 +185,9 @@ func withDisks(p *planner, g *assess.Guest, changes []*homelabv1.Change, booted 
 }
 
 // waitsForMount reports whether a node's k3s cannot start, because a data disk is not mounted. No repair would help.
-func waitsForMount(g *assess.Guest) bool { return g.Condition.OfK3s() && g.Disks().Unmounted() }
+func waitsForMount(g *assess.Guest) bool {
+	return g.Condition.IsK3sFault() && g.Disks().HasFailedMount()
+}
 
 // A disk that is mounted at a folder with files gets those files first. That interrupts the guest, so only a person's
 // apply does it.
@@ -197,12 +199,12 @@ func mayMoveFiles(p *planner) bool {
 
 // resumesMove reports whether a node's k3s is down for a move that was interrupted, and that this plan ends.
 func resumesMove(p *planner, g *assess.Guest) bool {
-	return g.Condition.OfK3s() && len(g.Disks().Moving()) > 0 && mayMoveFiles(p)
+	return g.Condition.IsK3sFault() && len(g.Disks().InterruptedMoves()) > 0 && mayMoveFiles(p)
 }
 
 // withInterruptedMoves adds a change for each interrupted move whose mount the Spec no longer has. The mount step rolls such a move back.
 func withInterruptedMoves(g *assess.Guest, changes []*homelabv1.Change) []*homelabv1.Change {
-	moving := g.Disks().Moving()
+	moving := g.Disks().InterruptedMoves()
 	if len(moving) == 0 {
 		return changes
 	}
@@ -217,7 +219,7 @@ func withInterruptedMoves(g *assess.Guest, changes []*homelabv1.Change) []*homel
 // touchesMove reports whether a change moves files, or ends an interrupted move.
 func touchesMove(g *assess.Guest, c *homelabv1.Change) bool {
 	slot := setting.Parse(c).Device
-	return g.Disks().MovesFiles(c) || g.Disks().Moving()[slot] != ""
+	return g.Disks().MovesFiles(c) || g.Disks().InterruptedMoves()[slot] != ""
 }
 
 // moveFiles moves the files of folders onto their disks. A node's pods move away first.
@@ -245,7 +247,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 		texts = append(texts, users+" stopped during the move")
 		d.PausesCluster = isOneOfTwoServers(p, g)
 		d.Restarting = &Restarting{DrainVia: serverForDrain(p, g)}
-		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.OwnCordon(g))
+		d.Restarting.Uncordons = d.Restarting.DrainVia != nil && (!p.Node(g).GetCordoned() || p.HasOwnCordon(g))
 	}
 
 	d.Reason = strings.Join(texts, "; ")

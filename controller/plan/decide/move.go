@@ -22,14 +22,14 @@ func decideMove(p *planner, g *assess.Guest) need {
 	case reason.Blocks():
 		return refuseMove(p, g, reason)
 	case migrates:
-		p.capacity.ReserveMigration(routeOf(p, g, false))
+		p.capacity.ReserveMigration(migrationOf(p, g, false))
 		return need{migrate: true, restart: changeSettings(p, g)}
 	}
 	return need{recreate: true}
 }
 
-// routeOf returns how Proxmox migrates a guest. An apply first removes the devices that have left the Spec.
-func routeOf(p *planner, g *assess.Guest, stopped bool) *assess.Migration {
+// migrationOf returns how Proxmox migrates a guest. An apply first removes the devices that have left the Spec.
+func migrationOf(p *planner, g *assess.Guest, stopped bool) *assess.Migration {
 	if p.Desired.Operation == nil {
 		g = p.WithoutDroppedDevices(g)
 	}
@@ -38,7 +38,7 @@ func routeOf(p *planner, g *assess.Guest, stopped bool) *assess.Migration {
 
 // startsOnTarget reports whether a guest that homelab has stopped can move first, and be started on its Target.
 func startsOnTarget(p *planner, g *assess.Guest) bool {
-	urgent := p.Quorum.TooFewRun && g.HoldsCluster()
+	urgent := p.Quorum.TooFewRun && g.HasClusterData()
 	mayWait := g.Record.Lifecycle().Stop.IsRecorded() && !urgent && !p.LeftWithData(g)
 	return mayWait && !checkMigratable(p, g).Blocks() && !checkMove(p, g, true).Blocks()
 }
@@ -51,7 +51,7 @@ func checkMigratable(p *planner, g *assess.Guest) blocker.Reason {
 	case g.Target.Obs == nil || !fact.IsYes(g.Target.Obs.GetStoragesKnown()):
 		return blocker.Reason{}
 	}
-	return routeOf(p, g, false).Obstacles.Reason()
+	return migrationOf(p, g, false).Obstacles.Reason()
 }
 
 // refuseMove says why a guest does not move. If the move is refused permanently, the guest gets its other settings where it is.
@@ -76,12 +76,12 @@ func checkMove(p *planner, g *assess.Guest, migrates bool) blocker.Reason {
 	stops := Decision{Guest: g, Kind: Migrate, Cause: SpecChanged, Disrupts: StopsVM}
 	switch {
 	case g.Target.Obs == nil:
-		f.Add(blocker.Skipped(g.Target.Silence(p.Now)))
+		f.Add(blocker.Skipped(g.Target.UnreachableReason(p.Now)))
 	case migrates:
-		route := routeOf(p, g, false)
-		checkMigration(p, g, route, &f)
-		if route.Stops != "" {
-			stops.Reason = route.Stops + ", so the VM must be stopped for the migration"
+		migration := migrationOf(p, g, false)
+		checkMigration(p, g, migration, &f)
+		if migration.StopReason != "" {
+			stops.Reason = migration.StopReason + ", so the VM must be stopped for the migration"
 			return cmp.Or(p.policy.checkPostponed(stops), f.Reason())
 		}
 	default:
@@ -92,19 +92,19 @@ func checkMove(p *planner, g *assess.Guest, migrates bool) blocker.Reason {
 	return f.Reason()
 }
 
-func checkMigration(p *planner, g *assess.Guest, route *assess.Migration, f *blocker.Reasons) {
+func checkMigration(p *planner, g *assess.Guest, migration *assess.Migration, f *blocker.Reasons) {
 	if g.Situation != assess.Stopped { // a failed migration may cost a server
 		disrupts := MovesVM
-		if route.Stops != "" {
+		if migration.StopReason != "" {
 			disrupts = StopsVM
 		}
 		f.Add(checkInterruption(p, g, Migrate, disrupts))
 	}
 	f.Add(checkDisksUsable(g))
 	checkNetworkData(p, g, f)
-	p.capacity.CheckMigration(route, f)
+	p.capacity.CheckMigration(migration, f)
 	if fact.IsYes(g.Target.Obs.GetStoragesKnown()) {
-		f.Add(route.Obstacles.Reason())
+		f.Add(migration.Obstacles.Reason())
 	}
 }
 
@@ -113,7 +113,7 @@ func recheckMigration(p *planner, g *assess.Guest) blocker.Reason {
 	if reason := checkMove(p, g, true); reason.Blocks() {
 		return reason
 	}
-	if why := routeOf(p, g, false).Stops; why != "" {
+	if why := migrationOf(p, g, false).StopReason; why != "" {
 		return blocker.Refused(why + ", so the VM must be stopped for the migration").With(waitFix("for a new plan, run the same command again"))
 	}
 	return blocker.Reason{}
@@ -127,24 +127,24 @@ func checkMoveByRecreation(p *planner, g *assess.Guest, f *blocker.Reasons) {
 
 	switch {
 	case data && apart:
-		f.Refuse("the data disks cannot be migrated, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).Offer(crossClusterMoveFix(g))
+		f.Refuse("the data disks cannot be migrated, because %s and %s are not in the same Proxmox cluster", g.Host.Name, g.Target.Name).AddFixes(crossClusterMoveFix(g))
 	case data:
 		f.Refuse("not recreated on the new host, because the guest has data disks")
 	case why == "" || p.Desired.Destroy[g.Name]:
 	case apart:
-		f.Refuse("the move requires recreating the VM with an empty disk, but %s", why).Offer(crossClusterMoveFix(g), empty)
+		f.Refuse("the move requires recreating the VM with an empty disk, but %s", why).AddFixes(crossClusterMoveFix(g), empty)
 	default:
-		f.Refuse("not recreated on the new host, because %s", why).Offer(empty)
+		f.Refuse("not recreated on the new host, because %s", why).AddFixes(empty)
 	}
 }
 
 // crossClusterMoveFix returns the fix that takes a VM to a host of another Proxmox cluster. A backup skips disks with backup=0 and
 // still succeeds, so it keeps the old VM.
-func crossClusterMoveFix(g *assess.Guest) remediation.Way {
+func crossClusterMoveFix(g *assess.Guest) remediation.Fix {
 	return remediation.Stop.To("to move the VM with its disks", g.Name).
 		FollowedBy(remediation.OnHost(g.Host.Name, "set backup=1 on each disk; then", "vzdump %d", g.VMID)).
 		FollowedBy(remediation.OnHost(g.Target.Name, "copy the backup file to the new host; then", "qmrestore FILE %d", g.VMID)).
-		FollowedBy(assess.Retire(g.Host.Name, "the old VM", fmt.Sprint(g.VMID), g.Name)).Then(remediation.Apply)
+		FollowedBy(assess.RetireVMFix(g.Host.Name, "the old VM", fmt.Sprint(g.VMID), g.Name)).Then(remediation.Apply)
 }
 
 // migrateGuests migrates the guests that the Spec has on other hosts.
@@ -160,14 +160,14 @@ func migrateGuests(p *planner, needs needs) {
 // If only a running VM can move, such settings wait for the next apply.
 func migrateGuest(p *planner, g *assess.Guest, cause Cause, why string, settings restartNeed) {
 	d := Decision{Guest: g, Kind: Migrate, Cause: cause, Disrupts: MovesVM, Reason: why, Becomes: assess.Migrated(g)}
-	d.Route = routeOf(p, g, false)
-	if len(d.Route.Foreign) > 0 {
-		p.note(g, blocker.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it", strings.Join(d.Route.Foreign, ", "))).With(remediation.Manual("copy the file to "+g.Target.Name)))
+	d.Migration = migrationOf(p, g, false)
+	if len(d.Migration.ForeignSnippets) > 0 {
+		p.note(g, blocker.Warning(fmt.Sprintf("Proxmox does not move %s, and the VM does not start without it", strings.Join(d.Migration.ForeignSnippets, ", "))).With(remediation.Manual("copy the file to "+g.Target.Name)))
 	}
 
-	restarts := settings.reason != "" && len(routeOf(p, g, true).Obstacles) == 0
-	if mustStop := g.NotStopped() && (d.Route.Stops != "" || restarts); mustStop || settings.start {
-		settings.reason = why + "; " + cmp.Or(d.Route.Stops, settings.reason, "the VM is stopped")
+	restarts := settings.reason != "" && len(migrationOf(p, g, true).Obstacles) == 0
+	if mustStop := g.NotStopped() && (d.Migration.StopReason != "" || restarts); mustStop || settings.start {
+		settings.reason = why + "; " + cmp.Or(d.Migration.StopReason, settings.reason, "the VM is stopped")
 		addRestart(p, d, settings, k3sUpdate{})
 		return
 	}

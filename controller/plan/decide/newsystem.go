@@ -29,11 +29,11 @@ func checkMountsReturn(p *planner, g *assess.Guest) blocker.Reason {
 	for _, m := range lostMounts(g) {
 		key := "guests." + g.Name + ".dataDisks"
 		switch {
-		case m.GetSupported() && spec.MayMountAt(m.GetPath(), g.Stated.User):
-			f.Refuse("%s", describeLostMount(m)).Offer(p.Edit(key, "add \"mount: %s\" to %s in %s", m.GetPath(), m.GetSlot(), key).Then(remediation.Apply))
+		case m.GetSupported() && spec.MayMountAt(m.GetPath(), g.SpecEntry.User):
+			f.Refuse("%s", describeLostMount(m)).AddFixes(p.EditKeyFix(key, "add \"mount: %s\" to %s in %s", m.GetPath(), m.GetSlot(), key).Then(remediation.Apply))
 		case !slices.Contains(op.Overrides(), g.Name):
 			f.Add(blocker.Refused(describeLostMount(m)).With(
-				p.Edit(key, "the key mount does not support this disk, so add its line of /etc/fstab to guests.%s.cloudInit.mounts", g.Name).Then(remediation.Apply),
+				p.EditKeyFix(key, "the key mount does not support this disk, so add its line of /etc/fstab to guests.%s.cloudInit.mounts", g.Name).Then(remediation.Apply),
 				remediation.Recreate.To("or, to mount it yourself afterwards", g.Name, "--despite", g.Name)))
 		}
 	}
@@ -42,10 +42,10 @@ func checkMountsReturn(p *planner, g *assess.Guest) blocker.Reason {
 
 // lostMounts returns the user's own mounts of data disks that the Spec does not make.
 func lostMounts(g *assess.Guest) (lost []*homelabv1.DiskMount) {
-	want := cmp.Or(g.Stated, g.Want)
+	want := cmp.Or(g.SpecEntry, g.Want)
 	for _, d := range want.DataDisks {
 		for _, m := range g.System().GetMounts() {
-			inSpec := m.GetSupported() && (d.Mount != "" || assess.MountsIn(g.Look)[d.Slot] != "")
+			inSpec := m.GetSupported() && (d.Mount != "" || assess.MountsIn(g.Probe)[d.Slot] != "")
 			if m.GetSlot() == d.Slot && !inSpec && !mentionsWord(want.CloudInit, m.GetPath()) {
 				lost = append(lost, m)
 			}

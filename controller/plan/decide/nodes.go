@@ -28,7 +28,7 @@ func serverForDrain(p *planner, g *assess.Guest) *assess.Guest {
 	if server, _ := healthyServer(p, g); server != nil {
 		return server
 	}
-	if !hasOpenNode(p, g) {
+	if !hasSchedulableNode(p, g) {
 		return nil
 	}
 	return serverInPlace(p)
@@ -45,7 +45,7 @@ func serverInPlace(p *planner) *assess.Guest {
 
 // anyServer returns a server that works now, or nil. Unlike that of healthyServer, it may be about to go down.
 func anyServer(p *planner) *assess.Guest {
-	if p.Cluster.MayWrite().Blocks() || p.Cluster.Lost != "" {
+	if p.Cluster.CheckWritable().Blocks() || p.Cluster.Lost != "" {
 		return nil
 	}
 	for _, s := range p.Servers {
@@ -57,7 +57,7 @@ func anyServer(p *planner) *assess.Guest {
 }
 
 // hasSchedulableNode reports whether a schedulable Node stays up while the guest is down.
-func hasOpenNode(p *planner, g *assess.Guest) bool {
+func hasSchedulableNode(p *planner, g *assess.Guest) bool {
 	for _, n := range p.Cluster.Nodes {
 		other := p.GuestOfNode(n.GetName())
 		goesDown := other != nil && (other.Name == g.Name || p.Desired.Operation.Maintains(other.Want.Host))
@@ -69,8 +69,8 @@ func hasOpenNode(p *planner, g *assess.Guest) bool {
 }
 
 // DrainTimeoutText says how long a drain waits for pods that cannot be evicted.
-func DrainLimitText(g *assess.Guest) string {
-	return fmt.Sprintf("continues after %.0fs (timeouts.drain) even if some pods cannot be evicted", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrain).Seconds())
+func DrainTimeoutText(g *assess.Guest) string {
+	return fmt.Sprintf("continues after %.0fs (timeouts.drain) even if some pods cannot be evicted", cmp.Or(g.Want.Timeouts.Drain, action.DefaultDrainTimeout).Seconds())
 }
 
 // uncordonLeftover lifts a cordon of ours that an earlier run left, and reports whether it does.
@@ -90,7 +90,7 @@ func uncordonLeftover(p *planner, g *assess.Guest, kind Kind) bool {
 
 // mayHaveOwnCordon reports whether we have cordoned the guest's Node. While too few servers run, only the record can tell.
 func mayHaveOwnCordon(p *planner, g *assess.Guest) bool {
-	return p.OwnCordon(g) || (g.Record.Cordoned && p.Quorum.TooFewRun)
+	return p.HasOwnCordon(g) || (g.Record.Cordoned && p.Quorum.TooFewRun)
 }
 
 // serverForUncordon returns the server that uncordons a guest's Node, or nil. In a small cluster, that may be the guest itself, or a
@@ -137,7 +137,7 @@ func labelNodes(p *planner) {
 // labelNewAndMovedNodes labels the Nodes that an operation registers again or moves.
 func labelNewAndMovedNodes(p *planner) {
 	for _, g := range p.guests {
-		m := g.Stated
+		m := g.SpecEntry
 		if m == nil || !m.IsK3sNode() {
 			continue
 		}
@@ -150,8 +150,8 @@ func labelNewAndMovedNodes(p *planner) {
 func labelNode(p *planner, g *assess.Guest, cause Cause) {
 	// A guest whose move is refused still gets its labels.
 	leftAlone := p.isBlocked(g) && !p.actsOn(g) && p.blockReason(g, Migrate).Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED
-	member := p.Spec.K3s != nil && g.Stated.IsK3sNode() && g.Host != nil
-	if !member || p.Cluster.Full() || leftAlone || p.policy.omits(cause) {
+	isNode := p.Spec.K3s != nil && g.SpecEntry.IsK3sNode() && g.Host != nil
+	if !isNode || p.Cluster.IsEtcdFull() || leftAlone || p.policy.omits(cause) {
 		return
 	}
 
@@ -172,7 +172,7 @@ func getsNewNode(p *planner, g *assess.Guest) bool {
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
-	want := g.Stated.K3s
+	want := g.SpecEntry.K3s
 	node := p.Node(g)
 	recreated := p.has(g, Recreate)
 	add := func(setting, from, to string) {
@@ -189,11 +189,11 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 			}
 		}
 	case fact.IsYes(node.GetReady()) && len(node.GetLabels()) > 0 && g.Record.Lifecycle().InCluster() && !recreated:
-		for _, c := range k3s.DifferLists(node.GetLabels(), labels, g.Record.OwnLabels()) {
+		for _, c := range k3s.DiffLists(node.GetLabels(), labels, g.Record.OwnLabels()) {
 			add("k3s.labels", c.From, c.To)
 		}
-		for _, c := range k3s.DifferLists(node.GetTaints(), want.Taints, g.Record.NodeTaints) {
-			if !k3s.StartupTaint(c.To) {
+		for _, c := range k3s.DiffLists(node.GetTaints(), want.Taints, g.Record.NodeTaints) {
+			if !k3s.IsStartupTaint(c.To) {
 				add("k3s.taints", c.From, c.To)
 			}
 		}
@@ -228,10 +228,10 @@ func noteNodeSettings(p *planner) {
 	}
 
 	for _, g := range p.guests {
-		if g.Stated == nil || !getsNewNode(p, g) {
+		if g.SpecEntry == nil || !getsNewNode(p, g) {
 			continue
 		}
-		old := p.Desired.Guests[g.Name].NextNode(p.NodeOf(g.Name), g.Stated.K3s)
+		old := p.Desired.Guests[g.Name].NextNodeSettings(p.NodeOf(g.Name), g.SpecEntry.K3s)
 		if old == nil {
 			continue
 		}
@@ -252,8 +252,8 @@ func noteNodeSettings(p *planner) {
 // Node is unschedulable.
 func finishJoins(p *planner) {
 	for _, g := range p.guests {
-		healthyMember := g.Want.IsK3sNode() && g.Condition.Health == assess.Healthy
-		if !healthyMember || !g.Record.NodeLacksSettings(p.Node(g)) {
+		healthyNode := g.Want.IsK3sNode() && g.Condition.Health == assess.Healthy
+		if !healthyNode || !g.Record.NodeLacksSettings(p.Node(g)) {
 			continue
 		}
 		if p.joins(g) || !p.policy.showsNotesFor(g.Name) || checkChangeable(p, g).Blocks() {

@@ -22,7 +22,7 @@ func noteGuests(p *planner) {
 		refuseLostDisks(p, g)
 		if !p.actsOn(g) && !p.isBlocked(g) {
 			text := "healthy"
-			if g.Want.Standby() {
+			if g.Want.IsStandby() {
 				text = "standby"
 			}
 			if g.Condition.Signal == assess.SignalDiskMissing {
@@ -31,7 +31,7 @@ func noteGuests(p *planner) {
 			p.noteOn(g.Name, g.Want.Host, blocker.Unchanged(text))
 		}
 
-		if g.Want.Standby() && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
+		if g.Want.IsStandby() && g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
 			p.noteOn(g.Name, g.Want.Host, blocker.Warning("the guest is running, but the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name)))
 		}
 		if g.Condition.Warning.Blocks() {
@@ -53,12 +53,12 @@ func noteDrift(p *planner, g *assess.Guest) {
 	has := int(g.VM.GetVmid())
 	wanted := g.Want.VMID
 	if wanted != 0 && has != wanted {
-		p.note(g, blocker.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.Set("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
+		p.note(g, blocker.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.SetKeyFix("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
 	}
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
 		p.note(g, blocker.Info("differs from the Spec: "+strings.Join(d, ", ")))
 	}
-	for _, v := range p.Drift(g).LeftOut() {
+	for _, v := range p.Drift(g).SkippedChanges() {
 		p.note(g, v)
 	}
 }
@@ -72,7 +72,7 @@ func noteLookalikes(p *planner, g *assess.Guest) {
 		return
 	}
 	for _, other := range p.Fleet.Named[g.Name] {
-		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d on %s has the same name: %s", other.VM.GetVmid(), other.Host, other.WhyNot())))
+		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d on %s has the same name: %s", other.VM.GetVmid(), other.Host, other.WhyNotOurs())))
 	}
 }
 
@@ -84,19 +84,19 @@ func noteHosts(p *planner) {
 		withGuests[g.Want.Host] = true
 	}
 
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		switch {
 		case !h.Want.Enabled:
 		case h.Removed:
 			if !withGuests[h.Name] {
-				p.noteHost(h.Name, blocker.Info("removed from the fleet, but still in the Spec ("+p.At("hosts."+h.Name)+")"))
+				p.noteHost(h.Name, blocker.Info("removed from the fleet, but still in the Spec ("+p.KeyPosition("hosts."+h.Name)+")"))
 			}
 		case h.Obs == nil:
 			if !withGuests[h.Name] {
-				p.noteHost(h.Name, blocker.Skipped(h.Silence(p.Now)))
+				p.noteHost(h.Name, blocker.Skipped(h.UnreachableReason(p.Now)))
 			}
 		case len(h.Obs.GetLeftoverVmids()) > 0:
-			p.noteHost(h.Name, blocker.Info("orphaned volumes with VMID "+blocker.Numbers(h.Obs.GetLeftoverVmids())))
+			p.noteHost(h.Name, blocker.Info("orphaned volumes with VMID "+blocker.JoinVMIDs(h.Obs.GetLeftoverVmids())))
 		}
 	}
 }
@@ -106,15 +106,15 @@ func noteDropped(p *planner) {
 	noteOwnerless(p)
 	for name, there := range p.Fleet.Ours {
 		at := there[0]
-		if guest, placeholder := assess.HeldGuest(name); placeholder && p.InNoSpec(guest) && !p.freesPlaceholder(at.VM) && !p.renamesPlaceholder(at.VM) {
-			slots := assess.SlotsOf(assess.HolderState{VM: at.VM}.Disks())
+		if guest, placeholder := assess.GuestOfPlaceholder(name); placeholder && p.InNoSpec(guest) && !p.freesPlaceholder(at.VM) && !p.renamesPlaceholder(at.VM) {
+			slots := assess.SlotsOf(assess.PlaceholderVM{VM: at.VM}.Disks())
 			text := fmt.Sprintf("data disks are retained in placeholder VM %d%s", at.VM.GetVmid(), assess.InBrackets(strings.Join(slots, ", ")))
 			p.noteOn(guest, at.Host, blocker.Info(text))
 		}
 	}
 
 	for name, open := range p.Work.Intents {
-		if p.DroppedHalfBuilt(name) && !p.Desired.Operation.KeepsNothing() && len(p.byGuest[name]) == 0 {
+		if p.IsDroppedAndHalfBuilt(name) && !p.Desired.Operation.IsTeardown() && len(p.byGuest[name]) == 0 {
 			id := open[0].Intent.GetIdentity()
 			p.noteOn(name, open[0].Host.Name, blocker.Info(fmt.Sprintf("no longer in the Spec; the creation of VM %d was interrupted", id.GetVmid())).With(remediation.ClearOrphans.To("to delete the incomplete VM")))
 		}
@@ -127,7 +127,7 @@ func noteDropped(p *planner) {
 		}
 
 		reason := p.WhyDropped(name)
-		if p.Desired.Operation.KeepsNothing() { // the teardown is incomplete
+		if p.Desired.Operation.IsTeardown() { // the teardown is incomplete
 			reason = reason.As(blocker.Refused)
 		}
 		p.noteOn(name, host, reason)
@@ -144,7 +144,7 @@ func noteOwnerless(p *planner) {
 		}
 		if there := p.Fleet.Ours[name]; len(there) > 0 {
 			p.noteOn(name, there[0].Host, reason(why).With(remediation.Manual("if the guest belongs to another Spec, apply that Spec's file"), remediation.Delete.To("to delete it", name)))
-		} else if hasDisks := len(p.KeptOf(name))+len(p.Fleet.Ours[assess.HolderName(name)]) > 0; hasDisks && p.Desired.Operation != nil {
+		} else if hasDisks := len(p.RetainedDisksOf(name))+len(p.Fleet.Ours[assess.PlaceholderName(name)]) > 0; hasDisks && p.Desired.Operation != nil {
 			p.noteOn(name, "", reason(why).With(remediation.Orphans.To("to see its disks, and how to delete them")))
 		}
 	}
@@ -154,12 +154,12 @@ func noteOwnerless(p *planner) {
 func noteOutdated(p *planner) {
 	var names []string
 	for _, g := range p.guests {
-		if p.Images.Outdated(g) && !p.has(g, Recreate) && !g.Want.Standby() {
+		if p.Images.Outdated(g) && !p.has(g, Recreate) && !g.Want.IsStandby() {
 			names = append(names, g.Name)
 		}
 	}
 	if len(names) > 0 {
-		p.noteFleet(blocker.Info("created from an older image: " + blocker.JoinFirst(names, 5)).With(remediation.Renew.To("to recreate them from the current image")))
+		p.noteFleet(blocker.Info("created from an older image: " + blocker.JoinFirst(names, 5)).With(remediation.RecreateOutdated.To("to recreate them from the current image")))
 	}
 }
 
@@ -183,23 +183,23 @@ func warnOfMemory(p *planner) {
 
 // warnOfThinStorages warns of the overcommitted storages on which the plan creates or enlarges disks.
 func warnOfThinStorages(p *planner) {
-	promises := capacity.ThinCommitments{}
+	commitments := capacity.ThinCommitments{}
 	for _, d := range p.result.Decisions {
 		switch {
 		case d.Blocked.Blocks():
 		case d.Creation != nil:
-			promiseDisks(promises, d, d.Creation.Clone == homelabv1.CloneKind_CLONE_KIND_LINKED)
+			addThinCommitments(commitments, d, d.Creation.Clone == homelabv1.CloneKind_CLONE_KIND_LINKED)
 		case d.Kind == Migrate:
-			promiseDisks(promises, d, false)
+			addThinCommitments(commitments, d, false)
 		case d.Kind == Change && !p.has(d.Guest, Migrate) && (setsKey(d.Changes, "disk") || setsKey(d.Changes, "dataDisks")):
-			promiseDisks(promises, d, d.Guest.VM.GetLinkedClone())
+			addThinCommitments(commitments, d, d.Guest.VM.GetLinkedClone())
 		}
 	}
-	promises.Warn(p.Fleet.Order, func(h *inventory.Host, text string) { p.noteHost(h.Name, blocker.Warning(text)) })
+	commitments.Warn(p.Fleet.SortedHosts, func(h *inventory.Host, text string) { p.noteHost(h.Name, blocker.Warning(text)) })
 }
 
-// promiseDisks adds the disks that a guest has after a decision, less those that are on the same storage before it.
-func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
+// addThinCommitments adds the disks that a guest has after a decision, less those that are on the same storage before it.
+func addThinCommitments(commitments capacity.ThinCommitments, d *Decision, linked bool) {
 	before := d.Guest
 	g := d.Outcome()
 	add := func(kind string, linked bool, size int64, has *homelabv1.Disk) {
@@ -211,12 +211,12 @@ func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
 		if stays && has.GetStorage() == storage {
 			size -= has.GetSizeBytes()
 		}
-		promises.Add(g.Host, storage, linked, size)
+		commitments.Add(g.Host, storage, linked, size)
 	}
 
 	add(assess.KindDisks, linked, g.Want.Disk, before.Disks().System())
 	for _, disk := range g.Want.DataDisks {
-		has := cmp.Or(assess.DiskAt(before.VM.GetDisks(), disk.Slot), assess.DiskAt(before.Disks().InHolder(), disk.Slot))
+		has := cmp.Or(assess.DiskAt(before.VM.GetDisks(), disk.Slot), assess.DiskAt(before.Disks().InPlaceholder(), disk.Slot))
 		add(disk.Storage, false, disk.Size, has)
 	}
 }
@@ -227,10 +227,10 @@ func promiseDisks(promises capacity.ThinCommitments, d *Decision, linked bool) {
 var thenApply = remediation.Apply.To("then")
 
 // waitFix returns the next step of waiting for something that has no known end.
-func waitFix(text string) remediation.Way { return remediation.Wait(time.Time{}, text) }
+func waitFix(text string) remediation.Fix { return remediation.Wait(time.Time{}, text) }
 
-// ToWake returns the fix that gets an unhealthy guest going again with its disk.
-func ToWake(purpose string, g *assess.Guest) remediation.Way {
+// WakeFix returns the fix that gets an unhealthy guest going again with its disk.
+func WakeFix(purpose string, g *assess.Guest) remediation.Fix {
 	if s := g.Condition.Signal; g.Off() && s != assess.SignalPanicked && s != assess.SignalInternalError {
 		return remediation.Start.To(purpose, g.Name)
 	}
@@ -238,10 +238,10 @@ func ToWake(purpose string, g *assess.Guest) remediation.Way {
 }
 
 // eventLogFix returns the next step that shows a guest's event log.
-func eventLogFix(g *assess.Guest) remediation.Way { return remediation.Why.To("to see why", g.Name) }
+func eventLogFix(g *assess.Guest) remediation.Fix { return remediation.Why.To("to see why", g.Name) }
 
 // undoFix returns the fix for an interrupted command that has left a guest without its system disk.
-func undoFix(guest string) remediation.Way {
+func undoFix(guest string) remediation.Fix {
 	return remediation.Undo.To("to restore the disk", guest)
 }
 
@@ -256,7 +256,7 @@ func explainNoCluster() blocker.Reason {
 }
 
 // withDestroyFlags returns a command with the flags that discard the disks of guests.
-func withDestroyFlags(w remediation.Way, purpose string, guests ...string) remediation.Way {
+func withDestroyFlags(w remediation.Fix, purpose string, guests ...string) remediation.Fix {
 	w.Purpose = purpose
 	for _, name := range guests {
 		w.Args = append(w.Args[:len(w.Args):len(w.Args)], "--destroy", name)
@@ -265,11 +265,11 @@ func withDestroyFlags(w remediation.Way, purpose string, guests ...string) remed
 }
 
 // requestedCommand returns the command of this plan, as far as it may destroy guests that nobody has named.
-func requestedCommand(p *planner) remediation.Way {
+func requestedCommand(p *planner) remediation.Fix {
 	op := p.Desired.Operation
 	switch {
 	case op.Is(assess.OpRecreateOutdated):
-		return remediation.Renew.To("", op.On()...)
+		return remediation.RecreateOutdated.To("", op.NamedGuests()...)
 	case op.Is(assess.OpRestore):
 		return remediation.Restore.To("", op.Snapshot.GetName())
 	case op.Is(assess.OpForgetCluster):

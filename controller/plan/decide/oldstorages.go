@@ -20,7 +20,7 @@ func noteOldStorages(p *planner) {
 		return
 	}
 
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		left := findOnOldStorages(p, h)
 		for _, storage := range slices.Sorted(maps.Keys(left)) {
 			slices.Sort(left[storage])

@@ -19,7 +19,7 @@ import (
 // isOnlyServer reports whether the guest alone has the data of its cluster, and is to stay a server.
 func isOnlyServer(p *planner, g *assess.Guest) bool {
 	voters := p.Quorum.Voters
-	switch staysServer := g.Stated != nil && g.Stated.IsServer() && g.Stated.IsK3sNode(); {
+	switch staysServer := g.SpecEntry != nil && g.SpecEntry.IsServer() && g.SpecEntry.IsK3sNode(); {
 	case !staysServer || p.JoinsExisting():
 		return false
 	case p.AwaitsRestore(g):
@@ -56,7 +56,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 		reason = startGuest(p, g)
 	}
 	if reason.Blocks() {
-		p.block(g, Start, reason.After("the server must be running for a new etcd snapshot: ").With(fromEarlier))
+		p.block(g, Start, reason.WithPrefix("the server must be running for a new etcd snapshot: ").With(fromEarlier))
 		return
 	}
 
@@ -79,12 +79,12 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 
 // checkSnapshotSource returns why the only server cannot save the cluster's data now.
 func checkSnapshotSource(p *planner, g *assess.Guest) blocker.Reason {
-	reason := cmp.Or(p.Cluster.MayJoin(), checkServerUsable(p, g))
-	if !reason.Blocks() || len(reason.Ways()) > 0 {
+	reason := cmp.Or(p.Cluster.CheckJoin(), checkServerUsable(p, g))
+	if !reason.Blocks() || len(reason.Fixes()) > 0 {
 		return reason
 	}
 	fromEarlier := remediation.Snapshots.To("if the server is beyond repair, list the snapshots and choose one").Then(remediation.Restore, "SNAPSHOT", "--destroy", g.Name)
-	return reason.After("this is the only server, and it cannot take the etcd snapshot that the new VM needs: ").With(ToWake("to try again with the current disk", g), fromEarlier)
+	return reason.WithPrefix("this is the only server, and it cannot take the etcd snapshot that the new VM needs: ").With(WakeFix("to try again with the current disk", g), fromEarlier)
 }
 
 // checkRestoreOnNewVM returns why a restore on the new VM would not bring the same cluster back. The restore installs k3s as
@@ -93,51 +93,51 @@ func checkRestoreOnNewVM(p *planner, g *assess.Guest) blocker.Reason {
 	const only = "this is the only server, and "
 	var f blocker.Reasons
 	if g.Adopted() && g.Installation() == nil {
-		f.Refuse(only + "its k3s may have settings that the Spec lacks, because it was adopted").Offer(addServer)
+		f.Refuse(only + "its k3s may have settings that the Spec lacks, because it was adopted").AddFixes(addServerFix)
 	}
 	if changes := p.Drift(g).K3s(); len(changes) > 0 || g.Record.Updating {
-		f.Refuse(only+"its pending k3s changes must be applied first: %s", cmp.Or(ChangeTexts(changes), "an update was interrupted")).Offer(remediation.Apply.To("to apply them"))
+		f.Refuse(only+"its pending k3s changes must be applied first: %s", cmp.Or(ChangeTexts(changes), "an update was interrupted")).AddFixes(remediation.Apply.To("to apply them"))
 	}
 
-	if name := g.Want.NodeName(); name != g.Stated.NodeName() {
-		f.Refuse(only+"its node name in the snapshot is %s, not %s", name, g.Stated.NodeName()).Offer(
-			p.Set("to keep the name, ", "guests."+g.Name+".k3s.name", name).Then(remediation.Apply), addServer)
+	if name := g.Want.NodeName(); name != g.SpecEntry.NodeName() {
+		f.Refuse(only+"its node name in the snapshot is %s, not %s", name, g.SpecEntry.NodeName()).AddFixes(
+			p.SetKeyFix("to keep the name, ", "guests."+g.Name+".k3s.name", name).Then(remediation.Apply), addServerFix)
 	}
 	if g.Target != nil {
-		f.Refuse(only+"its old system disk would not be retained if it were recreated on %s", g.Target.Name).Offer(
-			p.Set("to recreate it on its current host, ", "guests."+g.Name+".host", g.Host.Name).Then(remediation.Apply), addServer)
+		f.Refuse(only+"its old system disk would not be retained if it were recreated on %s", g.Target.Name).AddFixes(
+			p.SetKeyFix("to recreate it on its current host, ", "guests."+g.Name+".host", g.Host.Name).Then(remediation.Apply), addServerFix)
 	}
 	if p.VIPTaken != "" {
-		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).Offer(p.OtherVIP())
+		f.Refuse("k3s.endpoint.vip is the address of %s", p.VIPTaken).AddFixes(p.ChangeVIPFix())
 	}
 
-	f.Add(p.Cluster.OtherLearner(g.Member()))
+	f.Add(p.Cluster.CheckOtherLearner(g.ClusterGuest()))
 	for _, other := range p.guests {
 		switch {
 		case other.Name == g.Name:
 		case other.Want.IsServer() && p.has(other, Recreate):
-			f.Unknown(only+"%s becomes a server in this plan", other.Name).Offer(waitFix("try again afterwards"))
-		case other.HoldsCluster():
-			f.Unknown(only+"%s may still have cluster data", other.Name).Offer(remediation.Apply.To("to repair that guest first"))
+			f.Unknown(only+"%s becomes a server in this plan", other.Name).AddFixes(waitFix("try again afterwards"))
+		case other.HasClusterData():
+			f.Unknown(only+"%s may still have cluster data", other.Name).AddFixes(remediation.Apply.To("to repair that guest first"))
 		}
 	}
 	return f.Reason()
 }
 
-// addServer is the fix that lets a server leave its cluster and join again.
-var addServer = remediation.Edit("guests", "", "add another server first").Then(remediation.Plan)
+// addServerFix is the fix that lets a server leave its cluster and join again.
+var addServerFix = remediation.Edit("guests", "", "add another server first").Then(remediation.Plan)
 
 // onlyServerFix returns the fix for the only server, which cannot leave its cluster.
-func onlyServerFix(p *planner, g *assess.Guest) remediation.Way {
+func onlyServerFix(p *planner, g *assess.Guest) remediation.Fix {
 	switch op := p.Desired.Operation; {
 	case op.Deletes(), p.Deletes(g.Name):
 		return remediation.Destroy.To("to destroy all guests")
 	case op.Is(assess.OpRejoin):
-		return ToWake("to restart the server with its data", g)
+		return WakeFix("to restart the server with its data", g)
 	case op == nil && g.Target == nil && isOnlyServer(p, g):
 		return remediation.Recreate.To("to recreate it from an etcd snapshot (Kubernetes is down meanwhile)", g.Name)
 	}
-	return addServer
+	return addServerFix
 }
 
 // restoreIfOnlyServer completes the recreation of the only server: a snapshot before it, and a restore in place of its
@@ -154,8 +154,8 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 	d.Departure.Restores = p.ClusterExists
 	d.Departure.SavesCluster = taken == nil
 	restore := p.add(Decision{Guest: next, Kind: Restore, Cause: Requested, Reason: "the cluster's data from " + cmp.Or(taken.GetName(), "the new snapshot")})
-	awaitAgents(p, restore)
-	if taken == nil && fact.IsYes(p.Node(g).GetReady()) && hasOpenNode(p, g) {
+	awaitWorkers(p, restore)
+	if taken == nil && fact.IsYes(p.Node(g).GetReady()) && hasSchedulableNode(p, g) {
 		d.Departure.DrainsItself = true
 		d.Departure.IgnoresBudgets = ignoreBudgets(p, g)
 	}
@@ -164,7 +164,7 @@ func restoreIfOnlyServer(p *planner, d *Decision) {
 		p.requireConfirmation(g.Name)
 	}
 	reason := warnOfOutage(p, g)
-	if d.Destruction.Kept != nil {
+	if d.Destruction.Retained != nil {
 		reason = reason.With(remediation.Undo.To("to return to the old disk if the new VM fails before the restore", g.Name))
 	}
 	p.note(g, reason)
@@ -182,7 +182,7 @@ func uncordonOnlyServer(p *planner) {
 	drains := p.lastDecision(g, (*Decision).drains) != nil
 	cordoned := (drains || before.Record.Cordoned) && !p.CordonedByOthers(before)
 	returns := p.has(g, Restore, Undo) && p.joins(g)
-	restoredAlready := p.Desired.Operation.Is(assess.OpRecreateOutdated) && p.OwnCordon(before) && serverInPlace(p) != nil
+	restoredAlready := p.Desired.Operation.Is(assess.OpRecreateOutdated) && p.HasOwnCordon(before) && serverInPlace(p) != nil
 	if !cordoned || p.has(g, Uncordon, FinishRestart) || (!returns && !restoredAlready) {
 		return
 	}
@@ -204,11 +204,11 @@ func warnOfOutage(p *planner, g *assess.Guest) blocker.Reason {
 		"pods on other nodes keep running, but no pods are started or rescheduled")
 }
 
-// awaitAgents waits until the workers that run have found the restored server.
-func awaitAgents(p *planner, restore *Decision) {
+// awaitWorkers waits until the workers that run have found the restored server.
+func awaitWorkers(p *planner, restore *Decision) {
 	for _, g := range p.guests {
 		works := g.HasJoined() && g.Situation == assess.Booted && g.Condition.Health != assess.Unhealthy
-		if !g.Want.IsAgent() || !g.Want.IsK3sNode() || !works || checkChangeable(p, g).Blocks() {
+		if !g.Want.IsWorker() || !g.Want.IsK3sNode() || !works || checkChangeable(p, g).Blocks() {
 			continue
 		}
 		reason := "the worker keeps running; wait for it to connect to the new server"
@@ -223,7 +223,7 @@ func awaitAgents(p *planner, restore *Decision) {
 func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	begun := g.Record.Recreating || g.Situation == assess.Stopped
 	switch {
-	case !assess.KeepsAgents(p.Desired.Cluster) && s.GetAction() != homelabv1.Action_ACTION_DRAIN: // the snapshot follows the drain
+	case !assess.RestoreKeepsWorkers(p.Desired.Cluster) && s.GetAction() != homelabv1.Action_ACTION_DRAIN: // the snapshot follows the drain
 		return blocker.Refused("no etcd snapshot is recorded for the new VM")
 	case !begun && !isOnlyServer(p, g):
 		return blocker.Refused("the guest is no longer the only server")
@@ -234,14 +234,14 @@ func recheckOnlyServer(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.R
 
 // checkUndoBeforeRestore returns why the only server does not get a retained disk back, while its new VM still awaits the restore.
 // With the disk that it last worked with, its cluster goes on.
-func checkUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reason {
+func checkUndoBeforeRestore(p *planner, g *assess.Guest, back *assess.RetainedDisk) blocker.Reason {
 	last := g.Generation
 	if p.MissingSystemDisk(g) == nil {
 		last -= int32(1 + g.Record.Failures)
 	}
 	if back.Owner.Generation != last {
 		return blocker.Refused("this is the only server, and the retained disk is not its last working disk").With(
-			remediation.Recreate.To("to retry with a new VM", g.Name), ToRead(back))
+			remediation.Recreate.To("to retry with a new VM", g.Name), ReadDiskFix(back))
 	}
 	return blocker.Reason{}
 }

@@ -21,7 +21,7 @@ func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 	}
 	f.Add(g.Lacks)
 	if obstacle := f.Reason(); obstacle.Blocks() {
-		p.block(g, Start, obstacle.After("not started: "))
+		p.block(g, Start, obstacle.WithPrefix("not started: "))
 		return
 	}
 	wakeGuest(p, g, Start, cause, reason)
@@ -55,10 +55,10 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 		return nil
 	}
 
-	waits := strings.TrimSuffix(": "+p.BootWait(g), ": ")
+	waits := strings.TrimSuffix(": "+p.WhyNotBooted(g), ": ")
 	reason := "the guest is starting" + waits
 	switch {
-	case fact.IsYes(g.Look.GetBooted()):
+	case fact.IsYes(g.Probe.GetBooted()):
 		reason = "the guest has booted; reads its SSH host key and addresses"
 	case g.Host.JustBooted():
 		reason = "the host has just booted" + waits
@@ -72,7 +72,7 @@ func startDroppedVoters(p *planner) {
 		return
 	}
 	for _, g := range p.Quorum.Dropped() {
-		if !p.Quorum.Running(p.revives).Holds() && g.Situation == assess.Stopped && p.OffSinceBoot(g) {
+		if !p.Quorum.Running(p.revives).HasQuorum() && g.Situation == assess.Stopped && p.OffSinceBoot(g) {
 			startIfPossible(p, g, Unhealthy, "stopped since "+g.Host.Name+" booted; no longer in the Spec, but needed for etcd quorum")
 		}
 	}
@@ -84,14 +84,14 @@ const readyAgain = "wait for the node to become Ready again"
 // rejoinReason returns readyAgain if the plan should wait for a node that it starts, and otherwise "". Without a
 // quorum the Node cannot become Ready, so it notes which servers are missing instead. It cannot while etcd is full either.
 func rejoinReason(p *planner, g *assess.Guest) string {
-	if !g.Want.IsK3sNode() || !p.ClusterExists || !g.Record.Lifecycle().InCluster() || p.Cluster.Full() {
+	if !g.Want.IsK3sNode() || !p.ClusterExists || !g.Record.Lifecycle().InCluster() || p.Cluster.IsEtcdFull() {
 		return ""
 	}
-	missing := p.Quorum.Missing(p.revives)
+	missing := p.Quorum.CheckEnoughServers(p.revives)
 	if !missing.Blocks() {
 		return readyAgain
 	}
-	if !p.Quorum.Apart.Blocks() { // otherwise the guest is started to get its old address back
+	if !p.Quorum.Partitioned.Blocks() { // otherwise the guest is started to get its old address back
 		p.note(g, missing.As(blocker.Warning))
 	}
 	return ""
@@ -117,7 +117,7 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 	case checkStillInCluster(p, g).Blocks():
 		return checkStillInCluster(p, g)
 	case attachRetainedDisks(p, g):
-		if g.Want.Standby() {
+		if g.Want.IsStandby() {
 			p.note(g, blocker.Warning("the Spec says state: stopped, so the guest starts but does not join the cluster"))
 		}
 		wakeGuest(p, g, Start, Requested, requested)
@@ -127,11 +127,11 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 // stopGuest stops a guest. It only warns of what that means for the cluster.
 func stopGuest(p *planner, g *assess.Guest) blocker.Reason {
-	leftOffByRun := g.Record.Lifecycle().Stop.IsRecorded() && !g.Record.RestsOnPurpose() // the step records the person's wish
+	leftOffByRun := g.Record.Lifecycle().Stop.IsRecorded() && !g.Record.IsStoppedOnRequest() // the step records the person's wish
 	if g.Situation == assess.Stopped && !leftOffByRun {
 		return blocker.Reason{}
 	}
-	if !g.Want.Standby() && g.Stated != nil {
+	if !g.Want.IsStandby() && g.SpecEntry != nil {
 		p.note(g, blocker.Warning("the next apply starts the guest again, because the Spec says state: running").With(
 			remediation.Edit("guests."+g.Name+".state", "stopped", "to keep it stopped, set guests."+g.Name+".state: stopped")))
 	}
@@ -163,7 +163,7 @@ func stopAll(p *planner) {
 			p.block(g, Stop, reason) // it probably is off with its host, or has no VM of ours
 			continue
 		case movedByHA(p, g) != "", !reason.Blocks() && checkProtection(p, g).Blocks():
-			p.block(g, Stop, cmp.Or(reason, checkProtection(p, g)).After("not stopped: "))
+			p.block(g, Stop, cmp.Or(reason, checkProtection(p, g)).WithPrefix("not stopped: "))
 			protected = append(protected, g)
 			continue
 		case !reason.Blocks():
@@ -171,7 +171,7 @@ func stopAll(p *planner) {
 		}
 
 		if reason.Blocks() {
-			p.block(g, Stop, reason.After("no guest is stopped, because this guest cannot be stopped now: "))
+			p.block(g, Stop, reason.WithPrefix("no guest is stopped, because this guest cannot be stopped now: "))
 			return
 		}
 		stop = append(stop, g)
@@ -225,7 +225,7 @@ func snapshotBeforePause(p *planner) {
 	}
 
 	for _, s := range p.servers {
-		if p.HealthyVoter(s) && fact.IsYes(s.Look.GetSsh()) && !s.Host.Blocked.Blocks() {
+		if p.IsHealthyVoter(s) && fact.IsYes(s.Probe.GetSsh()) && !s.Host.Blocked.Blocks() {
 			p.add(Decision{Kind: Snapshot, Cause: AllGuests, Reason: "of etcd, before the cluster stops", Details: Details{Via: s}})
 			return
 		}
@@ -238,7 +238,7 @@ func snapshotBeforePause(p *planner) {
 // startAll starts the guests that the Spec wants running.
 func startAll(p *planner, op assess.Operation) {
 	for _, g := range withNASFirst(p, p.guests) {
-		if !g.Want.Standby() && g.HostInService() {
+		if !g.Want.IsStandby() && g.HostInService() {
 			op.Guests = append(op.Guests, g.Name)
 		}
 	}

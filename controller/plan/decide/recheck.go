@@ -37,7 +37,7 @@ func Recheck(st *assess.State, s *homelabv1.Step) blocker.Reason {
 	}
 
 	reason := recheck(p, g, s)
-	if l, unseen := p.Leaving(g); s.GetAction() == homelabv1.Action_ACTION_DRAIN && !l.Any() {
+	if l, unseen := p.CheckLeave(g); s.GetAction() == homelabv1.Action_ACTION_DRAIN && !l.Any() {
 		reason = cmp.Or(reason, unseen) // a drain must know the Node, and who has cordoned it
 	}
 	if !reason.Blocks() {
@@ -59,18 +59,18 @@ func unknownWhileUnreachable(p *planner, g *assess.Guest, reason blocker.Reason)
 	if reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED || !p.InCluster(g) {
 		return reason
 	}
-	silence := p.AnySilence()
-	if silence == "" || (g.VM != nil && checkChangeable(p, g).Blocks()) {
+	unreachable := p.WhyAnyUnreachable()
+	if unreachable == "" || (g.VM != nil && checkChangeable(p, g).Blocks()) {
 		return reason
 	}
-	return blocker.Skipped(silence).And(reason)
+	return blocker.Skipped(unreachable).And(reason)
 }
 
 // RecheckQuorum returns why the cluster cannot do without a guest for a moment. The only server may always be interrupted.
 func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	p := newPlanner(st)
 	g := p.Guest(guest)
-	if g == nil || !p.InCluster(g) || !g.HoldsCluster() || g.IsDown() {
+	if g == nil || !p.InCluster(g) || !g.HasClusterData() || g.IsDown() {
 		return blocker.Reason{}
 	}
 
@@ -79,13 +79,13 @@ func RecheckQuorum(st *assess.State, guest string) blocker.Reason {
 	case fact.IsNo(p.Cluster.Etcd):
 		return unknownWhileUnreachable(p, g, blocker.Refused(p.Cluster.Etcd.GetReason()))
 	case !fact.IsYes(p.Cluster.Etcd):
-		return blocker.Skipped("etcd does not respond" + blocker.Because(p.Cluster.Etcd))
+		return blocker.Skipped("etcd does not respond" + blocker.ReasonSuffix(p.Cluster.Etcd))
 	case member == nil, member.GetLearner(), p.Cluster.Voters == 1:
 		return blocker.Reason{}
 	}
 
-	if t := p.Cluster.Tally().Down(member); !t.Holds() {
-		return unknownWhileUnreachable(p, g, blocker.Refused(t.Afterwards()))
+	if t := p.Cluster.Tally().WithStopped(member); !t.HasQuorum() {
+		return unknownWhileUnreachable(p, g, blocker.Refused(t.ForecastText()))
 	}
 	return blocker.Reason{}
 }
@@ -113,7 +113,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		return blocker.Refused("the VM was replaced after the plan was made")
 	case s.GetRestores():
 		return recheckOnlyServer(p, g, s)
-	case s.GetRestarts() && s.GetPausesCluster() && g.Responds() && p.Quorum.SurelyLost():
+	case s.GetRestarts() && s.GetPausesCluster() && g.Responds() && p.Quorum.IsCertainlyLost():
 		return blocker.Refused("the other server is down, so Kubernetes would not recover after the restart").With(remediation.Status.To("to see why"))
 	}
 
@@ -137,7 +137,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		return recheckUpdate(p, g, s)
 	case assess.OpStop:
 		return checkChangeable(p, g)
-	case assess.OpDrain, assess.OpHostTurn:
+	case assess.OpDrain, assess.OpHostUpdate:
 		if target := p.Fleet.Hosts[s.GetTarget()]; target != nil {
 			return recheckMigration(p, assess.MovingTo(g, target))
 		}
@@ -152,7 +152,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		return checkInterruption(p, g, Restart, RestartsK3s)
 	case assess.OpRemove, assess.OpRejoin, assess.OpUndo:
 		reason := checkChangeable(p, g)
-		takesOut := check != action.MayChange && !action.Of(s.GetAction()).NeedsHolder // disks move only after it has left
+		takesOut := check != action.MayChange && !action.Of(s.GetAction()).NeedsPlaceholder // disks move only after it has left
 		if !reason.Blocks() && p.InCluster(g) && takesOut {
 			_, reason = checkLeave(p, g)
 		}
@@ -166,7 +166,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 		return checkChangeable(p, g)
 	case check == action.MayMigrate && g.Target != nil:
 		return recheckMigration(p, g) // a migration destroys nothing
-	case s.GetRestarts() && action.Of(s.GetAction()).NeedsHolder: // its VM is stopped
+	case s.GetRestarts() && action.Of(s.GetAction()).NeedsPlaceholder: // its VM is stopped
 		return checkChangeable(p, g)
 	case s.GetRestarts():
 		return checkRestart(p, g, Restart, RestartsK3s)
@@ -203,17 +203,17 @@ func recheckLeave(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason
 	case s.GetMemberId() != "" && l.Member != nil && l.Member.GetId() != s.GetMemberId():
 		return blocker.Refused("the etcd member has changed since the plan was made")
 	case p.Desired.Operation.Is(assess.OpRemove, assess.OpRejoin):
-		return p.Cluster.OtherLearner(g.Member()) // its k3s was stopped for that
+		return p.Cluster.CheckOtherLearner(g.ClusterGuest()) // its k3s was stopped for that
 	}
 
 	// The Node and etcd member belong to an earlier VM, or the VM was stopped and runs again.
 	if state, why := p.Membership(g); g.VM != nil && state != cluster.Stale {
-		return blocker.Refused("the VM is running, and may still be using the node and the etcd member" + blocker.Because(&homelabv1.Fact{Reason: why}))
+		return blocker.Refused("the VM is running, and may still be using the node and the etcd member" + blocker.ReasonSuffix(&homelabv1.Fact{Reason: why}))
 	}
-	if !l.Dead() {
+	if !l.IsDead() {
 		return blocker.Refused("the node or its etcd member is still active, so an old VM or another machine may be using the same name")
 	}
-	return p.Cluster.OtherLearner(g.Member())
+	return p.Cluster.CheckOtherLearner(g.ClusterGuest())
 }
 
 // RecheckInit says why no cluster may be created now, or returns "". created are the guests whose VMs this run has
@@ -224,13 +224,13 @@ func RecheckInit(st *assess.State, created map[string]bool) string {
 		return "the Spec has no k3s section"
 	case st.Spec.K3s.Existing != nil:
 		return "a cluster already exists: the Spec names an existing server"
-	case st.ClusterExists && len(st.Cluster.Found) > 0:
-		return "a cluster already exists: k3s was found on " + strings.Join(st.Cluster.Found, ", ")
+	case st.ClusterExists && len(st.Cluster.GuestsWithK3s) > 0:
+		return "a cluster already exists: k3s was found on " + strings.Join(st.Cluster.GuestsWithK3s, ", ")
 	case st.ClusterExists:
 		return "a cluster already exists: it was created on server " + st.Desired.Cluster.GetFirstGuest()
 	}
 	_, reason := checkInit(newPlanner(st), created)
-	reason.Text = st.Advise(reason.Worded()).Words
+	reason.Text = st.AddSpecToFixes(reason.TextWithFixes()).Words
 	return reason.Line()
 }
 

@@ -17,7 +17,7 @@ import (
 
 // awaitsRejoin reports whether a guest has lost the cluster's state or is about to, and keeps its disk.
 func awaitsRejoin(st *assess.State, g *assess.Guest) bool {
-	lostCluster := !g.Record.Lifecycle().InCluster() && (g.Record.GivenUp || st.UnfinishedRestore() != "")
+	lostCluster := !g.Record.Lifecycle().InCluster() && (g.Record.ClusterDiscarded || st.UnfinishedRestore() != "")
 	return wasNode(g) && (lostCluster || st.Desired.Operation.Is(assess.OpRejoin))
 }
 
@@ -45,8 +45,8 @@ func postponeNewMounts(p *planner, g *assess.Guest, changes []*homelabv1.Change,
 }
 
 // withSurvivorsFirst orders the nodes for a restore. Those that are running need not wait for a new VM.
-func withSurvivorsFirst(p *planner, members []*assess.Guest) []*assess.Guest {
-	running, others := partition(members, func(g *assess.Guest) bool { return awaitsRejoin(p.State, g) && g.Situation == assess.Booted })
+func withSurvivorsFirst(p *planner, nodes []*assess.Guest) []*assess.Guest {
+	running, others := partition(nodes, func(g *assess.Guest) bool { return awaitsRejoin(p.State, g) && g.Situation == assess.Booted })
 	return append(running, others...)
 }
 
@@ -74,7 +74,7 @@ func deferChanges(p *planner, g *assess.Guest) {
 // takeNewMounts removes the new mounts from the decisions for a node, and returns them. A guest that joins as a new node
 // gets its mounts first, or its k3s would write into the bare folders.
 func takeNewMounts(p *planner, g *assess.Guest) (all []*homelabv1.Change) {
-	if !g.Record.Lifecycle().InCluster() || p.has(g, Restart, Migrate, MoveFiles) || len(g.Disks().Moving()) > 0 {
+	if !g.Record.Lifecycle().InCluster() || p.has(g, Restart, Migrate, MoveFiles) || len(g.Disks().InterruptedMoves()) > 0 {
 		return nil
 	}
 	for _, d := range p.byGuest[g.Name] {
@@ -99,7 +99,7 @@ func precedesRecovery(p *planner, g *assess.Guest, c *homelabv1.Change) bool {
 		return false
 	}
 
-	mayCureFullDisk := setting.Parse(c).ResizesDataDisk() && fact.IsNo(g.Look.GetK3S().GetProvided())
+	mayCureFullDisk := setting.Parse(c).ResizesDataDisk() && fact.IsNo(g.Probe.GetK3S().GetProvided())
 	return mayCureFullDisk || !g.NotStopped() || p.has(g, Restart, Migrate, MoveFiles)
 }
 

@@ -43,8 +43,8 @@ func recreateGuests(p *planner, needs needs) {
 		switch {
 		case !obstacle.Blocks():
 			cause, reason := recreateReason(p, g)
-			if d := addRecreation(p, g, l, soaking, cause, reason); cause == Unhealthy && g.Off() && d.Instead.Exists() {
-				d.Reason += "; " + d.Instead.String()
+			if d := addRecreation(p, g, l, soaking, cause, reason); cause == Unhealthy && g.Off() && d.Alternative.Exists() {
+				d.Reason += "; " + d.Alternative.String()
 			}
 		case g.Condition.Reason == "" && g.Target != nil:
 			needs[g.Name] = refuseMove(p, g, obstacle)
@@ -88,14 +88,14 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
 	d.Needs = needs
 	d.Creation = c
-	d.Instead = alternativeToRecreation(p, g)
+	d.Alternative = alternativeToRecreation(p, g)
 	d.Destruction = decideDestruction(p, g, forRecreation)
-	d.Departure = decideDeparture(p, g, l, "the old "+l.What()+" must be removed before the new VM joins")
+	d.Departure = decideDeparture(p, g, l, "the old "+l.ObjectsText()+" must be removed before the new VM joins")
 	if len(c.Slots) > 0 || len(next.Disks().Outgoing()) == 0 { // otherwise the placeholder VM gets disks, and stays
 		d.Return = growReturningDisks(p, g, diskReturn(p, next, c.Slots))
 	}
 
-	if !next.Want.Standby() {
+	if !next.Want.IsStandby() {
 		d.Starts = true
 		d.Boots = decideBoot(p, next)
 	}
@@ -106,7 +106,7 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 		}
 	}
 
-	if l.First && next.Want.IsServer() {
+	if l.LeavesBeforeStop && next.Want.IsServer() {
 		p.note(g, blocker.Warning("until this server rejoins, the other server has the only copy of the cluster's data"))
 	}
 	if l.Votes() && !next.Want.IsServer() {
@@ -116,18 +116,18 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 }
 
 // alternativeToRecreation returns the command that may make a recreation needless, or the zero Fix.
-func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Way {
+func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Fix {
 	broken := g.Off() || g.Condition.Health == assess.Unhealthy
 	if !broken || p.LeftWithData(g) || p.MissingSystemDisk(g) != nil {
-		return remediation.Way{}
+		return remediation.Fix{}
 	}
-	if way := ToWake("to start the existing VM instead", g); way.Command == remediation.Start {
-		return way
+	if fix := WakeFix("to start the existing VM instead", g); fix.Command == remediation.Start {
+		return fix
 	}
 	if checkInterruption(p, g, Restart, RestartsK3s).Blocks() {
-		return remediation.Way{}
+		return remediation.Fix{}
 	}
-	return ToWake("to keep its disk and only restart it", g)
+	return WakeFix("to keep its disk and only restart it", g)
 }
 
 // refuseRecreation says why an unhealthy guest is not recreated, and what a person can do instead.
@@ -138,7 +138,7 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 		reason = waitUntil(p, reason.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("this server may have been the etcd leader; waiting up to %s for a leader election", electionTime))), until)
 	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.LeftWithData(g):
 	case g.Off(), g.Hangs():
-		reason = reason.With(ToWake("to start the existing VM", g))
+		reason = reason.With(WakeFix("to start the existing VM", g))
 	}
 	p.block(g, Recreate, reason)
 }
@@ -148,22 +148,22 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	c := p.Cluster
 	answers := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == ""
-	silent := g.Want.IsK3sNode() && p.Spec.K3s != nil && !answers
+	unreachable := g.Want.IsK3sNode() && p.Spec.K3s != nil && !answers
 	switch {
-	case !g.Off(), reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, silent, p.Desired.Destroy[g.Name]:
+	case !g.Off(), reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, unreachable, p.Desired.Destroy[g.Name]:
 		return false
-	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), g.Want.IsServer() && g.Host.ClockOff().Blocks():
+	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), g.Want.IsServer() && g.Host.CheckClock().Blocks():
 		return false
-	case assess.Parked(g).Blocks(), p.LeftWithData(g):
+	case assess.CheckRepairSuspended(g).Blocks(), p.LeftWithData(g):
 		return false
 	}
 
 	why := reason.Headline()
-	way := ""
-	if ways := reason.Ways(); len(ways) > 0 {
-		way = "; " + strings.ReplaceAll(ways[0].String(), "\n", "; ")
+	fix := ""
+	if fixes := reason.Fixes(); len(fixes) > 0 {
+		fix = "; " + strings.ReplaceAll(fixes[0].String(), "\n", "; ")
 	}
-	if r := nextRepair(p, g, why, "the VM cannot be recreated now: "+why+way); r.blocked.Blocks() {
+	if r := nextRepair(p, g, why, "the VM cannot be recreated now: "+why+fix); r.blocked.Blocks() {
 		p.block(g, Nothing, r.blocked)
 	} else if attachRetainedDisks(p, g) {
 		repairInPlace(p, g, r)
@@ -195,7 +195,7 @@ const firstBackOff = 5 * time.Minute
 
 // checkBackoff returns why a guest is not recreated yet, or no longer.
 func checkBackoff(p *planner, g *assess.Guest) blocker.Reason {
-	if reason := assess.Parked(g); reason.Blocks() {
+	if reason := assess.CheckRepairSuspended(g); reason.Blocks() {
 		return reason
 	}
 	n := assess.FailedRecreations(g)
@@ -218,7 +218,7 @@ func recreateNamed(p *planner, op assess.Operation) {
 		finishRecreation(p, op.Guest)
 		return
 	}
-	if g != nil && g.Stated != nil && p.StoppedForRecreation(g) {
+	if g != nil && g.SpecEntry != nil && p.StoppedForRecreation(g) {
 		startForSnapshot(p, g)
 		return
 	}
@@ -233,7 +233,7 @@ func finishRecreation(p *planner, guest string) {
 
 // recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
 func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
-	if g.Stated == nil {
+	if g.SpecEntry == nil {
 		return blocker.Refused("the guest is not in the Spec, so it cannot be recreated").With(remediation.Delete.To("to delete it", g.Name))
 	}
 	soaking := soakingGuest(p, nil)
@@ -286,10 +286,10 @@ func recreateOutdated(p *planner, op assess.Operation) {
 			continue
 		}
 
-		l, reason := checkRenewal(p, g, o)
+		l, reason := checkOutdatedRecreation(p, g, o)
 		reason = cmp.Or(reason, checkSoakObservable(soaking), checkMayInterrupt(p, g))
 		if reason.Blocks() {
-			p.block(g, Recreate, reason.After(outdatedPrefix(o)+", but the guest is not recreated: "))
+			p.block(g, Recreate, reason.WithPrefix(outdatedPrefix(o)+", but the guest is not recreated: "))
 			continue
 		}
 		completeRecreation(p, addRecreation(p, g, l, soaking, Requested, outdatedText(p, g, o)))
@@ -374,7 +374,9 @@ func explainNotOutdated(p *planner, g *assess.Guest) blocker.Reason {
 // that the guest was not created from, hlctl images fetch -f may have brought it. A fetch would undo that.
 func explainNotFetched(p *planner, g *assess.Guest) blocker.Reason {
 	name := g.Want.Image
-	thenAgain := func(w remediation.Way) remediation.Way { return w.Then(remediation.Renew, p.Desired.Operation.On()...) }
+	thenAgain := func(w remediation.Fix) remediation.Fix {
+		return w.Then(remediation.RecreateOutdated, p.Desired.Operation.NamedGuests()...)
+	}
 	if known, ok := p.Desired.Images[name]; ok && known.SHA256 != g.Record.ImageSHA256 {
 		return blocker.Skipped("image "+name+" was last fetched from a source that differs from the applied Spec").With(
 			thenAgain(remediation.Apply.To("if your file has that source, apply it", "-f", "FILE")),
@@ -390,9 +392,9 @@ func hasNewSource(p *planner, g *assess.Guest) bool {
 	return image != nil && sameName && p.Images.Current(image).SHA256 == "" && !p.Images.Rebuilt(image)
 }
 
-// checkRenewal returns why an outdated guest must not be recreated. A system disk that may hold the only copy of something
+// checkOutdatedRecreation returns why an outdated guest must not be recreated. A system disk that may hold the only copy of something
 // stays until a person confirms the guest by name. So does that of a guest whose role changes, and with it the quorum.
-func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Removal, blocker.Reason) {
+func checkOutdatedRecreation(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Removal, blocker.Reason) {
 	named := p.Desired.Destroy[g.Name]
 	keeps := whyKeepDisk(p, g)
 	kind := blocker.Refused
@@ -403,7 +405,7 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 		if reason := checkNotOnlyCopy(p, g); reason.Blocks() {
 			return cluster.Removal{}, reason
 		}
-	case g.Want.Standby():
+	case g.Want.IsStandby():
 		keeps = "the Spec says state: stopped"
 		kind = blocker.Info
 	case g.Policy() == spec.PolicyReport:
@@ -411,7 +413,7 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	case isOnlyServer(p, g):
 		return cluster.Removal{}, blocker.Refused("the only server must be confirmed by name\n" +
 			"Kubernetes pauses while the VM is recreated. The cluster's data is saved in an etcd snapshot, and restored on the new VM.").With(
-			withDestroyFlags(remediation.Renew.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
+			withDestroyFlags(remediation.RecreateOutdated.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
 	case isOneOfTwoServers(p, g):
 		keeps = "this is one of only two servers"
 	case o.Role() != nil:
@@ -421,7 +423,7 @@ func checkRenewal(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Remov
 	}
 
 	if keeps != "" && !named {
-		return cluster.Removal{}, kind(keeps + ", so the system disk is not replaced").With(withDestroyFlags(remediation.Renew.To("", g.Name), "to recreate the guest with a new disk", g.Name))
+		return cluster.Removal{}, kind(keeps + ", so the system disk is not replaced").With(withDestroyFlags(remediation.RecreateOutdated.To("", g.Name), "to recreate the guest with a new disk", g.Name))
 	}
 	l, reason := checkRecreation(p, g, named)
 	if !reason.Blocks() && !named {

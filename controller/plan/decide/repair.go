@@ -68,7 +68,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		return repair{blocked: reason}
 	}
 	if c.Signal == assess.SignalIOError && !named {
-		if reason := awaitFreeSpace(p, g); reason.Blocks() {
+		if reason := checkFreeSpace(p, g); reason.Blocks() {
 			return repair{blocked: reason}
 		}
 		if g.Attempts(homelabv1.Action_ACTION_RESUME) < assess.MaxAttempts { // the storage failed, not the guest
@@ -76,10 +76,10 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 		}
 	}
 
-	wasMember := g.Want.IsK3sNode() && (g.Record.Lifecycle().InCluster() || g.WasHealthy())
-	if missed := g.Off() || (g.Hangs() && g.HoldsCluster()); missed && wasMember && p.Quorum.TooFewRun {
+	wasK3sNode := g.Want.IsK3sNode() && (g.Record.Lifecycle().InCluster() || g.WasHealthy())
+	if missed := g.Off() || (g.Hangs() && g.HasClusterData()); missed && wasK3sNode && p.Quorum.TooFewRun {
 		r := nextRepair(p, g, "the cluster needs this node", "the cluster needs this node: "+p.Quorum.Text(nil))
-		if r.kind != Reset || g.HoldsCluster() { // only a vote is worth a reset
+		if r.kind != Reset || g.HasClusterData() { // only a vote is worth a reset
 			return r
 		}
 	}
@@ -94,7 +94,7 @@ func repairByPolicy(p *planner, g *assess.Guest) repair {
 func repairOrRecreate(p *planner, g *assess.Guest) repair {
 	keeps := whyOnlyInPlace(p, g)
 	// The Spec's parser allows the policy recreate outside the cluster only in a guest's own entry.
-	recreates := g.Policy() == spec.PolicyRecreate && !g.Condition.OfK3s() && !g.ShutDown()
+	recreates := g.Policy() == spec.PolicyRecreate && !g.Condition.IsK3sFault() && !g.WasShutDown()
 	switch {
 	case recreates && (keeps == "" || !g.Want.IsK3sNode()):
 		return repair{kind: Recreate}
@@ -104,7 +104,7 @@ func repairOrRecreate(p *planner, g *assess.Guest) repair {
 		// With a cluster it would not be repaired in place, so a cluster that is only unobservable must not cause that.
 		if other := uncheckedNode(p, g); other != nil {
 			return repair{blocked: blocker.Skipped(fmt.Sprintf("cannot determine whether a cluster exists, because %s could not be checked%s",
-				other.Name, blocker.Because(other.Look.GetK3S().GetLooked()))).Below(g.Condition.Text(p.Now)).With(ToWake("to start the existing VM", g))}
+				other.Name, blocker.ReasonSuffix(other.Probe.GetK3S().GetLooked()))).Below(g.Condition.Text(p.Now)).With(WakeFix("to start the existing VM", g))}
 		}
 	}
 	return nextRepair(p, g, keeps, fmt.Sprintf("not recreated, because %s; %s", keeps, remediation.Recreate.To("to recreate it anyway", g.Name)))
@@ -117,20 +117,20 @@ func uncheckedNode(p *planner, g *assess.Guest) *assess.Guest {
 		if other == g || !other.Want.IsK3sNode() || !other.MayHaveBooted() {
 			continue
 		}
-		down := other.Off() || other.Condition.Signal == assess.SignalSilent
-		if !assess.LacksK3s(other.Look.GetK3S()) && !down && !slices.Contains(p.Cluster.Found, other.Name) {
+		down := other.Off() || other.Condition.Signal == assess.SignalUnreachable
+		if !assess.LacksK3s(other.Probe.GetK3S()) && !down && !slices.Contains(p.Cluster.GuestsWithK3s, other.Name) {
 			return other
 		}
 	}
 	return nil
 }
 
-// awaitFreeSpace blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
-func awaitFreeSpace(p *planner, g *assess.Guest) blocker.Reason {
+// checkFreeSpace blocks the repair of a paused guest while one of its storages is full. It would pause again at once.
+func checkFreeSpace(p *planner, g *assess.Guest) blocker.Reason {
 	for _, name := range volumeStorages(g.VM) {
 		s := g.Host.Storages[name]
 		writesNeedRoom := s.GetType() != "lvm"
-		if full := writesNeedRoom && space.Exhausted(s); full || space.ShortageOf(s.GetThinPool()).StopsWrites {
+		if full := writesNeedRoom && space.IsExhausted(s); full || space.ShortageOf(s.GetThinPool()).StopsWrites {
 			return blocker.Refused(fmt.Sprintf("%s; storage %s of %s is full", g.Condition.Text(p.Now), name, g.Host.Name)).With(
 				remediation.Manual("free some space on that storage").FollowedBy(remediation.Apply.To("then resume the guest")))
 		}
@@ -162,11 +162,11 @@ func checkRepair(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Refused(text + "; not repaired, because onUnhealthy is report").With(manualFixes(g)...)
 	case c.Due:
 		return blocker.Reason{}
-	case g.Host.JustBooted() && !c.OfK3s():
-		return blocker.Skipped(fmt.Sprintf("%s; the host has just booted, so no repair starts before %s", text, c.DueAt.Format(time.TimeOnly))).With(ToWake("to repair it now", g))
-	case c.OfK3s() && isEscalating(p, g):
+	case g.Host.JustBooted() && !c.IsK3sFault():
+		return blocker.Skipped(fmt.Sprintf("%s; the host has just booted, so no repair starts before %s", text, c.DueAt.Format(time.TimeOnly))).With(WakeFix("to repair it now", g))
+	case c.IsK3sFault() && isEscalating(p, g):
 		return blocker.Waiting(text + "; k3s may still be starting (timeouts.join)")
-	case c.OfK3s() && !g.K3sDeadAndUntried():
+	case c.IsK3sFault() && !g.K3sDeadAndUntried():
 		return blocker.Skipped(text).With(
 			remediation.Wait(c.DueAt, "k3s may still be starting; wait until "+c.DueAt.Format(time.TimeOnly)+" (timeouts.join)").FollowedBy(remediation.Apply.To("then")))
 	case c.DueAt.IsZero():
@@ -182,9 +182,9 @@ func checkRepair(p *planner, g *assess.Guest) blocker.Reason {
 func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 	c := g.Condition
 	off := g.Situation == assess.Stopped || c.Signal == assess.SignalPaused || c.Signal == assess.SignalIOError
-	qemuSilent := g.VM.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(g.VM.GetProcess()) // a reset needs QEMU
+	qemuUnreachable := g.VM.GetPower() == homelabv1.Power_POWER_UNSPECIFIED && fact.IsYes(g.VM.GetProcess()) // a reset needs QEMU
 	switch {
-	case c.OfK3s() && g.Attempts(homelabv1.Action_ACTION_RESTART) == 0:
+	case c.IsK3sFault() && g.Attempts(homelabv1.Action_ACTION_RESTART) == 0:
 		return repair{kind: RestartK3s, instead: instead}
 	case off && g.Attempts(homelabv1.Action_ACTION_START)+g.Attempts(homelabv1.Action_ACTION_RESUME) == 0, g.Situation == assess.Stopped && keeps != "":
 		kind := Resume
@@ -197,14 +197,14 @@ func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 			return repair{blocked: blocker.Refused(fmt.Sprintf("%s; the guest was started %d times and never became healthy", c.Text(p.Now), n)).With(manualFixes(g)...)}
 		}
 		return repair{kind: kind, instead: instead}
-	case c.Signal != assess.SignalStopped && g.Attempts(homelabv1.Action_ACTION_RESET) == 0 && !qemuSilent:
+	case c.Signal != assess.SignalStopped && g.Attempts(homelabv1.Action_ACTION_RESET) == 0 && !qemuUnreachable:
 		return repair{kind: Reset, instead: instead}
 	case keeps == "":
 		return repair{kind: Recreate}
 	}
 
 	tried := "starting and resetting the VM did not help"
-	if qemuSilent {
+	if qemuUnreachable {
 		tried = "QEMU does not respond, so the VM cannot be reset"
 	}
 	return repair{blocked: blocker.Refused(tried+"; it is not recreated automatically, because "+keeps).Below(c.Text(p.Now)).With(
@@ -212,14 +212,14 @@ func nextRepair(p *planner, g *assess.Guest, keeps, instead string) repair {
 }
 
 // manualFixes returns the fixes for an unhealthy guest that a user must decide about.
-func manualFixes(g *assess.Guest) []remediation.Way {
-	return []remediation.Way{eventLogFix(g), ToWake("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
+func manualFixes(g *assess.Guest) []remediation.Fix {
+	return []remediation.Fix{eventLogFix(g), WakeFix("to try again with the current disk", g), remediation.Recreate.To("to recreate it", g.Name)}
 }
 
 // isRepairable reports whether a signal may lead to a repair.
 func isRepairable(s assess.Signal) bool {
 	switch s {
-	case assess.SignalStopped, assess.SignalPaused, assess.SignalIOError, assess.SignalInternalError, assess.SignalPanicked, assess.SignalSilent, assess.SignalK3sDown, assess.SignalNotReady:
+	case assess.SignalStopped, assess.SignalPaused, assess.SignalIOError, assess.SignalInternalError, assess.SignalPanicked, assess.SignalUnreachable, assess.SignalK3sDown, assess.SignalNotReady:
 		return true
 	}
 	return false
@@ -237,12 +237,12 @@ func explainNoRepair(p *planner, g *assess.Guest) blocker.Reason {
 	case signal == assess.SignalCloudInit:
 		return notRecreated.With(remediation.Why.To("to see the log", g.Name), remediation.Manual("correct the cause").Then(remediation.Recreate, g.Name))
 	case signal == assess.SignalWrongAddress:
-		return notRecreated.With(p.Edit("guests."+g.Name, "check the bridge and guests.%s.networks", g.Name))
+		return notRecreated.With(p.EditKeyFix("guests."+g.Name, "check the bridge and guests.%s.networks", g.Name))
 	case signal != assess.SignalSSHRefused:
 		return reason.With(eventLogFix(g))
 	case g.Record.MovedFrom != "":
 		return reason.And(blocker.Info("Proxmox moved the VM here from " + g.Record.MovedFrom + ", and this host agent has no access to it")).With(startAgent)
-	case g.Look.GetSshWhy() == assess.SSHAuth && !g.NeverBooted():
+	case g.Probe.GetSshWhy() == assess.SSHAuth && !g.NeverBooted():
 		return reason.And(blocker.Info("the guest rejects the host agent's SSH key")).With(startAgent)
 	case fact.IsNo(g.VM.GetGuestAgent()):
 		return notRecreated.And(blocker.Info("the QEMU guest agent does not respond either, so the boot may be stuck")).With(
@@ -256,7 +256,7 @@ func explainNoRepair(p *planner, g *assess.Guest) blocker.Reason {
 func isK3sStarting(p *planner, g *assess.Guest) bool {
 	c := g.Condition
 	started := g.Host.Time(g.VM.GetProcessStarted())
-	mayComeUp := c.OfK3s() && !c.Due && !g.K3sDead()
+	mayComeUp := c.IsK3sFault() && !c.Due && !g.K3sDead()
 	justBooted := started.After(g.Record.ReadyAt) && g.ReadyBy().After(p.Now)
 	return mayComeUp && justBooted && !isEscalating(p, g)
 }
@@ -264,7 +264,7 @@ func isK3sStarting(p *planner, g *assess.Guest) bool {
 // checkStillInCluster refuses to start a stopped server that was removed from the cluster, or whose data is from a backup while
 // the cluster may be running.
 func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
-	if g.Restored() && g.HoldsCluster() && p.ClusterExists && !p.Quorum.TooFewRun {
+	if g.Restored() && g.HasClusterData() && p.ClusterExists && !p.Quorum.TooFewRun {
 		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
 			remediation.Apply.To("to rejoin it once the cluster responds"))
 	}
@@ -280,14 +280,14 @@ func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
 
 // awaitsCluster reports whether a guest is to be a node of a cluster that is seen not to exist.
 func awaitsCluster(p *planner, g *assess.Guest) bool {
-	staysMember := g.Want.IsK3sNode() && (g.Stated == nil || g.Stated.K3s != nil)
-	return staysMember && p.Spec.K3s != nil && !p.ClusterExists && len(p.Fleet.Unseen) == 0
+	staysNode := g.Want.IsK3sNode() && (g.SpecEntry == nil || g.SpecEntry.K3s != nil)
+	return staysNode && p.Spec.K3s != nil && !p.ClusterExists && len(p.Fleet.Unseen) == 0
 }
 
 // whyOnlyInPlace says why a repair must not recreate the guest, or returns "". One slow measurement of etcd's disk is
 // enough, because k3s can die before that counts as a problem.
 func whyOnlyInPlace(p *planner, g *assess.Guest) string {
-	if disk := g.Look.GetK3S().GetEtcdDisk(); disk.GetSlow() || disk.GetFsyncP99().AsDuration() > k3s.SlowFsync {
+	if disk := g.Probe.GetK3S().GetEtcdDisk(); disk.GetSlow() || disk.GetFsyncP99().AsDuration() > k3s.SlowFsync {
 		return "the storage on " + g.Host.Name + " is too slow for etcd, which a new VM would not fix"
 	}
 	return whyKeepDisk(p, g)
@@ -296,7 +296,7 @@ func whyOnlyInPlace(p *planner, g *assess.Guest) string {
 // whyKeepDisk says why the guest's system disk may hold the only copy of something, or returns "". Such a disk is
 // destroyed only if a person names the guest.
 func whyKeepDisk(p *planner, g *assess.Guest) string {
-	inSpec := g.Stated
+	inSpec := g.SpecEntry
 	switch {
 	case !g.Want.IsK3sNode() || p.Spec.K3s == nil:
 		return "the guest is not a cluster node"
@@ -306,7 +306,7 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 		return "there is no cluster to rejoin yet"
 	case !p.ClusterExists:
 		return "" // an unreachable host may have a cluster, and blocks the recreation anyway
-	case p.Cluster.Full():
+	case p.Cluster.IsEtcdFull():
 		return "the node cannot rejoin while etcd is full"
 	case g.NeverJoined():
 		return ""
@@ -359,7 +359,7 @@ func repairReason(p *planner, g *assess.Guest, r repair) string {
 		return "stopped since " + g.Host.Name + " booted"
 	case g.Situation == assess.Stopped && g.Host.JustBooted():
 		return "the VM is stopped, and the host has just booted"
-	case onlyNeedsStart(p, g) && !g.ShutDown():
+	case onlyNeedsStart(p, g) && !g.WasShutDown():
 		return "the VM is stopped"
 	}
 	return text
@@ -381,12 +381,12 @@ func explainFailedBoot(p *planner, g *assess.Guest) blocker.Reason {
 		}
 	}
 
-	args := withDestroyFlags(remediation.Way{}, "", failed...).Args
+	args := withDestroyFlags(remediation.Fix{}, "", failed...).Args
 	if last := p.Desired.Last; last != nil && last.Guests[g.Name] != nil && last.Guests[g.Name].CloudInit != g.Want.CloudInit {
 		args = append(args, "-f", p.Spec.File) // the stored Spec still has the mistake
 	}
 
-	if g.Record.Inside["cloudInit"] != g.Want.CloudInitDigest {
+	if g.Record.GuestSettings["cloudInit"] != g.Want.CloudInitDigest {
 		return blocker.Refused("cloud-init failed with the earlier Spec, and runs again only on a new system disk").With(
 			remediation.Apply.To("to recreate the failed guests", args...))
 	}
@@ -468,9 +468,9 @@ func announceRecreation(p, worst *planner, g *assess.Guest) bool {
 		return false
 	}
 	l, reason := checkDestruction(worst, g, asLastResort, false)
-	reason = cmp.Or(assess.Parked(g), reason)
+	reason = cmp.Or(assess.CheckRepairSuspended(g), reason)
 	if reason.Blocks() {
-		p.note(g, reason.As(blocker.Info).After("this apply will not recreate the guest, even if it stays unhealthy: "))
+		p.note(g, reason.As(blocker.Info).WithPrefix("this apply will not recreate the guest, even if it stays unhealthy: "))
 		return false
 	}
 	addRecreation(worst, g, l, nil, Unhealthy, "only if the other repairs fail")

@@ -22,7 +22,7 @@ func restartGuests(p *planner, needs needs) {
 			}
 		}
 	}
-	postponeAgents(p, needs, updates)
+	postponeWorkers(p, needs, updates)
 
 	soaking := finishRestarts(p, needs, updates)
 	upgrades := false
@@ -33,7 +33,7 @@ func restartGuests(p *planner, needs needs) {
 			continue
 		}
 		if reason := checkRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {
-			p.block(g, Restart, reason.After("the restart is postponed ("+human.Join(", ", n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
+			p.block(g, Restart, reason.WithPrefix("the restart is postponed ("+human.Join(", ", n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
 			continue
 		}
 
@@ -57,9 +57,9 @@ func restartGuests(p *planner, needs needs) {
 	}
 }
 
-// postponeAgents removes the upgrades of workers if a server keeps its old version in this plan. No node may be newer than
+// postponeWorkers removes the upgrades of workers if a server keeps its old version in this plan. No node may be newer than
 // a server.
-func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
+func postponeWorkers(p *planner, needs needs, updates map[string]k3sUpdate) {
 	behind := slices.IndexFunc(p.Servers, func(s *assess.Guest) bool {
 		has := p.Node(s).GetVersion()
 		upgrades := action.Upgrades(updates[s.Name].changes) && !checkRestart(p, s, Restart, needs[s.Name].restart.disruption()).Blocks()
@@ -71,7 +71,7 @@ func postponeAgents(p *planner, needs needs, updates map[string]k3sUpdate) {
 	}
 
 	for _, g := range p.guests {
-		if u := updates[g.Name]; g.Want.IsAgent() && action.Upgrades(u.changes) {
+		if u := updates[g.Name]; g.Want.IsWorker() && action.Upgrades(u.changes) {
 			p.note(g, blocker.Skipped(u.reason+" is postponed: servers are upgraded first, and "+p.Servers[behind].Name+" is not upgraded in this plan"))
 			delete(updates, g.Name)
 		}
@@ -89,7 +89,7 @@ func addRestart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		DrainVia:   serverForDrain(p, g),
 		Settings:   d.Cause != Requested,
 
-		KeepsContainers: vm.reason == "" && g.Look.GetK3S().GetKeepsContainers() && k3s.keepsContainers(),
+		KeepsContainers: vm.reason == "" && g.Probe.GetK3S().GetKeepsContainers() && k3s.keepsContainers(),
 	}
 	d.Restarting = r
 	d.Changes = k3s.changes
@@ -116,7 +116,7 @@ func addRestart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 
 	switch {
 	case r.DrainVia == nil:
-	case p.Node(g).GetCordoned() && !p.OwnCordon(g):
+	case p.Node(g).GetCordoned() && !p.HasOwnCordon(g):
 		p.note(d.Outcome(), blocker.Info("the node stays cordoned, because homelab did not cordon it"))
 	default:
 		r.Uncordons = true
@@ -132,7 +132,7 @@ func (n restartNeed) disruption() Disruption {
 
 // hasOtherAddress reports whether the Spec gives the guest's first interface another address than it has.
 func hasOtherAddress(g *assess.Guest) bool {
-	want := g.Stated
+	want := g.SpecEntry
 	return want != nil && want.NICs[0].Address != g.Want.NICs[0].Address
 }
 
@@ -141,7 +141,7 @@ func hasOtherAddress(g *assess.Guest) bool {
 func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soaking []*assess.Guest) {
 	for _, g := range p.guests {
 		fresh := g.Record.BackAt.Add(g.Want.Timeouts.Soak).After(p.Now)
-		if !fresh && !p.OwnCordon(g) {
+		if !fresh && !p.HasOwnCordon(g) {
 			continue
 		}
 
@@ -174,11 +174,11 @@ func restartGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 	if p.Desired.Operation.Force {
 		p.note(g, blocker.Warning("--force powers the VM off without a shutdown, so data that the guest has not written yet is lost"))
-	} else if g.Condition.Signal == assess.SignalSilent && !g.Condition.Due {
+	} else if g.Condition.Signal == assess.SignalUnreachable && !g.Condition.Due {
 		p.note(g, blocker.Info("the guest does not respond, so its shutdown may take minutes; to skip the shutdown, add --force"))
 	}
 
-	clusterDown := p.InCluster(g) && p.Quorum.TooFewRun && (g.HoldsCluster() || findRevivals(p) == nil)
+	clusterDown := p.InCluster(g) && p.Quorum.TooFewRun && (g.HasClusterData() || findRevivals(p) == nil)
 	if back == nil && !g.IsDown() && !clusterDown {
 		addRestart(p, Decision{Guest: g, Kind: Restart, Cause: Requested}, restartNeed{reason: requested}, k3sUpdate{})
 		return blocker.Reason{}

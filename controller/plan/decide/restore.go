@@ -23,7 +23,7 @@ func restoreCluster(p *planner, op assess.Operation) {
 	outside := func(g *assess.Guest) bool { return g.Want.IsK3sNode() && !g.Record.Lifecycle().InCluster() }
 	inSecondPart := p.Desired.Cluster.GetRestoring() == snap.GetName() && slices.ContainsFunc(p.guests, outside)
 	ofRecreation := p.InRecreation != nil && p.UnfinishedRestore() == snap.GetName()
-	if p.Desired.GivenUpFor == "" && (inSecondPart || ofRecreation) {
+	if p.Desired.DiscardedFor == "" && (inSecondPart || ofRecreation) {
 		p.noteFleet(blocker.Info("the restore of " + snap.GetName() + " was interrupted and is resumed"))
 		return
 	}
@@ -32,7 +32,7 @@ func restoreCluster(p *planner, op assess.Operation) {
 		p.noteFleet(reason)
 		return
 	}
-	if p.Desired.GivenUpFor == "" && p.Cluster.Answers() && !takeSnapshot(p, "of the cluster as it is now, so that you can undo the restore") {
+	if p.Desired.DiscardedFor == "" && p.Cluster.Answers() && !takeSnapshot(p, "of the cluster as it is now, so that you can undo the restore") {
 		return
 	}
 
@@ -41,7 +41,7 @@ func restoreCluster(p *planner, op assess.Operation) {
 		snap.GetName(), at.In(p.Now.Location()).Format("2006-01-02 15:04"), human.Span(p.Now.Sub(at)))))
 	if had := snap.GetK3SVersion(); had != "" && had != p.Spec.K3s.Version {
 		p.noteFleet(blocker.Info(fmt.Sprintf("the snapshot is from k3s %s, and the cluster will run the Spec's version %s, which is compatible\nto run %[1]s instead, first set k3s.version to %[1]s (%[3]s)",
-			had, p.Spec.K3s.Version, p.At("k3s.version"))))
+			had, p.Spec.K3s.Version, p.KeyPosition("k3s.version"))))
 	}
 
 	warnOfDroppedClaims(p, snap)
@@ -55,27 +55,27 @@ func restoreCluster(p *planner, op assess.Operation) {
 func warnOfOtherCluster(p *planner, op assess.Operation) {
 	snap := op.Snapshot
 	text := "this snapshot belongs to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server")
-	var ways []remediation.Way
+	var fixes []remediation.Fix
 	switch {
 	case op.OtherSpec != "":
 		text += fmt.Sprintf(" of Spec %s, whose cluster still exists\n%s loses its own data, and becomes a copy of %[1]s, with the same keys and workloads", op.OtherSpec, p.Spec.Name)
-		ways = append(ways, remediation.Restore.To("to restore "+op.OtherSpec+" itself instead", snap.GetName()).ForSpec(op.OtherSpec))
+		fixes = append(fixes, remediation.Restore.To("to restore "+op.OtherSpec+" itself instead", snap.GetName()).ForSpec(op.OtherSpec))
 		p.requireConfirmation(op.OtherSpec)
-	case snap.GetCluster() == "" && p.Desired.OfOthers[snap.GetGuest()]:
+	case snap.GetCluster() == "" && p.Desired.GuestsOfOtherSpecs[snap.GetGuest()]:
 		text += ", a guest of another Spec"
 	case !op.OtherCluster:
 		return
 	case snap.GetCluster() == "":
 		text = "this snapshot may belong to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server") +
 			", and the host agent is too old to identify the cluster"
-		ways = append(ways, remediation.UpgradeHosts.To("to upgrade the host agent"))
+		fixes = append(fixes, remediation.UpgradeHosts.To("to upgrade the host agent"))
 	case snap.GetSpec() == p.Spec.Name:
 		text += ", in a cluster that " + p.Spec.Name + " had before"
 	case snap.GetSpec() != "":
 		text += " of Spec " + snap.GetSpec() + ", and this Spec is " + p.Spec.Name
 	}
 
-	warning := blocker.Warning(text).With(ways...)
+	warning := blocker.Warning(text).With(fixes...)
 	warning.Cause = homelabv1.Cause_CAUSE_OTHER_CLUSTER
 	p.noteFleet(warning)
 }
@@ -94,7 +94,7 @@ func warnOfAbsentQuorum(p *planner) {
 			absent = append(absent, s.Name)
 		}
 	}
-	if len(absent) > 0 && (cluster.Tally{Voters: len(p.Quorum.Voters), Up: len(absent)}).Holds() {
+	if len(absent) > 0 && (cluster.Tally{Voters: len(p.Quorum.Voters), Up: len(absent)}).HasQuorum() {
 		p.noteFleet(blocker.Warning(strings.Join(absent, ", ") + " still have the old cluster's data, and can overwrite the restored cluster if they run at the same time").With(
 			remediation.Manual("if their hosts return, power them on one at a time").FollowedBy(remediation.Apply.To("and after each host"))))
 	}
@@ -124,7 +124,7 @@ func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 	if reason := f.Reason(); reason.Blocks() {
 		return reason
 	}
-	return checkGiveUp(p)
+	return checkDiscardCluster(p)
 }
 
 // checkSnapshotVersion returns why the Spec's version of k3s cannot read a snapshot.
@@ -134,11 +134,11 @@ func checkSnapshotVersion(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 	sameOrNextMinor := had.Major == want.Major && want.Minor >= had.Minor && want.Minor <= had.Minor+1
 	olderEtcd := had.HasEtcd36() && !want.HasEtcd36()
 	if err == nil && err2 == nil && (!sameOrNextMinor || olderEtcd) {
-		return blocker.Refused(fmt.Sprintf("the snapshot is from k3s %s, and %s cannot read its data", had, want)).With(p.Set("first ", "k3s.version", had.String()))
+		return blocker.Refused(fmt.Sprintf("the snapshot is from k3s %s, and %s cannot read its data", had, want)).With(p.SetKeyFix("first ", "k3s.version", had.String()))
 	}
 	if err == nil && want.HasEtcd37() && !had.ReadyForEtcd37() {
 		text := fmt.Sprintf("the snapshot is from k3s %s, but %s has etcd 3.7, which requires data from etcd 3.6.11 or later", had, want)
-		return blocker.Refused(text).With(p.Set("first ", "k3s.version", k3s.Etcd37Bridge.String()))
+		return blocker.Refused(text).With(p.SetKeyFix("first ", "k3s.version", k3s.Etcd37Bridge.String()))
 	}
 	return blocker.Reason{}
 }
@@ -157,8 +157,8 @@ func checkUnmanagedStopped(p *planner) blocker.Reason {
 		case slices.Contains(p.Desired.Operation.Despite, v.Name):
 		case fact.IsYes(v.Runs):
 			lines = append(lines, name+" is running")
-		case p.Desired.GivenUpFor == "":
-			lines = append(lines, name+" may be running"+blocker.Because(v.Runs))
+		case p.Desired.DiscardedFor == "":
+			lines = append(lines, name+" may be running"+blocker.ReasonSuffix(v.Runs))
 		}
 		despite.Args = append(despite.Args, "--despite", v.Name)
 	}
@@ -182,14 +182,14 @@ func checkSettingsMatchSnapshot(p *planner, snap *homelabv1.Snapshot) (reason bl
 		return s.HostInService() && s.Host.Obs != nil && !keepsOwnSettings(p, s)
 	})
 	for _, s := range p.servers {
-		conflicts := func(d k3s.Setting) bool {
+		conflicts := func(d k3s.SettingChange) bool {
 			if keepsOwnSettings(p, s) && isOwnSetting(s, d) {
 				return !allKeep
 			}
-			return k3s.WhyFixed(d.Key) != ""
+			return k3s.WhyImmutable(d.Key) != ""
 		}
 
-		differ, known := p.Drift(s).Critical(s.Want.K3s)
+		differ, known := p.Drift(s).CriticalSettings(s.Want.K3s)
 		switch i := slices.IndexFunc(differ, conflicts); {
 		case !known:
 		case i < 0:

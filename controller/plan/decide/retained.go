@@ -47,7 +47,7 @@ func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 
 	// A running guest gets a disk that has returned to the Spec at a restart (changeSettings).
 	lacks := slices.ContainsFunc(disks.Waiting(), func(slot string) bool { return !g.NotStopped() || slices.Contains(disks.Expected(), slot) })
-	if !lacks && !disks.HolderEmpty() && len(g.Holders) < 2 {
+	if !lacks && !disks.IsPlaceholderEmpty() && len(g.Placeholders) < 2 {
 		return nil, blocker.Reason{}
 	}
 	if reason := cmp.Or(checkPlaceholder(p, g), checkChangeable(p, g), checkNotRunningWithoutDisks(g)); reason.Blocks() {
@@ -58,7 +58,7 @@ func retainedDisks(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) {
 
 // checkHasSystemDisk refuses to start a VM whose system disk is retained, or was not in its backup.
 func checkHasSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
-	if g.Restored() && !g.Adopted() && !assess.DiskIn(g.VM.GetDisks(), diskslot.System) {
+	if g.Restored() && !g.Adopted() && !assess.HasDiskAt(g.VM.GetDisks(), diskslot.System) {
 		return blocker.Refused("the VM was restored from a backup that lacks the system disk").With(
 			remediation.Recreate.To("to keep the restored data disks, with a new system disk", g.Name))
 	}
@@ -71,10 +71,10 @@ func checkHasSystemDisk(p *planner, g *assess.Guest) blocker.Reason {
 // diskReturn describes the return of disks from the placeholder VM. It returns nil if there is neither a disk to attach nor
 // an empty placeholder VM to remove.
 func diskReturn(p *planner, g *assess.Guest, slots []string) *DiskReturn {
-	if len(slots) == 0 && !g.Disks().HolderEmpty() {
+	if len(slots) == 0 && !g.Disks().IsPlaceholderEmpty() {
 		return nil
 	}
-	return &DiskReturn{Holder: p.capacity.VMIDs.Holder(g), Slots: slots}
+	return &DiskReturn{Placeholder: p.capacity.VMIDs.Placeholder(g), Slots: slots}
 }
 
 // growReturningDisks lets an apply grow the disks that a new VM gets back. g is the guest before that.
@@ -83,7 +83,7 @@ func growReturningDisks(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn 
 		return r
 	}
 	for _, slot := range r.Slots {
-		r.Growth = append(r.Growth, diskGrowth(g, cmp.Or(assess.DiskAt(g.Disks().InHolder(), slot), assess.DiskAt(g.VM.GetDisks(), slot)))...)
+		r.Growth = append(r.Growth, diskGrowth(g, cmp.Or(assess.DiskAt(g.Disks().InPlaceholder(), slot), assess.DiskAt(g.VM.GetDisks(), slot)))...)
 	}
 	return r
 }
@@ -92,14 +92,14 @@ func growReturningDisks(p *planner, g *assess.Guest, r *DiskReturn) *DiskReturn 
 // placeholder VM that is on another host or has the guest's former name.
 func checkRetainedElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 	for _, slot := range slots {
-		if g.Disks().Has(slot) || assess.DiskIn(g.Disks().InHolder(), slot) {
+		if g.Disks().Has(slot) || assess.HasDiskAt(g.Disks().InPlaceholder(), slot) {
 			continue
 		}
-		for _, place := range g.OtherHolders {
+		for _, place := range g.OtherPlaceholders {
 			switch {
 			case !fact.IsYes(place.VM.GetReadable()):
 				return blocker.Skipped(fmt.Sprintf("data disk %s may be in placeholder VM %d on %s, which cannot be checked", slot, place.VM.GetVmid(), place.Host))
-			case !assess.DiskIn(place.VM.GetDisks(), slot):
+			case !assess.HasDiskAt(place.VM.GetDisks(), slot):
 			case place.Host != g.Want.Host:
 				return blocker.Refused(fmt.Sprintf("data disk %s is in placeholder VM %d on %s, but the Spec places the guest on %s", slot, place.VM.GetVmid(), place.Host, g.Want.Host)).With(
 					remediation.OnHost(place.Host, "to migrate the disk", "qm migrate %d %s", place.VM.GetVmid(), g.Want.Host), otherSlotFix(g))
@@ -113,7 +113,7 @@ func checkRetainedElsewhere(g *assess.Guest, slots []string) blocker.Reason {
 }
 
 // otherSlotFix returns the fix that adds an empty data disk beside an old one.
-func otherSlotFix(g *assess.Guest) remediation.Way {
+func otherSlotFix(g *assess.Guest) remediation.Fix {
 	key := "guests." + g.Name + ".dataDisks"
 	return remediation.Edit(key, "", "for an empty disk, choose another slot in "+key)
 }
@@ -125,18 +125,18 @@ func checkPlaceholder(p *planner, g *assess.Guest) blocker.Reason {
 	switch reason := checkRetainedElsewhere(g, g.Disks().Expected()); {
 	case reason.Blocks():
 		return reason
-	case len(g.Holders) > 1:
-		return blocker.Refused(fmt.Sprintf("more than one placeholder VM has data disks of this guest: %s", assess.FormatPlaces(g.Holders))).With(
+	case len(g.Placeholders) > 1:
+		return blocker.Refused(fmt.Sprintf("more than one placeholder VM has data disks of this guest: %s", assess.FormatPlaces(g.Placeholders))).With(
 			remediation.Manual("in Proxmox, remove the line that begins with hl1: from the notes of the VM that should not be used"))
-	case len(g.Holders) == 0:
-		if g.Holder.UUID != "" && len(p.Fleet.Used[g.Holder.VMID]) > 0 {
-			return blocker.Refused(fmt.Sprintf("VMID %d was reserved for this guest's data disks, but another VM uses it", g.Holder.VMID))
+	case len(g.Placeholders) == 0:
+		if g.Placeholder.UUID != "" && len(p.Fleet.Used[g.Placeholder.VMID]) > 0 {
+			return blocker.Refused(fmt.Sprintf("VMID %d was reserved for this guest's data disks, but another VM uses it", g.Placeholder.VMID))
 		}
 		return blocker.Reason{}
 	}
 
-	vm := g.Holders[0].VM
-	for _, d := range g.Disks().InHolder() {
+	vm := g.Placeholders[0].VM
+	for _, d := range g.Disks().InPlaceholder() {
 		if v := g.Disks().ForeignAt(d.Slot); v != nil && slices.Contains(g.Disks().Wanted(), d.Slot) {
 			f.Refuse("disk %s is retained in placeholder VM %d, but its slot is in use: %s", d.Slot, vm.GetVmid(), foreignText(v))
 		} else if g.Disks().Has(d.Slot) && slices.Contains(g.Disks().Data(), d.Slot) {
@@ -144,13 +144,13 @@ func checkPlaceholder(p *planner, g *assess.Guest) blocker.Reason {
 		}
 	}
 
-	switch guard := p.Guard(g.Holders[0].Host, vm); {
+	switch guard := p.CheckVMChange(g.Placeholders[0].Host, vm); {
 	case !fact.IsYes(vm.GetReadable()):
-		f.Unknown("the configuration of placeholder VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable()))
+		f.Unknown("the configuration of placeholder VM %d cannot be read%s", vm.GetVmid(), blocker.ReasonSuffix(vm.GetReadable()))
 	case guard.Blocks():
-		f.Add(guard.After("placeholder "))
+		f.Add(guard.WithPrefix("placeholder "))
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
-		f.Refuse("placeholder VM %d is running", vm.GetVmid()).Offer(remediation.OnHost(g.Holders[0].Host, "to stop it", "qm stop %d", vm.GetVmid()))
+		f.Refuse("placeholder VM %d is running", vm.GetVmid()).AddFixes(remediation.OnHost(g.Placeholders[0].Host, "to stop it", "qm stop %d", vm.GetVmid()))
 	}
 	return f.Reason()
 }
@@ -181,7 +181,7 @@ func checkOldDisksFound(g *assess.Guest) blocker.Reason {
 func lostSlots(g *assess.Guest) []string {
 	return slices.DeleteFunc(g.Disks().Lacking(), func(slot string) bool {
 		detached := len(detachedDisks(g, &homelabv1.Change{Setting: slot})) > 0
-		return detached || assess.DiskIn(g.Disks().InHolder(), slot) || checkRetainedElsewhere(g, []string{slot}).Blocks()
+		return detached || assess.HasDiskAt(g.Disks().InPlaceholder(), slot) || checkRetainedElsewhere(g, []string{slot}).Blocks()
 	})
 }
 
@@ -209,13 +209,13 @@ func checkStrandedVolumes(p *planner, g *assess.Guest) blocker.Reason {
 	if g.NotStopped() {
 		return blocker.Reason{}
 	}
-	for _, at := range g.Holders {
-		if slots := g.Disks().Outgoing(); len(slots) > 0 && p.Stranded(at.Host, at.VM) {
+	for _, at := range g.Placeholders {
+		if slots := g.Disks().Outgoing(); len(slots) > 0 && p.HasStrandedVolume(at.Host, at.VM) {
 			return refuse(at.VM, slots[0])
 		}
 	}
-	for _, k := range p.KeptOf(g.Name) {
-		if k.Host == g.Host.Name && p.Stranded(k.Host, k.VM) {
+	for _, k := range p.RetainedDisksOf(g.Name) {
+		if k.Host == g.Host.Name && p.HasStrandedVolume(k.Host, k.VM) {
 			return refuse(k.VM, diskslot.System)
 		}
 	}
@@ -228,19 +228,19 @@ func strandedText(vm *homelabv1.VirtualMachine) string {
 
 // checkNotRunningWithoutDisks refuses to attach disks to a running VM.
 func checkNotRunningWithoutDisks(g *assess.Guest) blocker.Reason {
-	if !g.Disks().Missed() {
+	if !g.Disks().RunsWithoutDataDisks() {
 		return blocker.Reason{}
 	}
-	return blocker.Refused(fmt.Sprintf("the guest is running without its data disks, which are in VM %d (%s)", g.Holder.VMID, strings.Join(g.Disks().Waiting(), ", "))).With(
+	return blocker.Refused(fmt.Sprintf("the guest is running without its data disks, which are in VM %d (%s)", g.Placeholder.VMID, strings.Join(g.Disks().Waiting(), ", "))).With(
 		remediation.Stop.To("first stop the guest", g.Name).Then(remediation.Apply))
 }
 
 // noteDetachedDisks warns that a new data disk is empty while the guest's placeholder VM has a detached disk. That may be the old
 // one, but nothing records its slot.
 func noteDetachedDisks(p *planner, g *assess.Guest, slot string) {
-	for _, place := range g.Holders {
+	for _, place := range g.Placeholders {
 		for _, v := range place.VM.GetVolumes() {
-			if parse.Unused(v.GetSlot()) {
+			if parse.IsUnusedSlot(v.GetSlot()) {
 				p.note(g, blocker.Warning(fmt.Sprintf("%s will be a new, empty disk, although placeholder VM %d has a detached disk", slot, place.VM.GetVmid())).With(
 					remediation.OnHost(place.Host, "to use the detached disk instead, first", "qm set %d --%s %s", place.VM.GetVmid(), slot, v.GetVolid())))
 			}
@@ -252,8 +252,8 @@ func noteDetachedDisks(p *planner, g *assess.Guest, slot string) {
 //
 // While an older disk is still retained, two kinds are not: the disk of a guest that was never healthy, which has no
 // data, and a disk that heal replaces, which could fill the storage while nobody watches.
-func retainSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv1.KeptDisk, rollbackVMUUID string) {
-	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Desired.Operation.KeepsNothing() {
+func retainSystemDisk(p *planner, g *assess.Guest, what purpose) (retained *homelabv1.KeptDisk, rollbackVMUUID string) {
+	if g.Want.Keep == 0 || !g.Host.Obs.GetKeepsDisks() || g.NeverBooted() || p.Desired.Operation.IsTeardown() {
 		return nil, ""
 	}
 	if k := p.MissingSystemDisk(g); k != nil {
@@ -262,15 +262,15 @@ func retainSystemDisk(p *planner, g *assess.Guest, what purpose) (kept *homelabv
 
 	why := cmp.Or(olderRetainedDisk(p, g), whyImmovable(g))
 	if why == "" && what == forRecreation {
-		why = p.capacity.ReserveBeside(g, g.Disks().System())
+		why = p.capacity.ReserveBesideOldDisk(g, g.Disks().System())
 	}
 	if why == "" {
-		kept, why = chooseRollbackDiskVM(p, g)
+		retained, why = chooseRollbackDiskVM(p, g)
 	}
 	if why != "" {
 		p.note(g, blocker.Info("the old system disk is not retained: "+why))
 	}
-	return kept, ""
+	return retained, ""
 }
 
 // olderRetainedDisk names the retained disk that takes precedence over the present one, or returns "".
@@ -279,9 +279,9 @@ func olderRetainedDisk(p *planner, g *assess.Guest) string {
 		return ""
 	}
 	present := g.Record.SystemDiskOf(g.VM.GetUuid(), g.Owner.Generation)
-	for _, k := range p.KeptOf(g.Name) {
-		if k.Until.After(p.Now) && k.Owner.Generation < present.Generation && assess.DiskIn(k.VM.GetDisks(), diskslot.System) {
-			return "an older disk is already retained in " + assess.KeptText(k.Describe())
+	for _, k := range p.RetainedDisksOf(g.Name) {
+		if k.Until.After(p.Now) && k.Owner.Generation < present.Generation && assess.HasDiskAt(k.VM.GetDisks(), diskslot.System) {
+			return "an older disk is already retained in " + assess.RetainedDiskText(k.Describe())
 		}
 	}
 	return ""
@@ -303,24 +303,24 @@ func whyImmovable(g *assess.Guest) string {
 }
 
 // chooseRollbackDiskVM chooses the VM that retains the guest's present system disk, or says why there is none.
-func chooseRollbackDiskVM(p *planner, g *assess.Guest) (kept *homelabv1.KeptDisk, why string) {
+func chooseRollbackDiskVM(p *planner, g *assess.Guest) (retained *homelabv1.KeptDisk, why string) {
 	vmid := p.capacity.VMIDs.RollbackDiskVM(g)
 	disk := g.Disks().System()
 	if vmid == 0 {
-		return nil, p.NoFreeVMID()
+		return nil, p.NoFreeVMIDText()
 	}
 	// The expiry is part of the name in the rollback-disk VM's mark, and orders the disks of a guest, so no two have the same.
 	until := p.Now.Add(cmp.Or(g.Want.Keep, spec.DefaultKeep))
-	for slices.ContainsFunc(p.KeptOf(g.Name), func(k assess.KeptDisk) bool { return k.Until.Unix() == until.Unix() }) {
+	for slices.ContainsFunc(p.RetainedDisksOf(g.Name), func(k assess.RetainedDisk) bool { return k.Until.Unix() == until.Unix() }) {
 		until = until.Add(time.Second)
 	}
 
-	kept = &homelabv1.KeptDisk{
+	retained = &homelabv1.KeptDisk{
 		Guest: g.Name, Host: g.Host.Name, Vmid: vmid, Slot: diskslot.System, Storage: disk.GetStorage(), SizeBytes: disk.GetSizeBytes(),
 		Until: timestamppb.New(until),
 	}
-	p.ListClaims(g, kept)
-	return kept, ""
+	p.AddClaims(g, retained)
+	return retained, ""
 }
 
 // freeRetainedDisks destroys the retained system disks that have expired.
@@ -329,32 +329,32 @@ func freeRetainedDisks(p *planner) {
 		return
 	}
 
-	for _, k := range p.Kept {
+	for _, k := range p.RetainedDisks {
 		vm := k.VM
-		inUse := p.Guard(k.Host, vm).Blocks() || vm.GetPower() != homelabv1.Power_POWER_STOPPED
+		inUse := p.CheckVMChange(k.Host, vm).Blocks() || vm.GetPower() != homelabv1.Power_POWER_STOPPED
 		if k.Until.After(p.Now) || inUse || p.Fleet.Hosts[k.Host].Blocked.Blocks() {
 			continue
 		}
-		if needsRetainedDisk(p, k) || p.Stranded(k.Host, vm) || p.Desired.OfOthers[k.Kept.Guest] {
+		if needsRetainedDisk(p, k) || p.HasStrandedVolume(k.Host, vm) || p.Desired.GuestsOfOtherSpecs[k.RetainedDisk.Guest] {
 			continue
 		}
 
-		if _, why := p.HoldOn(k); why != "" {
+		if _, why := p.ClaimsBlockingExpiry(k); why != "" {
 			retainUnlessNamed(p, k, why)
 			continue
 		}
 		if more := describeExtraDisks(vm); more != "" {
 			p.noteHost(k.Host, blocker.Info(fmt.Sprintf("the old system disk of %s is not deleted, because VM %d also contains %s",
-				k.Kept.Guest, vm.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox").Then(remediation.Apply)))
+				k.RetainedDisk.Guest, vm.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox").Then(remediation.Apply)))
 			continue
 		}
-		p.add(Decision{Kind: FreeKept, Cause: Cleanup, Reason: "the old system disk has expired; it was retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
+		p.add(Decision{Kind: FreeRetainedDisk, Cause: Cleanup, Reason: "the old system disk has expired; it was retained in " + assess.RetainedDiskText(k.Describe()), Details: Details{Retained: &k}})
 	}
 }
 
 // retainUnlessNamed says why an expired disk stays, or destroys it if a person has named its guest.
-func retainUnlessNamed(p *planner, k assess.KeptDisk, why string) {
-	guest := k.Kept.Guest
+func retainUnlessNamed(p *planner, k assess.RetainedDisk, why string) {
+	guest := k.RetainedDisk.Guest
 	if p.Desired.Destroy[guest] {
 		freeRetainedDiskNow(p, k)
 		return
@@ -364,12 +364,12 @@ func retainUnlessNamed(p *planner, k assess.KeptDisk, why string) {
 }
 
 // needsRetainedDisk reports whether the VM of a retained disk's guest has no system disk. The guest may have a new name by now.
-func needsRetainedDisk(p *planner, k assess.KeptDisk) bool {
-	if p.NeedsKept(k) {
+func needsRetainedDisk(p *planner, k assess.RetainedDisk) bool {
+	if p.NeedsRetainedDisk(k) {
 		return true
 	}
 	return slices.ContainsFunc(p.guests, func(g *assess.Guest) bool {
-		return g.Want.Was == k.Kept.Guest && g.VM != nil && !assess.DiskIn(g.VM.GetDisks(), diskslot.System)
+		return g.Want.Was == k.RetainedDisk.Guest && g.VM != nil && !assess.HasDiskAt(g.VM.GetDisks(), diskslot.System)
 	})
 }
 
@@ -378,28 +378,28 @@ func freeNamedPlaceholder(p *planner, op assess.Operation) {
 	named := func(host string, vm *homelabv1.VirtualMachine) bool {
 		return vm.GetVmid() == op.VMID && (op.Host == "" || op.Host == host)
 	}
-	kept := slices.DeleteFunc(slices.Clone(p.Kept), func(k assess.KeptDisk) bool { return !named(k.Host, k.VM) })
-	placeholders := slices.DeleteFunc(p.Holders(), func(h assess.HolderState) bool { return !named(h.Host, h.VM) })
+	retained := slices.DeleteFunc(slices.Clone(p.RetainedDisks), func(k assess.RetainedDisk) bool { return !named(k.Host, k.VM) })
+	placeholders := slices.DeleteFunc(p.Placeholders(), func(h assess.PlaceholderVM) bool { return !named(h.Host, h.VM) })
 
 	switch {
-	case len(kept)+len(placeholders) == 0:
+	case len(retained)+len(placeholders) == 0:
 		p.noteFleet(blocker.Refused(fmt.Sprintf("no reachable host has a VM %d with retained disks", op.VMID)).With(remediation.Orphans.To("to list the retained disks")))
-	case len(kept)+len(placeholders) > 1:
+	case len(retained)+len(placeholders) > 1:
 		p.noteFleet(blocker.Refused(fmt.Sprintf("several hosts have a VM %d with retained disks; choose a host with --host", op.VMID)))
-	case len(kept) == 1 && p.Desired.OfOthers[kept[0].Kept.Guest], len(placeholders) == 1 && p.Desired.OfOthers[placeholders[0].Guest]:
-		p.noteFleet(assess.OfAnotherSpec(fmt.Sprintf("VM %d retains disks of ", op.VMID)))
-	case len(kept) == 1:
-		k := kept[0]
-		if p.NeedsKept(k) {
-			p.noteOn(k.Kept.Guest, k.Host, blocker.Refused("an interrupted command left the guest's VM without a system disk").With(undoFix(k.Kept.Guest)))
+	case len(retained) == 1 && p.Desired.GuestsOfOtherSpecs[retained[0].RetainedDisk.Guest], len(placeholders) == 1 && p.Desired.GuestsOfOtherSpecs[placeholders[0].Guest]:
+		p.noteFleet(assess.ExplainOtherSpec(fmt.Sprintf("VM %d retains disks of ", op.VMID)))
+	case len(retained) == 1:
+		k := retained[0]
+		if p.NeedsRetainedDisk(k) {
+			p.noteOn(k.RetainedDisk.Guest, k.Host, blocker.Refused("an interrupted command left the guest's VM without a system disk").With(undoFix(k.RetainedDisk.Guest)))
 		} else if freeRetainedDiskNow(p, k) != nil {
-			p.requireConfirmation(k.Kept.Guest)
+			p.requireConfirmation(k.RetainedDisk.Guest)
 		}
 	default:
 		h := placeholders[0]
-		if p.NeedsHolder(h) && !p.Stranded(h.Host, h.VM) {
+		if p.NeedsPlaceholder(h) && !p.HasStrandedVolume(h.Host, h.VM) {
 			p.noteOn(h.Guest, h.Host, blocker.Refused(fmt.Sprintf("VM %d retains a data disk that is still in the Spec", op.VMID)).With(
-				p.Edit("guests."+h.Guest+".dataDisks", "to destroy the disk, first remove it from guests.%s.dataDisks", h.Guest).Then(remediation.Apply)))
+				p.EditKeyFix("guests."+h.Guest+".dataDisks", "to destroy the disk, first remove it from guests.%s.dataDisks", h.Guest).Then(remediation.Apply)))
 		} else if freePlaceholder(p, h) != nil {
 			p.requireConfirmation(h.Guest)
 		}
@@ -410,51 +410,51 @@ func freeNamedPlaceholder(p *planner, op assess.Operation) {
 func checkFreeable(p *planner, h *inventory.Host, vm *homelabv1.VirtualMachine) blocker.Reason {
 	switch {
 	case !fact.IsYes(vm.GetReadable()):
-		return blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.Because(vm.GetReadable())))
+		return blocker.Skipped(fmt.Sprintf("the configuration of VM %d cannot be read%s", vm.GetVmid(), blocker.ReasonSuffix(vm.GetReadable())))
 	case vm.GetPower() != homelabv1.Power_POWER_STOPPED:
 		return blocker.Refused(fmt.Sprintf("placeholder VM %d is running", vm.GetVmid())).With(remediation.OnHost(h.Name, "to stop it", "qm stop %d", vm.GetVmid()))
-	case p.Stranded(h.Name, vm):
+	case p.HasStrandedVolume(h.Name, vm):
 		return blocker.Refused(strandedText(vm)).With(remediation.Orphans.To("to see the volume"), remediation.Plan.To("to see how to reattach it"))
 	}
-	return cmp.Or(h.Blocked, p.Guard(h.Name, vm))
+	return cmp.Or(h.Blocked, p.CheckVMChange(h.Name, vm))
 }
 
 // freeRetainedDiskNow destroys a retained system disk before it expires. If that is blocked, it adds a note and returns nil.
-func freeRetainedDiskNow(p *planner, k assess.KeptDisk) *Decision {
+func freeRetainedDiskNow(p *planner, k assess.RetainedDisk) *Decision {
 	h := p.Fleet.Hosts[k.Host]
 	reason := checkFreeable(p, h, k.VM)
 	switch more := describeExtraDisks(k.VM); {
 	case more != "":
 		reason = cmp.Or(reason, blocker.Refused(fmt.Sprintf("VM %d also contains %s", k.VM.GetVmid(), more)).With(remediation.Manual("move the extra data to another VM in Proxmox")))
 	case !h.Obs.GetSweeps() && k.Until.After(p.Now):
-		reason = cmp.Or(reason, assess.OldAgent(h.Name, "to delete a disk before it expires"))
+		reason = cmp.Or(reason, assess.ExplainOldAgent(h.Name, "to delete a disk before it expires"))
 	}
 	if reason.Blocks() {
-		p.noteOn(k.Kept.Guest, k.Host, reason.After("the old system disk is not deleted: "))
+		p.noteOn(k.RetainedDisk.Guest, k.Host, reason.WithPrefix("the old system disk is not deleted: "))
 		return nil
 	}
 
-	if claims, why := p.HoldOn(k); len(claims) > 0 {
-		p.noteOn(k.Kept.Guest, k.Host, blocker.Warning(why+describeBackups(p, slices.Collect(maps.Values(claims)))))
+	if claims, why := p.ClaimsBlockingExpiry(k); len(claims) > 0 {
+		p.noteOn(k.RetainedDisk.Guest, k.Host, blocker.Warning(why+describeBackups(p, slices.Collect(maps.Values(claims)))))
 	}
-	return p.add(Decision{Kind: FreeKept, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.KeptText(k.Describe()), Details: Details{Kept: &k}})
+	return p.add(Decision{Kind: FreeRetainedDisk, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.RetainedDiskText(k.Describe()), Details: Details{Retained: &k}})
 }
 
 // freePlaceholder destroys a placeholder VM with its data disks. If that is blocked, it adds a note and returns nil.
-func freePlaceholder(p *planner, h assess.HolderState) *Decision {
+func freePlaceholder(p *planner, h assess.PlaceholderVM) *Decision {
 	if reason := checkFreeable(p, p.Fleet.Hosts[h.Host], h.VM); reason.Blocks() {
-		p.noteOn(h.Guest, h.Host, reason.After("the placeholder VM is not deleted: "))
+		p.noteOn(h.Guest, h.Host, reason.WithPrefix("the placeholder VM is not deleted: "))
 		return nil
 	}
-	return p.add(Decision{Kind: FreeHolder, Cause: Requested, Details: Details{Held: &h}})
+	return p.add(Decision{Kind: FreePlaceholder, Cause: Requested, Details: Details{PlaceholderVM: &h}})
 }
 
 // clearOrphans removes what interrupted work has left, and empty placeholder VMs.
 func clearOrphans(p *planner, _ assess.Operation) {
-	rollBackLeftovers(p, func(name string) bool { return !p.OfOthers(name) })
-	for _, h := range p.Holders() {
+	rollBackLeftovers(p, func(name string) bool { return !p.BelongsToOtherSpec(name) })
+	for _, h := range p.Placeholders() {
 		empty := fact.IsYes(h.VM.GetReadable()) && len(h.VM.GetVolumes())+len(h.Disks()) == 0
-		if empty && !p.Desired.OfOthers[h.Guest] && len(p.Work.Intents[assess.HolderName(h.Guest)]) == 0 {
+		if empty && !p.Desired.GuestsOfOtherSpecs[h.Guest] && len(p.Work.Intents[assess.PlaceholderName(h.Guest)]) == 0 {
 			freePlaceholder(p, h)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // returnToService brings back the guests that a run has stopped, or whose k3s it has stopped.
 func returnToService(p *planner, op assess.Operation) {
 	var guests []*assess.Guest
-	for _, name := range op.On() {
+	for _, name := range op.NamedGuests() {
 		switch g := p.Guest(name); {
 		case g == nil || g.Host == nil:
 			p.noteOn(name, "", explainUnknownGuest(p, name))
@@ -62,7 +62,7 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 
 // findRevivals returns the decisions that bring Kubernetes back, or nil if it is up or stays down.
 func findRevivals(p *planner) (revivals []*Decision) {
-	if fact.IsYes(p.Cluster.API) || p.Quorum.Missing(p.revives).Blocks() {
+	if fact.IsYes(p.Cluster.API) || p.Quorum.CheckEnoughServers(p.revives).Blocks() {
 		return nil
 	}
 	for _, s := range p.servers {
@@ -77,7 +77,7 @@ func findRevivals(p *planner) (revivals []*Decision) {
 // awaitRevival makes the restart of a working worker wait until this plan has brought Kubernetes back, and drains the node then.
 func awaitRevival(p *planner, d *Decision) {
 	g := d.Guest
-	if !p.InCluster(g) || !g.Record.Lifecycle().InCluster() || g.HoldsCluster() || g.IsDown() {
+	if !p.InCluster(g) || !g.Record.Lifecycle().InCluster() || g.HasClusterData() || g.IsDown() {
 		return
 	}
 	for _, revival := range findRevivals(p) {

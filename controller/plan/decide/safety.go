@@ -128,7 +128,7 @@ func shutdownOf(p *planner, d *Decision) assess.Shutdown {
 	down := assess.Shutdown{Guests: []*assess.Guest{g}, KeepsVM: d.Disrupts != StopsVM && d.Kind != Reset}
 	op := p.Desired.Operation
 	if op.Is(assess.OpStop, assess.OpDestroy) {
-		down.LeavesOff = func(other *assess.Guest) bool { return len(op.On()) == 0 || op.Names(other.Name) }
+		down.LeavesOff = func(other *assess.Guest) bool { return len(op.NamedGuests()) == 0 || op.Names(other.Name) }
 	}
 
 	switch d.Kind {
@@ -137,8 +137,8 @@ func shutdownOf(p *planner, d *Decision) assess.Shutdown {
 	case Stop:
 		down.Reboots = op.Is(assess.OpRestart)
 		down.IgnoresEtcd = !op.Is(assess.OpStop) || d.PausesCluster
-	case Follow:
-		down.IgnoresEtcd = !p.HealthyVoter(g)
+	case FollowAddress:
+		down.IgnoresEtcd = !p.IsHealthyVoter(g)
 		down.NeedsQuorum = true
 	case RestartK3s:
 		down.IgnoresEtcd = g.K3sDead()
@@ -175,7 +175,7 @@ func recheckOutage(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 		case r.IsUnknown():
 			against.Add(r.Why)
 		default:
-			against.Refuse("%s", r.Why.Worded().Fact()+replan)
+			against.Refuse("%s", r.Why.TextWithFixes().WithoutFixes()+replan)
 		}
 	}
 	return against.Reason()
@@ -187,7 +187,7 @@ func shutdownAt(p *planner, g *assess.Guest, s *homelabv1.Step) assess.Shutdown 
 	op := p.Desired.Operation
 	down := assess.Shutdown{Guests: []*assess.Guest{g}, KeepsVM: planned.GetKeepsVm(), Reboots: planned.GetReboots(), IgnoresEtcd: true}
 	stopsToMigrate := op.Is(assess.OpDrain) && down.Reboots
-	if !op.Is(assess.OpDrain, assess.OpHostTurn) || stopsToMigrate {
+	if !op.Is(assess.OpDrain, assess.OpHostUpdate) || stopsToMigrate {
 		return down
 	}
 
@@ -196,7 +196,7 @@ func shutdownAt(p *planner, g *assess.Guest, s *homelabv1.Step) assess.Shutdown 
 		down.Guests = nil
 	}
 	down.Host = p.Fleet.Hosts[op.Host]
-	serversMayStillMove := op.Migrate && (!stops || !g.HoldsCluster())
+	serversMayStillMove := op.Migrate && (!stops || !g.HasClusterData())
 	down.IgnoresEtcd = serversMayStillMove || slices.Contains(planned.GetAccepted(), string(assess.ClusterPause))
 	return down
 }
@@ -205,8 +205,8 @@ func shutdownAt(p *planner, g *assess.Guest, s *homelabv1.Step) assess.Shutdown 
 type request int
 
 const (
-	namedGuest request = iota
-	sweptGuest         // a guest that a person's command includes without naming it
+	namedGuest    request = iota
+	includedGuest         // a guest that a person's command includes without naming it
 	inWindow
 	forRepair
 	hostDrain
@@ -245,7 +245,7 @@ func requestFor(p *planner, d *Decision) request {
 	switch {
 	case d.Kind == Reset, op.Is(assess.OpStop, assess.OpDestroy, assess.OpRestore, assess.OpForgetCluster):
 		return emergencyExit
-	case op.Is(assess.OpHostTurn):
+	case op.Is(assess.OpHostUpdate):
 		return hostReboot
 	case op.Is(assess.OpDrain) && d.Kind != Migrate:
 		return hostDrain
@@ -256,7 +256,7 @@ func requestFor(p *planner, d *Decision) request {
 	case op.Names(d.Guest.Name) && !op.Everyone, p.Desired.Destroy[d.Guest.Name]:
 		return namedGuest
 	}
-	return sweptGuest
+	return includedGuest
 }
 
 // respondTo returns the response to a risk. A person's override turns any response into a warning.
@@ -279,16 +279,16 @@ func isAboutCluster(r assess.Risk) bool {
 }
 
 // fixesFor returns the next steps for a risk that holds up a request.
-func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Way {
+func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Fix {
 	op := p.Desired.Operation
 	by := requestFor(p, d)
 	switch {
 	case by == hostDrain && isAboutCluster(r):
-		return []remediation.Way{remediation.Drain.To("to drain it anyway", op.Host, "--without-quorum")}
+		return []remediation.Fix{remediation.Drain.To("to drain it anyway", op.Host, "--without-quorum")}
 	case by == hostReboot && r.Hazard == assess.EtcdQuorum:
-		return []remediation.Way{remediation.Status.To("first repair the cluster; to see how")}
+		return []remediation.Fix{remediation.Status.To("first repair the cluster; to see how")}
 	case by == hostReboot && r.Hazard == assess.CannotStart:
-		return []remediation.Way{overrideFix(p, p.Fleet.Hosts[op.Host], "or, to accept that the guest stays off", r.Subject)}
+		return []remediation.Fix{overrideFix(p, p.Fleet.Hosts[op.Host], "or, to accept that the guest stays off", r.Subject)}
 	case r.Subject == "", r.Hazard == assess.CannotStart:
 		return nil
 	}
@@ -302,24 +302,24 @@ func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Way {
 
 	switch {
 	case by == hostDrain, by == hostReboot:
-		return []remediation.Way{fix, overrideFix(p, p.Fleet.Hosts[op.Host], purpose, r.Subject)}
+		return []remediation.Fix{fix, overrideFix(p, p.Fleet.Hosts[op.Host], purpose, r.Subject)}
 	case d.Kind == Restart:
-		return []remediation.Way{fix, remediation.Restart.To(purpose, d.Guest.Name)}
+		return []remediation.Fix{fix, remediation.Restart.To(purpose, d.Guest.Name)}
 	case d.Kind == Install:
-		return []remediation.Way{fix, remediation.Update.To(purpose, d.Guest.Name, "--despite", r.Subject)}
+		return []remediation.Fix{fix, remediation.Update.To(purpose, d.Guest.Name, "--despite", r.Subject)}
 	}
-	return []remediation.Way{fix, remediation.Stop.To(purpose+", stop "+d.Guest.Name+" first", d.Guest.Name)}
+	return []remediation.Fix{fix, remediation.Stop.To(purpose+", stop "+d.Guest.Name+" first", d.Guest.Name)}
 }
 
 // checkChangeable returns why a VM of ours must not be changed now.
 func checkChangeable(p *planner, g *assess.Guest) blocker.Reason {
-	return cmp.Or(g.Host.Blocked, p.Guard(g.Host.Name, g.VM))
+	return cmp.Or(g.Host.Blocked, p.CheckVMChange(g.Host.Name, g.VM))
 }
 
 // checkStart is checkChangeable, except that a running start task is no reason: a host that has just booted may be
 // starting the VM itself.
 func checkStart(p *planner, g *assess.Guest) blocker.Reason {
-	return cmp.Or(g.Host.Blocked, p.PowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.LockOrTask(g.VM, assess.TasksBesidesStart(g.VM)))
+	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.CheckLockAndTasks(g.VM, assess.TasksBesidesStart(g.VM)))
 }
 
 // checkDisksUsable returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is
@@ -337,7 +337,7 @@ func checkDisksUsable(g *assess.Guest) blocker.Reason {
 		case s == nil && fact.IsYes(g.Host.Obs.GetStoragesKnown()):
 			return blocker.Refused("storage " + name + " does not exist on " + g.Host.Name)
 		case fact.IsNo(s.GetActive()):
-			return blocker.Refused("storage " + name + " is not active" + blocker.Because(s.GetActive()))
+			return blocker.Refused("storage " + name + " is not active" + blocker.ReasonSuffix(s.GetActive()))
 		}
 	}
 	return blocker.Reason{}
@@ -357,7 +357,7 @@ func volumeStorages(vm *homelabv1.VirtualMachine) []string {
 
 // checkInterruption returns why a guest must not be down for a moment, for a decision of that kind.
 func checkInterruption(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
-	if p.demoted != "" && p.HealthyVoter(g) && !isOneOfTwoServers(p, g) {
+	if p.demoted != "" && p.IsHealthyVoter(g) && !isOneOfTwoServers(p, g) {
 		if _, reason := checkLeave(p, g); reason.Blocks() {
 			return reason
 		}
@@ -367,28 +367,28 @@ func checkInterruption(p *planner, g *assess.Guest, kind Kind, disrupts Disrupti
 
 // hasPendingAddress reports whether Proxmox has another address for the guest's next start. The Spec may no longer say so.
 func hasPendingAddress(g *assess.Guest) bool {
-	return len(g.Want.NICs) > 0 && change.NextAddress(g.Record.Inside, 0, g.Want.NICs[0].Address) != ""
+	return len(g.Want.NICs) > 0 && change.NextAddress(g.Record.GuestSettings, 0, g.Want.NICs[0].Address) != ""
 }
 
 // checkPendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
 // to learn those. The cluster would not come back with their host.
 func checkPendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
-	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HoldsCluster() || !hasPendingAddress(g) })
-	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.SurelyLost() {
+	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HasClusterData() || !hasPendingAddress(g) })
+	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.IsCertainlyLost() {
 		return blocker.Reason{}
 	}
-	if fact.IsYes(p.Cluster.Etcd) && p.Quorum.Without(moving).Holds() {
+	if fact.IsYes(p.Cluster.Etcd) && p.Quorum.Without(moving).HasQuorum() {
 		return blocker.Reason{}
 	}
 
 	var f blocker.Reasons
 	for _, g := range moving {
 		key := "guests." + g.Name + ".networks"
-		way := remediation.Apply.To("to roll back that change")
+		fix := remediation.Apply.To("to roll back that change")
 		if hasOtherAddress(g) {
-			way = p.Edit(key, "set the current address in %s", key).Then(remediation.Apply)
+			fix = p.EditKeyFix(key, "set the current address in %s", key).Then(remediation.Apply)
 		}
-		f.Refuse("%s would start with a new address, which etcd can only accept while the other servers have quorum", g.Name).Offer(way)
+		f.Refuse("%s would start with a new address, which etcd can only accept while the other servers have quorum", g.Name).AddFixes(fix)
 	}
 	return f.Reason()
 }
@@ -396,9 +396,9 @@ func checkPendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 // checkRestart is checkInterruption for a restart that nobody asked for by name. The guest must also be reachable.
 func checkRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
 	if !isReachable(p, g) {
-		return blocker.Skipped("the guest has not booted" + blocker.Because(g.Look.GetBooted()))
+		return blocker.Skipped("the guest has not booted" + blocker.ReasonSuffix(g.Probe.GetBooted()))
 	}
-	if reason := p.Cluster.MayWrite(); reason.Blocks() && p.InCluster(g) {
+	if reason := p.Cluster.CheckWritable(); reason.Blocks() && p.InCluster(g) {
 		return reason
 	}
 	if reason := checkChangeable(p, g); reason.Blocks() {
@@ -414,6 +414,6 @@ func isReachable(p *planner, g *assess.Guest) bool {
 		return g.Situation == assess.Booted
 	}
 	bootIsOver := !g.NeverBooted() && g.Condition.Health != assess.Booting
-	onlyGuestAgent := fact.IsNo(g.Look.GetSsh()) && fact.IsYes(g.VM.GetGuestAgent())
-	return bootIsOver && onlyGuestAgent && p.Drift(g).NewAddress()
+	onlyGuestAgent := fact.IsNo(g.Probe.GetSsh()) && fact.IsYes(g.VM.GetGuestAgent())
+	return bootIsOver && onlyGuestAgent && p.Drift(g).HasNewAddress()
 }

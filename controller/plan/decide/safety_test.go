@@ -28,7 +28,7 @@ func TestLedgerRefusesAnUnsafeDecisionThatNoRuleHasChecked(t *testing.T) {
 		Watchdogs: &homelabv1.Watchdogs{Armed: []string{"pve2"}},
 	}
 	p := plannerForOneHost(assess.Desired{
-		Operation:  &assess.Operation{Kind: assess.OpHostTurn, Host: "pve1"},
+		Operation:  &assess.Operation{Kind: assess.OpHostUpdate, Host: "pve1"},
 		Inspection: assess.Inspection{Hosts: map[string]*homelabv1.HostInspection{"pve1": found}},
 	})
 
@@ -55,7 +55,7 @@ var update = flag.Bool("update", false, "rewrite the table in docs/reference/saf
 func TestReferenceShowsTheSafetyPolicy(t *testing.T) {
 	const file = "../../../docs/reference/safety-checks.md"
 	columns := [requestKinds]string{
-		namedGuest: "named guest", sweptGuest: "included guest", inWindow: "window", forRepair: "repair",
+		namedGuest: "named guest", includedGuest: "included guest", inWindow: "window", forRepair: "repair",
 		hostDrain: "host drain", hostReboot: "host reboot", emergencyExit: "emergency exit",
 	}
 	want := "| policy | " + strings.Join(columns[:], " | ") + " |\n" + strings.Repeat("|---", len(columns)+1) + "|\n"

@@ -36,11 +36,11 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 
 	now, offline, restarts := classifyChanges(p, g)
 	pending := pendingRestart(p, g)
-	if urgent := p.Quorum.TooFewRun && g.HoldsCluster(); urgent || len(now)+len(offline) == 0 {
+	if urgent := p.Quorum.TooFewRun && g.HasClusterData(); urgent || len(now)+len(offline) == 0 {
 		return restartNeed{reason: pending}
 	}
 	if reason := checkChangeable(p, g); reason.Blocks() {
-		p.note(g, reason.After(ChangeTexts(append(now, offline...))+" is postponed: "))
+		p.note(g, reason.WithPrefix(ChangeTexts(append(now, offline...))+" is postponed: "))
 		return restartNeed{reason: pending}
 	}
 
@@ -95,7 +95,7 @@ func setsKey(changes []*homelabv1.Change, key string) bool {
 func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Change, restarts []string) {
 	var atRecreation []*homelabv1.Change
 	hardware := slices.DeleteFunc(p.Drift(g).Hardware(), change.SetsProtection)
-	for _, c := range append(hardware, p.Drift(g).Inside()...) {
+	for _, c := range append(hardware, p.Drift(g).GuestSettings()...) {
 		text := action.ChangeText(c)
 		if setting.Parse(c).IsInGuest() && c.GetCost() != homelabv1.ChangeCost_CHANGE_COST_RECREATE && !isReachable(p, g) {
 			p.note(g, blocker.Info(text+" is postponed until the guest has booted"))
@@ -105,7 +105,7 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 			continue // refuseLostDisks says so
 		}
 
-		if assess.DiskIn(g.Disks().InHolder(), c.GetSetting()) && !setting.Parse(c).HasOldValue() {
+		if assess.HasDiskAt(g.Disks().InPlaceholder(), c.GetSetting()) && !setting.Parse(c).HasOldValue() {
 			if !g.NotStopped() {
 				continue // attachRetainedDisks attaches it
 			}
@@ -122,7 +122,7 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 			continue
 		}
 		if reason := checkSettingChange(p, g, c, lacks); reason.Blocks() {
-			p.note(g, reason.After(text+": "))
+			p.note(g, reason.WithPrefix(text+": "))
 			continue
 		}
 
@@ -135,7 +135,7 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 			}
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_REFUSED:
-			p.note(g, assess.ExplainRefusal(g, c).After("this change is not possible ("+text+"): "))
+			p.note(g, assess.ExplainRefusal(g, c).WithPrefix("this change is not possible ("+text+"): "))
 			continue
 		case homelabv1.ChangeCost_CHANGE_COST_RESTART:
 			if postponeRestart(p, g, text+" needs a restart") {
@@ -167,14 +167,14 @@ func noteAtRecreation(p *planner, g *assess.Guest, changes []*homelabv1.Change) 
 	reason := blocker.Info("not applied until the VM is recreated: " + strings.Join(change.RecreateTexts(changes), ", "))
 	reason.Cause = homelabv1.Cause_CAUSE_STANDING
 
-	keepsOldDNS := g.Record.Inside[change.DNS] != "" && len(change.Resolvers(p.Spec, g.Want)) == 0
+	keepsOldDNS := g.Record.GuestSettings[change.DNS] != "" && len(change.Resolvers(p.Spec, g.Want)) == 0
 	if keepsOldDNS && len(g.Want.NICs) > 0 {
 		key := "networks." + g.Want.NICs[0].Network + ".dns"
-		reason.Offer(remediation.Edit(key, "", "to change the DNS servers without recreating the VM, set "+key).Then(remediation.Apply))
+		reason.AddFixes(remediation.Edit(key, "", "to change the DNS servers without recreating the VM, set "+key).Then(remediation.Apply))
 	}
-	reason.Offer(remediation.Recreate.To("to replace its system disk after this apply", g.Name))
+	reason.AddFixes(remediation.Recreate.To("to replace its system disk after this apply", g.Name))
 	if g.SettingsKnown() {
-		reason.Offer(remediation.Renew.To("or, for all such guests"))
+		reason.AddFixes(remediation.RecreateOutdated.To("or, for all such guests"))
 	}
 	p.note(g, reason)
 }
@@ -197,7 +197,7 @@ func postponeRestart(p *planner, g *assess.Guest, reason string) bool {
 	obstacle := p.policy.checkPostponed(Decision{Guest: g, Kind: Restart, Cause: SpecChanged, Disrupts: StopsVM, Reason: reason})
 	switch {
 	case obstacle.Blocks(), !g.NotStopped():
-	case g.Want.Standby():
+	case g.Want.IsStandby():
 		obstacle = blocker.Info(reason + ", but the Spec says state: stopped").With(remediation.Stop.To("to stop it", g.Name))
 	case awaitsRejoin(p.State, g) && !hasOtherAddress(g):
 		obstacle = explainPendingRejoin(reason + ", which")
@@ -244,7 +244,7 @@ func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) b
 		assess.CheckDevices(p.State, g, &all)
 	case setting.CloudInit, setting.Packages:
 		if !g.Host.Obs.GetInstallsPackages() {
-			all.Add(assess.OldAgent(g.Host.Name, "to install packages"))
+			all.Add(assess.ExplainOldAgent(g.Host.Name, "to install packages"))
 		}
 	case setting.Pool:
 		assess.CheckPool(p.State, g, &all)
@@ -266,7 +266,7 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 	case v != nil && slot == diskslot.System:
 		return blocker.Refused(foreignText(v) + ", so it is not changed")
 	case v != nil:
-		return blocker.Refused(foreignText(v) + ", so it is not changed").With(p.Edit("guests."+g.Name+".dataDisks", "choose another slot in guests.%s.dataDisks", g.Name))
+		return blocker.Refused(foreignText(v) + ", so it is not changed").With(p.EditKeyFix("guests."+g.Name+".dataDisks", "choose another slot in guests.%s.dataDisks", g.Name))
 	case setting.Parse(c).RemovesDataDisk():
 		return checkDiskRelease(p, g, slot)
 	}
@@ -281,7 +281,7 @@ func checkSettingChange(p *planner, g *assess.Guest, c *homelabv1.Change, lacks 
 	all.Add(lacks)
 	if key == "dataDisks" {
 		all.Add(checkRetainedElsewhere(g, []string{slot}))
-		if assess.DiskIn(g.Disks().InHolder(), slot) {
+		if assess.HasDiskAt(g.Disks().InPlaceholder(), slot) {
 			all.Add(checkPlaceholder(p, g))
 		} else {
 			all.Add(checkDetachedDisks(g, c))
@@ -316,7 +316,7 @@ func detachedDisks(g *assess.Guest, c *homelabv1.Change) []*homelabv1.Volume {
 	}
 	storage, _ := g.Host.Want.Storage(g.Want.DataDisks[i].Storage)
 	return slices.DeleteFunc(slices.Clone(g.VM.GetVolumes()), func(v *homelabv1.Volume) bool {
-		return !parse.Unused(v.GetSlot()) || parse.Storage(v.GetVolid()) != storage
+		return !parse.IsUnusedSlot(v.GetSlot()) || parse.Storage(v.GetVolid()) != storage
 	})
 }
 
@@ -325,7 +325,7 @@ func detachedDisks(g *assess.Guest, c *homelabv1.Change) []*homelabv1.Volume {
 
 // needsStop reports whether a change must be made while the VM is stopped.
 func needsStop(g *assess.Guest, c *homelabv1.Change) bool {
-	movesDisk := setting.Parse(c).RemovesDataDisk() || assess.DiskIn(g.Disks().InHolder(), c.GetSetting())
+	movesDisk := setting.Parse(c).RemovesDataDisk() || assess.HasDiskAt(g.Disks().InPlaceholder(), c.GetSetting())
 	return movesDisk || (g.NotStopped() && change.NeedsStop(c, g.VM.GetHardware()))
 }
 
@@ -342,17 +342,17 @@ func checkDiskRelease(p *planner, g *assess.Guest, slot string) blocker.Reason {
 		return blocker.Skipped("the disk has a pending change in Proxmox").With(remediation.Restart.To("to restart the guest", g.Name).Then(remediation.Apply))
 	}
 
-	if reason := checkPlaceholder(p, g); reason.Blocks() || p.capacity.VMIDs.ReserveHolder(g) {
+	if reason := checkPlaceholder(p, g); reason.Blocks() || p.capacity.VMIDs.ReservePlaceholder(g) {
 		return reason
 	}
-	return blocker.Refused("the disk needs a placeholder VM, but " + p.NoFreeVMID())
+	return blocker.Refused("the disk needs a placeholder VM, but " + p.NoFreeVMIDText())
 }
 
 // offlineChanges sorts the changes for a stopped VM by how they are made. A returning disk grows to its size in the Spec.
 func offlineChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) *OfflineChanges {
-	o := &OfflineChanges{Holder: p.capacity.VMIDs.Holder(g)}
+	o := &OfflineChanges{Placeholder: p.capacity.VMIDs.Placeholder(g)}
 	for _, c := range changes {
-		switch retained := assess.DiskAt(g.Disks().InHolder(), c.GetSetting()); {
+		switch retained := assess.DiskAt(g.Disks().InPlaceholder(), c.GetSetting()); {
 		case setting.Parse(c).RemovesDataDisk():
 			o.Released = append(o.Released, c)
 		case retained != nil:
@@ -402,13 +402,13 @@ func protectGuests(p *planner) {
 			continue
 		}
 
-		protect := Decision{Guest: g, Kind: Protect, Cause: SpecChanged, Details: Details{Changes: []*homelabv1.Change{change.Protect()}}}
+		protect := Decision{Guest: g, Kind: Protect, Cause: SpecChanged, Details: Details{Changes: []*homelabv1.Change{change.ProtectionChange()}}}
 		switch created := p.has(g, Create, Recreate); {
 		case !created && !slices.ContainsFunc(p.Drift(g).Hardware(), change.SetsProtection):
 		case g.Condition.Health == assess.Unhealthy && !p.actsOn(g), p.isBlocked(g) && !p.blockReason(g, Boot).Blocks(): // some adopted VMs are never seen to boot
 			p.note(g, blocker.Info("the protection flag is not set yet, because it would block pending work"))
 		case !created && checkChangeable(p, g).Blocks():
-			p.note(g, checkChangeable(p, g).After("the protection flag is not set yet: "))
+			p.note(g, checkChangeable(p, g).WithPrefix("the protection flag is not set yet: "))
 		default:
 			p.add(protect)
 		}
@@ -440,7 +440,7 @@ func renameGuest(p *planner, g *assess.Guest) bool {
 	case reason.Blocks():
 		p.block(g, Rename, reason)
 		return true
-	case !r.VM && len(r.Kept)+len(r.Holders) == 0:
+	case !r.VM && len(r.Retained)+len(r.Placeholders) == 0:
 		return false
 	}
 
@@ -458,9 +458,9 @@ func renamePlaceholders(p *planner, g *assess.Guest, r *Renaming) (blocked block
 			return false
 		}
 
-		reason = reason.After(fmt.Sprintf("VM %d on %s still retains this guest's disks under the name %s, because ", at.VM.GetVmid(), at.Host, r.From)).With(
+		reason = reason.WithPrefix(fmt.Sprintf("VM %d on %s still retains this guest's disks under the name %s, because ", at.VM.GetVmid(), at.Host, r.From)).With(
 			remediation.Edit("guests."+g.Name+".was", r.From, `keep "was: `+r.From+`" in the Spec until an apply has renamed that VM`))
-		if _, placeholder := assess.HeldGuest(at.Guest); placeholder && !r.VM && g.VM == nil {
+		if _, placeholder := assess.GuestOfPlaceholder(at.Guest); placeholder && !r.VM && g.VM == nil {
 			blocked = reason.As(blocker.Skipped)
 		} else {
 			p.noteOn(g.Name, at.Host, reason.As(blocker.Warning))
@@ -468,13 +468,13 @@ func renamePlaceholders(p *planner, g *assess.Guest, r *Renaming) (blocked block
 		return true
 	}
 
-	kept, placeholders := p.LeftBehind(g)
-	r.Kept = slices.DeleteFunc(kept, func(k assess.KeptDisk) bool {
-		_, held := p.HoldOn(k)
+	retained, placeholders := p.DisksUnderFormerName(g)
+	r.Retained = slices.DeleteFunc(retained, func(k assess.RetainedDisk) bool {
+		_, held := p.ClaimsBlockingExpiry(k)
 		expired := !k.Until.After(p.Now) && !needsRetainedDisk(p, k) && held == ""
 		return expired || waits(k.Place)
 	})
-	r.Holders = slices.DeleteFunc(placeholders, waits)
+	r.Placeholders = slices.DeleteFunc(placeholders, waits)
 	return blocked
 }
 
@@ -486,7 +486,7 @@ func checkDiskVMRename(p *planner, at inventory.Place) blocker.Reason {
 	case h.Blocked.Blocks():
 		return blocker.Skipped("that host cannot be changed now")
 	case !h.Obs.GetTakesBack():
-		return assess.OldAgent(h.Name, "to rename that VM")
+		return assess.ExplainOldAgent(h.Name, "to rename that VM")
 	}
-	return p.Guard(at.Host, at.VM)
+	return p.CheckVMChange(at.Host, at.VM)
 }

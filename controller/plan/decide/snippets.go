@@ -23,7 +23,7 @@ func placeSnippets(p *planner, _ assess.Operation) {
 		if len(places) != 1 || places[0].VM.GetUuid() != g.Record.UUID {
 			continue
 		}
-		if inTransition := g.OlderCopy() || g.Situation == assess.InFlight || p.AwaitsRename(g); inTransition || p.Protected(g.Record.VMID) {
+		if inTransition := g.IsOlderCopy() || g.Situation == assess.InFlight || p.AwaitsRename(g); inTransition || p.Protected(g.Record.VMID) {
 			continue
 		}
 
@@ -39,7 +39,7 @@ func placeSnippets(p *planner, _ assess.Operation) {
 // snippetHosts returns the hosts that have each snippet on a storage of their own.
 func snippetHosts(p *planner) map[string][]*inventory.Host {
 	hosts := map[string][]*inventory.Host{}
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		for _, s := range h.Obs.GetStorages() {
 			for _, name := range s.GetSnippets() {
 				if !s.GetShared() {
@@ -78,7 +78,7 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Obs.GetPlacesSnippets() || slices.Contains(s.GetHookScripts(), file):
 		return
 	case !writesEach && lacks(mark.NetworkDataOf):
-		p.noteOn(g.Name, work.VMHost.Name, assess.OldAgent(work.VMHost.Name, "to write the cloud-init network data").As(blocker.Warning).After("the VM cannot start on this host: "))
+		p.noteOn(g.Name, work.VMHost.Name, assess.ExplainOldAgent(work.VMHost.Name, "to write the cloud-init network data").As(blocker.Warning).WithPrefix("the VM cannot start on this host: "))
 		return
 	case !has:
 		add(work.VMHost, "the snippet is missing on "+work.VMHost.Name+", and the VM cannot start without it")
@@ -107,7 +107,7 @@ func isSnippetLeftBehind(p *planner, g *assess.Guest, h *inventory.Host, volid s
 // checkNetworkData refuses to migrate a VM with our network data to a host whose agent would not write that snippet.
 func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Generation) != "" && !g.Target.Obs.GetWritesNetworkData() {
-		f.Add(assess.OldAgent(g.Target.Name, "to write the cloud-init network data"))
+		f.Add(assess.ExplainOldAgent(g.Target.Name, "to write the cloud-init network data"))
 	}
 }
 

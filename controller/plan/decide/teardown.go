@@ -88,7 +88,7 @@ func checkDisksRetainable(p *planner, op assess.Operation) blocker.Reason {
 			continue
 		}
 		for _, what := range g.Disks().Unknown() {
-			f.Refuse("%s: %s", g.Name, what).Offer(remediation.Manual("to keep it, move it to another VM in Proxmox"), withDestroyFlags(requestedCommand(p), "to destroy it too", g.Name))
+			f.Refuse("%s: %s", g.Name, what).AddFixes(remediation.Manual("to keep it, move it to another VM in Proxmox"), withDestroyFlags(requestedCommand(p), "to destroy it too", g.Name))
 		}
 	}
 	return f.Reason()
@@ -131,15 +131,15 @@ func destroyGuest(p *planner, g *assess.Guest, data bool) blocker.Reason {
 // freeDataDisks destroys the guest's placeholder VM on its host, with the data disks that are or will be in it.
 func freeDataDisks(p *planner, g *assess.Guest) {
 	lost := &homelabv1.Loss{}
-	if len(g.Holders) > 0 {
-		lost = loss.Of(g.Holders[0].VM)
+	if len(g.Placeholders) > 0 {
+		lost = loss.Of(g.Placeholders[0].VM)
 	}
 	for _, slot := range g.Disks().Outgoing() {
 		d := assess.DiskAt(g.VM.GetDisks(), slot)
 		lost.Incoming = append(lost.Incoming, &homelabv1.Disk{Slot: slot, Storage: d.GetStorage(), SizeBytes: d.GetSizeBytes()})
 	}
-	if len(g.Holders)+len(lost.GetIncoming()) > 0 {
-		p.add(Decision{Guest: g, Kind: FreeData, Cause: Requested, Details: Details{Host: g.Host, Freeing: &HolderRemoval{Holder: p.capacity.VMIDs.Holder(g), Loss: lost}}})
+	if len(g.Placeholders)+len(lost.GetIncoming()) > 0 {
+		p.add(Decision{Guest: g, Kind: FreeDataDisks, Cause: Requested, Details: Details{Host: g.Host, PlaceholderRemoval: &PlaceholderRemoval{Placeholder: p.capacity.VMIDs.Placeholder(g), Loss: lost}}})
 	}
 }
 
@@ -159,8 +159,8 @@ func (t *teardown) noteOutcome(g *assess.Guest, reason blocker.Reason) {
 		case d.Blocked.Blocks():
 		case d.Kind == Delete:
 			t.removes[g.VM] = d
-		case d.Kind == FreeData && len(g.Holders) > 0:
-			t.removes[g.Holders[0].VM] = d
+		case d.Kind == FreeDataDisks && len(g.Placeholders) > 0:
+			t.removes[g.Placeholders[0].VM] = d
 		}
 	}
 }
@@ -176,12 +176,12 @@ func (t *teardown) canFreeDisks(name string) (first []*Decision, may bool) {
 		}
 		return first, t.gone[g.Name] && !t.AwaitsRename(g)
 	}
-	return nil, !t.Desired.OfOthers[name]
+	return nil, !t.Desired.GuestsOfOtherSpecs[name]
 }
 
 // freePlaceholders destroys the placeholder VMs that remain: on other hosts, under earlier names, and of guests that left the Spec.
 func (t *teardown) freePlaceholders() {
-	for _, h := range t.Holders() {
+	for _, h := range t.Placeholders() {
 		if first, may := t.canFreeDisks(h.Guest); may && t.removes[h.VM] == nil {
 			t.recordDestruction(h.VM, first, freePlaceholder(t.planner, h))
 		}
@@ -198,12 +198,12 @@ func (t *teardown) recordDestruction(vm *homelabv1.VirtualMachine, first []*Deci
 
 // removeTheRest removes retained disks, half-built VMs, templates, images and snippets.
 func (t *teardown) removeTheRest() {
-	for _, k := range t.Kept {
-		if first, may := t.canFreeDisks(k.Kept.Guest); may {
+	for _, k := range t.RetainedDisks {
+		if first, may := t.canFreeDisks(k.RetainedDisk.Guest); may {
 			t.recordDestruction(k.VM, first, freeRetainedDiskNow(t.planner, k))
 		}
 	}
-	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.OfOthers(name) })
+	rollBackLeftovers(t.planner, func(name string) bool { return t.Spec.Guests[name] == nil && !t.BelongsToOtherSpec(name) })
 
 	needed := imagesOfGuests(t.planner, t.gone)
 	needed.why = "no longer used by any guest"
@@ -237,7 +237,7 @@ func (t *teardown) ownImages() map[string]bool {
 			own[assess.ShortDigest(sha256)] = true
 		}
 	}
-	for _, h := range t.Fleet.Order {
+	for _, h := range t.Fleet.SortedHosts {
 		for _, file := range h.Obs.GetImages() {
 			add(file.GetName(), file.GetSha256())
 		}
@@ -274,7 +274,7 @@ func (t *teardown) removeHostKeys(h *inventory.Host) {
 	}
 
 	if len(files.Keys) > 0 && h.Obs.GetSweeps() {
-		t.add(Decision{Kind: Sweep, Cause: Requested, Details: Details{Host: h, Sweeping: &files, Needs: destructionsOnHost(h, t.removes)}})
+		t.add(Decision{Kind: RemoveHostKeys, Cause: Requested, Details: Details{Host: h, FileCleanup: &files, Needs: destructionsOnHost(h, t.removes)}})
 	}
 }
 
@@ -288,7 +288,7 @@ func (t *teardown) snippetsNamed(h *inventory.Host, file string) (volids []strin
 		volid := s.GetName() + ":snippets/" + file
 		users := []*inventory.Host{h}
 		if s.GetShared() {
-			users = t.Fleet.Order
+			users = t.Fleet.SortedHosts
 			if len(t.Fleet.Unseen) > 0 {
 				used = true
 			}

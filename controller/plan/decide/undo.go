@@ -19,11 +19,11 @@ import (
 // undoRecreation gives a guest the system disk that it had before it was recreated or deleted. The present disk is retained instead, so an
 // undo can be undone. A node leaves the cluster and joins again, because the cluster knows the present disk's etcd member and node password.
 func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
-	swap := &DiskSwap{Back: p.DiskForUndo(g)}
-	if reason := cmp.Or(checkUndo(p, g, swap.Back), checkInterruption(p, g, Undo, StopsVM)); reason.Blocks() {
+	swap := &DiskSwap{Incoming: p.DiskForUndo(g)}
+	if reason := cmp.Or(checkUndo(p, g, swap.Incoming), checkInterruption(p, g, Undo, StopsVM)); reason.Blocks() {
 		return reason
 	}
-	l, reason := checkUndoOfNode(p, g, swap.Back)
+	l, reason := checkUndoOfNode(p, g, swap.Incoming)
 	if reason.Blocks() {
 		return reason
 	}
@@ -31,7 +31,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	if reason.Blocks() {
 		return reason
 	}
-	otherMounts, reason := checkUndoMounts(p, g, swap.Back)
+	otherMounts, reason := checkUndoMounts(p, g, swap.Incoming)
 	if reason.Blocks() {
 		return reason
 	}
@@ -39,7 +39,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	if p.MissingSystemDisk(g) == nil {
 		why := whyImmovable(g)
 		if why == "" {
-			swap.Away, why = chooseRollbackDiskVM(p, g)
+			swap.Outgoing, why = chooseRollbackDiskVM(p, g)
 		}
 		if why != "" {
 			return blocker.Refused("the current system disk cannot be retained: " + why)
@@ -55,7 +55,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	if otherMounts.Blocks() {
 		p.note(g, otherMounts)
 	}
-	if g.Want.Standby() {
+	if g.Want.IsStandby() {
 		return blocker.Reason{}
 	}
 
@@ -69,7 +69,7 @@ func undoRecreation(p *planner, g *assess.Guest) blocker.Reason {
 	case !p.InCluster(g):
 	case g.Want.IsServer():
 		d.Rejoin = "as server, with a new etcd member"
-		swap.Cleans = swap.Back.Member
+		swap.Cleans = swap.Incoming.WasK3sNode
 	default:
 		d.Rejoin = "as worker, with the k3s installation on the old disk"
 	}
@@ -94,23 +94,23 @@ func retainedForUndo(p *planner, g *assess.Guest) (*DiskReturn, blocker.Reason) 
 // explainUndoNotInSpec refuses to give an old system disk to a guest that the Spec lacks.
 func explainUndoNotInSpec(guest string) blocker.Reason {
 	edit := "add guests." + guest + " to the Spec again"
-	if entry, number, ok := spec.Numbered(guest); ok {
+	if entry, number, ok := spec.SplitNumberedName(guest); ok {
 		edit = fmt.Sprintf("raise the count of guests.%s to %d if it has one, or %s", entry, number, edit)
 	}
 	return blocker.Refused("the guest is not in the Spec").With(remediation.Edit("guests."+guest, "", edit).Then(remediation.Apply).Then(remediation.Undo, guest))
 }
 
 // checkUndo returns why a guest cannot get its earlier system disk back.
-func checkUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reason {
+func checkUndo(p *planner, g *assess.Guest, back *assess.RetainedDisk) blocker.Reason {
 	switch {
 	case back == nil:
 		return blocker.Refused("the guest has no retained system disk").With(remediation.Status.To("to list the retained disks"))
-	case g.Stated == nil:
+	case g.SpecEntry == nil:
 		return explainUndoNotInSpec(g.Name)
 	case g.VM == nil:
 		return blocker.Refused("the guest has no VM").With(remediation.Apply.To("to create it").Then(remediation.Undo, g.Name))
 	case back.Host != g.Host.Name:
-		return blocker.Refused(fmt.Sprintf("the old system disk is on %s, but the guest is on %s", back.Host, g.Host.Name)).With(p.Set("to move the guest back first, ", "guests."+g.Name+".host", back.Host).Then(remediation.Apply))
+		return blocker.Refused(fmt.Sprintf("the old system disk is on %s, but the guest is on %s", back.Host, g.Host.Name)).With(p.SetKeyFix("to move the guest back first, ", "guests."+g.Name+".host", back.Host).Then(remediation.Apply))
 	}
 
 	if reason := checkChangeable(p, g); reason.Blocks() {
@@ -120,13 +120,13 @@ func checkUndo(p *planner, g *assess.Guest, back *assess.KeptDisk) blocker.Reaso
 }
 
 // checkUndoOfNode returns why the guest may not leave the cluster and join again with its old disk.
-func checkUndoOfNode(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluster.Removal, blocker.Reason) {
+func checkUndoOfNode(p *planner, g *assess.Guest, back *assess.RetainedDisk) (cluster.Removal, blocker.Reason) {
 	if p.AwaitsRestore(g) {
 		return cluster.Removal{}, checkUndoBeforeRestore(p, g, back)
 	}
 	if !p.InCluster(g) {
-		if back.Member {
-			return cluster.Removal{}, blocker.Refused("k3s on the old system disk would join a cluster, but the guest is not a cluster node in the Spec").With(ToRead(back))
+		if back.WasK3sNode {
+			return cluster.Removal{}, blocker.Refused("k3s on the old system disk would join a cluster, but the guest is not a cluster node in the Spec").With(ReadDiskFix(back))
 		}
 		return cluster.Removal{}, blocker.Reason{}
 	}
@@ -135,18 +135,18 @@ func checkUndoOfNode(p *planner, g *assess.Guest, back *assess.KeptDisk) (cluste
 	l := checkDeparture(p, g, g.Want.IsServer(), &f)
 	if l.Member != nil && p.Cluster.Voters == 1 {
 		return l, blocker.Refused("this is the only server, and the cluster's data on its old system disk is outdated").With(
-			remediation.Edit("guests", "", "add two servers so that this server can rejoin with its old disk").Then(remediation.Apply), ToRead(back))
+			remediation.Edit("guests", "", "add two servers so that this server can rejoin with its old disk").Then(remediation.Apply), ReadDiskFix(back))
 	}
 
 	if g.Want.IsServer() {
-		f.Add(g.Host.ClockOff())
+		f.Add(g.Host.CheckClock())
 	}
 	f.Add(checkJoin(p, g))
 	return l, f.Reason()
 }
 
-// ToRead returns the fix that reads the files on a disk that its guest does not get back.
-func ToRead(k *assess.KeptDisk) remediation.Way {
+// ReadDiskFix returns the fix that reads the files on a disk that its guest does not get back.
+func ReadDiskFix(k *assess.RetainedDisk) remediation.Fix {
 	return remediation.OnHost(k.Host, fmt.Sprintf("to read files from the old disk instead, reassign it from VM %d to another VM", k.VM.GetVmid()),
 		"qm disk move %d %s --target-vmid VMID --target-disk scsi9", k.VM.GetVmid(), diskslot.System)
 }
@@ -156,7 +156,7 @@ func ToRead(k *assess.KeptDisk) remediation.Way {
 
 // checkUndoMounts refuses an old system disk whose applications could start on outdated files. If the undo goes on with other
 // mounts all the same, it returns a warning.
-func checkUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warning, refusal blocker.Reason) {
+func checkUndoMounts(p *planner, g *assess.Guest, back *assess.RetainedDisk) (warning, refusal blocker.Reason) {
 	differences := strings.Join(mountDifferences(g, back), "\n")
 	if differences == "" {
 		return warning, refusal
@@ -170,11 +170,11 @@ func checkUndoMounts(p *planner, g *assess.Guest, back *assess.KeptDisk) (warnin
 		purpose = "to accept the risk"
 	}
 	anyway := withDestroyFlags(remediation.Undo.To("", g.Name), purpose+" (no disk is deleted)", g.Name)
-	return warning, blocker.Refused("applications could start with outdated files and write to them").Below(differences).With(ToRead(back), anyway)
+	return warning, blocker.Refused("applications could start with outdated files and write to them").Below(differences).With(ReadDiskFix(back), anyway)
 }
 
 // mountDifferences describes each mount in which an old system disk is not known to be as the Spec says.
-func mountDifferences(g *assess.Guest, back *assess.KeptDisk) (texts []string) {
+func mountDifferences(g *assess.Guest, back *assess.RetainedDisk) (texts []string) {
 	had, known := g.MountsOn(back)
 	lacksDisk := func(slot string) bool { return !hasDiskAfterUndo(g, slot) }
 	for _, c := range g.Disks().MountChanges(had, lacksDisk) {
@@ -200,7 +200,7 @@ func mountDifferences(g *assess.Guest, back *assess.KeptDisk) (texts []string) {
 
 // mountsAfterUndo returns the changes that follow the boot of an old system disk. They repeat its mounts, and end those
 // that have left the Spec, because k3s could wait for them. Any other change is left to an apply, which can move files.
-func mountsAfterUndo(g *assess.Guest, back *assess.KeptDisk) (changes []*homelabv1.Change) {
+func mountsAfterUndo(g *assess.Guest, back *assess.RetainedDisk) (changes []*homelabv1.Change) {
 	had, known := g.MountsOn(back)
 	if !known {
 		had = g.Disks().WantedMounts()

@@ -22,7 +22,7 @@ func updateGuests(p *planner, op assess.Operation) {
 	for _, host := range op.Maintenance.Hosts {
 		p.noteHost(host, explainUpToDate(host, p.Desired.Inspection.Hosts[host].GetPackages(), remediation.RebootHost.To("to reboot it", host)))
 	}
-	if reason := CordonedByOthers(p.State); reason.Blocks() && op.InWindow() {
+	if reason := CheckForeignCordons(p.State); reason.Blocks() && op.InWindow() {
 		p.noteFleet(reason)
 		return
 	}
@@ -65,9 +65,9 @@ func downloadUpdates(p *planner, op assess.Operation) {
 // inUpdateOrder returns the guests of an operation. Servers come last, so that a bad update shows on a guest that matters less.
 func inUpdateOrder(p *planner, op assess.Operation) []*assess.Guest {
 	var others, servers []*assess.Guest
-	for _, name := range op.On() {
+	for _, name := range op.NamedGuests() {
 		switch g := p.Guest(name); {
-		case g == nil || g.Stated == nil:
+		case g == nil || g.SpecEntry == nil:
 			p.noteOn(name, "", blocker.Refused("the guest is not in the Spec"))
 		case g.Want.IsServer():
 			servers = append(servers, g)
@@ -120,7 +120,7 @@ func defersRestart(p *planner, g *assess.Guest) bool {
 	d := &Decision{Guest: g, Kind: Install, Disrupts: StopsVM}
 	why := judgeOutage(p, d, shutdownOf(p, d)).deferred
 	if why.Blocks() {
-		p.note(g, why.As(blocker.Warning).After("the restart is deferred: "))
+		p.note(g, why.As(blocker.Warning).WithPrefix("the restart is deferred: "))
 	}
 	return why.Blocks()
 }
@@ -136,28 +136,28 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	needsRestart := restarts && pk.GetRebootNeeded() != ""
 
 	machine := records.GuestMachine(g.Name)
-	gets := records.Pending(pk)
+	gets := records.PendingPackages(pk)
 	if restarts {
-		gets = p.AfterBoot(machine, pk).And(gets)
+		gets = p.PackagesAwaitingBoot(machine, pk).Merge(gets)
 	}
 	blocked := checkBlockedVersions(p, machine, gets)
 	unconfirmed := p.Desired.Inspection.Unconfirmed[g.Name]
 
-	switch leftOut := p.Desired.Maintenance[machine].LeftOut; {
-	case unconfirmed && leftOut != "":
-		return blocker.Refused(leftOut).With(remediation.Update.To("for a new plan", g.Name))
+	switch skipped := p.Desired.Maintenance[machine].SkipReason; {
+	case unconfirmed && skipped != "":
+		return blocker.Refused(skipped).With(remediation.Update.To("for a new plan", g.Name))
 	case !g.HostInService(), g.Host.Drained && g.Host.Obs != nil:
-		return g.Blocked.As(unfit).After("not updated: ")
+		return g.Blocked.As(unfit).WithPrefix("not updated: ")
 	case g.Blocked.Blocks():
 		return g.Blocked
 	case g.VM == nil, g.Off():
 		return unfit("not updated, because the guest is not running")
-	case g.Want.Standby():
+	case g.Want.IsStandby():
 		return unfit("not updated, because the Spec says state: stopped")
 	case hasNeverRunCommand(g):
 		return unfit("not updated, because homelab cannot run commands in this guest")
 	case hasNoManager:
-		return unfit("not updated" + blocker.Because(pk.GetKnown()))
+		return unfit("not updated" + blocker.ReasonSuffix(pk.GetKnown()))
 	case checkPackageInstall(pk).Blocks():
 		return checkPackageInstall(pk)
 	case !assess.HasUpdates(pk) && needsRestart && checkNextKernel(g.Name, pk).Blocks():
@@ -169,7 +169,7 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case unconfirmed:
 		return blocker.Info("this guest's updates were not in the confirmed plan").With(remediation.Update.To("to install them", g.Name))
 	case op.InWindow() && checkProtection(p, g).Blocks():
-		return checkProtection(p, g).As(blocker.Info).After("not updated: ")
+		return checkProtection(p, g).As(blocker.Info).WithPrefix("not updated: ")
 	case g.Condition.Health != assess.Healthy:
 		return blocker.Skipped("not updated until the guest is healthy: " + g.Condition.Text(p.Now)).With(eventLogFix(g))
 	case blocked.Blocks():
@@ -177,9 +177,9 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
 		return blocker.Refused("the update " + removalsText(pk) + ", which requires your confirmation").With(remediation.Update.To("to see the plan", g.Name))
 	case restarts:
-		return checkRestart(p, g, Install, StopsVM).After("not updated: ")
+		return checkRestart(p, g, Install, StopsVM).WithPrefix("not updated: ")
 	}
-	return cmp.Or(checkChangeable(p, g), checkMayInterrupt(p, g)).After("not updated: ")
+	return cmp.Or(checkChangeable(p, g), checkMayInterrupt(p, g)).WithPrefix("not updated: ")
 }
 
 // hasNeverRunCommand reports whether a guest is an adopted VM in which no command has run yet.
@@ -190,7 +190,7 @@ func hasNeverRunCommand(g *assess.Guest) bool {
 // pausesCluster reports whether a cluster whose servers are all healthy has too few to do without the guest.
 func pausesCluster(p *planner, g *assess.Guest) bool {
 	t := p.Cluster.Tally()
-	return p.InCluster(g) && p.HealthyVoter(g) && t.Up == t.Voters && t.Spare() == 0
+	return p.InCluster(g) && p.IsHealthyVoter(g) && t.Up == t.Voters && t.Spare() == 0
 }
 
 // recheckUpdate returns why a step of an update must not be carried out now.
@@ -201,11 +201,11 @@ func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 	return checkRestart(p, g, Install, RestartsK3s)
 }
 
-// CordonedByOthers returns why the controller does not update by itself now: a person, or a program such as kured, works on a Node.
-func CordonedByOthers(st *assess.State) blocker.Reason {
+// CheckForeignCordons returns why the controller does not update by itself now: a person, or a program such as kured, works on a Node.
+func CheckForeignCordons(st *assess.State) blocker.Reason {
 	var names []string
 	for _, n := range st.Cluster.Nodes {
-		if g := st.GuestOfNode(n.GetName()); n.GetCordoned() && (g == nil || !st.OwnCordon(g)) {
+		if g := st.GuestOfNode(n.GetName()); n.GetCordoned() && (g == nil || !st.HasOwnCordon(g)) {
 			names = append(names, n.GetName())
 		}
 	}
@@ -222,14 +222,14 @@ func CordonedByOthers(st *assess.State) blocker.Reason {
 func checkPackageInstall(pk *homelabv1.Packages) blocker.Reason {
 	switch known := pk.GetKnown(); {
 	case fact.IsNo(known):
-		return blocker.Refused("not updated" + blocker.Because(known)).With(remediation.Manual("correct the cause, then run the same command again"))
+		return blocker.Refused("not updated" + blocker.ReasonSuffix(known)).With(remediation.Manual("correct the cause, then run the same command again"))
 	case !fact.IsYes(known):
-		return blocker.Skipped("cannot check for updates" + blocker.Because(known))
+		return blocker.Skipped("cannot check for updates" + blocker.ReasonSuffix(known))
 	case pk.GetNewRelease() != "":
 		return blocker.Refused("the update is a new major release (" + pk.GetNewRelease() + ")").With(
 			remediation.Manual("back up the machine and upgrade it manually, or remove the new release from its repositories"))
-	case packages.RemovesProxmox(pk) != "":
-		return blocker.Refused(packages.RemovesProxmox(pk)).With(remediation.Manual("check that the Debian and Proxmox repositories are enabled, for the same release (in Proxmox: Updates, Repositories)"))
+	case packages.DescribeProxmoxRemoval(pk) != "":
+		return blocker.Refused(packages.DescribeProxmoxRemoval(pk)).With(remediation.Manual("check that the Debian and Proxmox repositories are enabled, for the same release (in Proxmox: Updates, Repositories)"))
 	}
 	return blocker.Reason{}
 }
@@ -251,7 +251,7 @@ func repositoryWarning(name string, pk *homelabv1.Packages) blocker.Reason {
 }
 
 // explainUpToDate describes a machine that has no updates. toReboot is the fix if it needs a reboot.
-func explainUpToDate(name string, pk *homelabv1.Packages, toReboot remediation.Way) blocker.Reason {
+func explainUpToDate(name string, pk *homelabv1.Packages, toReboot remediation.Fix) blocker.Reason {
 	switch {
 	case repositoryWarning(name, pk).Blocks():
 		return repositoryWarning(name, pk)
@@ -263,12 +263,12 @@ func explainUpToDate(name string, pk *homelabv1.Packages, toReboot remediation.W
 	return blocker.Unchanged("up to date")
 }
 
-// mostPackages is how many names of packages a plan shows. Its JSON has all.
-const mostPackages = 8
+// maxShownPackages is how many names of packages a plan shows. Its JSON has all.
+const maxShownPackages = 8
 
 // packagesText says what an update does, with its kernel and all removals.
 func packagesText(pk *homelabv1.Packages) string {
-	parts := []string{human.Join(": ", countText(pk), blocker.JoinFirst(pk.GetNames(), mostPackages))}
+	parts := []string{human.Join(": ", countText(pk), blocker.JoinFirst(pk.GetNames(), maxShownPackages))}
 	if pk.GetLockedBy() != "" {
 		parts = append(parts, "first waits for "+pk.GetLockedBy()+", which holds the dpkg lock")
 	}
@@ -329,7 +329,7 @@ func checkNextKernelsOnHost(p *planner, h *inventory.Host, stop []*assess.Guest)
 	for _, g := range stop {
 		reason := checkNextKernel(g.Name, p.Packages(g))
 		if reason.Blocks() && (!op.Names(g.Name) || checkGuestUpdate(p, g, op, false).Blocks()) {
-			return reason.After("not rebooted because of " + g.Name + ": ")
+			return reason.WithPrefix("not rebooted because of " + g.Name + ": ")
 		}
 	}
 	return blocker.Reason{}
@@ -343,7 +343,7 @@ func removeKernels(p *planner, op assess.Operation) {
 			removeKernelsOf(p, g, kernels)
 		}
 	}
-	for _, h := range p.Fleet.Order {
+	for _, h := range p.Fleet.SortedHosts {
 		kernels := op.Maintenance.Kernels[records.HostMachine(h.Name)]
 		if len(kernels) > 0 && h.Obs != nil && !h.Blocked.Blocks() {
 			d := kernelRemoval(HostRemoveKernels, kernels)
@@ -372,13 +372,13 @@ func kernelRemoval(kind Kind, kernels []string) Decision {
 // checkBlockedVersions returns why a machine must not get an update with which a machine has failed.
 func checkBlockedVersions(p *planner, machine records.Machine, u records.PackageSet) blocker.Reason {
 	op := p.Desired.Operation
-	triesAgain := !op.Everyone && !u.Shared(p.Maintenance(machine).Held()).IsZero()
+	triesAgain := !op.Everyone && !u.Intersect(p.Maintenance(machine).BlockedVersions()).IsZero()
 
-	for _, h := range p.Blocks() {
-		shared := u.Shared(h.Update)
+	for _, h := range p.BlockedUpdates() {
+		shared := u.Intersect(h.Update)
 		failed := h.By.Name()
-		ownTurn := h.By == machine && h.Awaited
-		if shared.IsZero() || triesAgain || ownTurn || p.IsOverridden(h.By) {
+		ownUpdate := h.By == machine && h.Awaited
+		if shared.IsZero() || triesAgain || ownUpdate || p.IsOverridden(h.By) {
 			continue
 		}
 
@@ -398,7 +398,7 @@ func warnOfOverrides(p *planner) {
 	if op == nil || op.Maintenance == nil {
 		return
 	}
-	for _, h := range p.Blocks() {
+	for _, h := range p.BlockedUpdates() {
 		if p.IsOverridden(h.By) {
 			p.noteFleet(blocker.Warning("this unblocks " + h.Update.String() + " for all machines, although " + h.By.Name() + " has not been seen healthy with these versions"))
 		}
@@ -412,7 +412,7 @@ func warnOfLastingBlocks(p *planner) {
 			continue
 		}
 		machine := records.GuestMachine(d.Guest.Name)
-		if blocked := p.Maintenance(machine).Held(); !blocked.IsZero() {
+		if blocked := p.Maintenance(machine).BlockedVersions(); !blocked.IsZero() {
 			text := "the failed update of " + d.Guest.Name + " still blocks " + blocked.String() + " after the guest is deleted"
 			p.noteFleet(blocker.Warning(text).With(remediation.Update.To("to unblock these versions", "--despite", p.DespiteName(machine))))
 		}

@@ -26,8 +26,8 @@ type Input struct {
 
 // Fleet indexes the VMs and VMIDs of all hosts.
 type Fleet struct {
-	Hosts map[string]*Host
-	Order []*Host // by name
+	Hosts       map[string]*Host
+	SortedHosts []*Host // by name
 	// Ours lists the VMs whose mark verifies, by guest. For each guest of the Spec, Copies lists the VMs that
 	// carry its mark but fail verification, and Named lists other VMs that have its name.
 	Ours, Copies, Named map[string][]Place
@@ -47,7 +47,7 @@ type Fleet struct {
 // New indexes what the hosts hold.
 func New(in Input) *Fleet {
 	f := &Fleet{
-		Hosts: map[string]*Host{}, Order: Hosts(in.Spec, in.Hosts, in.Paused),
+		Hosts: map[string]*Host{}, SortedHosts: Hosts(in.Spec, in.Hosts, in.Paused),
 		Ours: map[string][]Place{}, Copies: map[string][]Place{}, Named: map[string][]Place{},
 		Lost: map[string][]Place{}, Used: map[int32][]Place{}, Leftover: map[int32][]string{}, Last: map[int32]string{}, in: in,
 		unlisted: map[vmKey]bool{}, lastSeen: map[string]Place{},
@@ -57,7 +57,7 @@ func New(in Input) *Fleet {
 			return Ownership{Why: "ownership markers cannot be verified without the fleet key"}
 		}
 	}
-	for _, h := range f.Order {
+	for _, h := range f.SortedHosts {
 		f.Hosts[h.Name] = h
 		h.Removed = in.Removed[h.Name]
 	}
@@ -89,22 +89,22 @@ type Place struct {
 	Lost  bool   // the VM is in Fleet.Lost
 }
 
-// WhyNot explains why the VM is not the expected guest.
-func (p Place) WhyNot() string {
+// WhyNotOurs explains why the VM is not the expected guest.
+func (p Place) WhyNotOurs() string {
 	if p.Guest != "" {
 		return "it is guest " + p.Guest
 	}
 	return p.Owner.Why
 }
 
-// Shows reports whether all VMs of a host are visible, on the host itself or through its PVE cluster.
-func (f *Fleet) Shows(h *Host) bool {
+// ShowsAllVMs reports whether all VMs of a host are visible, on the host itself or through its PVE cluster.
+func (f *Fleet) ShowsAllVMs(h *Host) bool {
 	return fact.IsYes(h.Obs.GetVmsKnown()) || f.isSeenThroughPVE(h)
 }
 
 // indexVMs indexes the VMs that each host reports, and the last known VMIDs of hosts that do not answer.
 func (f *Fleet) indexVMs() {
-	for _, h := range f.Order {
+	for _, h := range f.SortedHosts {
 		if h.Removed {
 			continue
 		}

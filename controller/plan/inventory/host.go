@@ -32,7 +32,7 @@ type Observed struct {
 	Reason      string
 	Observation *homelabv1.Observation
 	ClockOffset time.Duration                   // how far its clock is ahead of ours
-	Looked      map[string]*homelabv1.GuestLook // by guest
+	Probes      map[string]*homelabv1.GuestLook // by guest
 }
 
 // Answers reports whether the observation is current.
@@ -90,17 +90,17 @@ func (h *Host) checkUsable(paused string) blocker.Reason {
 	case fact.IsYes(o.GetShuttingDown()):
 		return blocker.Skipped(h.Name + " is shutting down")
 	case fact.IsNo(o.GetPveCluster()):
-		return blocker.Refused("/etc/pve of " + h.Name + " is missing" + blocker.Because(o.GetPveCluster()))
+		return blocker.Refused("/etc/pve of " + h.Name + " is missing" + blocker.ReasonSuffix(o.GetPveCluster()))
 	case !fact.IsYes(o.GetPveCluster()):
-		return blocker.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + blocker.Because(o.GetPveCluster()))
+		return blocker.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + blocker.ReasonSuffix(o.GetPveCluster()))
 	case fact.IsNo(o.GetQuorate()):
-		return blocker.Refused("the Proxmox cluster of " + h.Name + " has no quorum" + blocker.Because(o.GetQuorate())).With(remediation.Hosts.To("Proxmox cannot start VMs until more hosts are online; to see the hosts"))
+		return blocker.Refused("the Proxmox cluster of " + h.Name + " has no quorum" + blocker.ReasonSuffix(o.GetQuorate())).With(remediation.Hosts.To("Proxmox cannot start VMs until more hosts are online; to see the hosts"))
 	case !fact.IsYes(o.GetQuorate()):
-		return blocker.Skipped("it is unknown whether " + h.Name + " is quorate" + blocker.Because(o.GetQuorate()))
+		return blocker.Skipped("it is unknown whether " + h.Name + " is quorate" + blocker.ReasonSuffix(o.GetQuorate()))
 	case fact.IsNo(o.GetDriver()):
-		return blocker.Refused("the driver on " + h.Name + " does not work" + blocker.Because(o.GetDriver()))
+		return blocker.Refused("the driver on " + h.Name + " does not work" + blocker.ReasonSuffix(o.GetDriver()))
 	case !fact.IsYes(o.GetDriver()):
-		return blocker.Skipped("it is unknown whether the driver on " + h.Name + " works" + blocker.Because(o.GetDriver()))
+		return blocker.Skipped("it is unknown whether the driver on " + h.Name + " works" + blocker.ReasonSuffix(o.GetDriver()))
 	case o.GetRootUsedPercent() > space.MaxRootPercent:
 		return blocker.Refused(fmt.Sprintf("the root file system of %s is %.0f %% full, more than %.0f %%", h.Name, o.GetRootUsedPercent(), space.MaxRootPercent))
 	}
@@ -110,8 +110,8 @@ func (h *Host) checkUsable(paused string) blocker.Reason {
 // InService reports whether the host is expected to answer: it is neither disabled nor removed.
 func (h *Host) InService() bool { return h.Want.Enabled && !h.Removed }
 
-// ClockOff returns a refusal if the host's clock is too far off for etcd work.
-func (h *Host) ClockOff() blocker.Reason {
+// CheckClock returns a refusal if the host's clock is too far off for etcd work.
+func (h *Host) CheckClock() blocker.Reason {
 	if off := h.Seen.ClockOffset.Abs(); off > k3s.MaxClockOffset {
 		return blocker.Refused(fmt.Sprintf("the clock of %s is off by %.1f s, but etcd tolerates at most %.0f s", h.Name, off.Seconds(), k3s.MaxClockOffset.Seconds())).With(
 			remediation.OnHost(h.Name, "to correct it", "systemctl restart chrony"))
@@ -127,8 +127,8 @@ func (h *Host) Time(t *timestamppb.Timestamp) time.Time {
 	return t.AsTime().Add(-h.Seen.ClockOffset)
 }
 
-// Silence says why a host cannot be seen, and since when.
-func (h *Host) Silence(now time.Time) string {
+// UnreachableReason says why a host cannot be seen, and since when.
+func (h *Host) UnreachableReason(now time.Time) string {
 	text := "host not seen"
 	switch h.Seen.State {
 	case homelabv1.HostState_HOST_STATE_SILENT:
@@ -156,7 +156,7 @@ func (h *Host) JustBooted() bool {
 }
 
 // BootGraceEnd returns the time at which JustBooted becomes false.
-func (h *Host) SettlesAt(now time.Time) time.Time {
+func (h *Host) BootGraceEnd(now time.Time) time.Time {
 	return now.Add(BootGrace - time.Duration(h.Obs.GetUptimeSeconds())*time.Second)
 }
 
@@ -170,8 +170,8 @@ func (h *Host) BootedAfter(t, now time.Time) bool {
 }
 
 // GuestProbe returns the probe result of a guest on this host. It returns nil if there is none, or if the result belongs to another VM.
-func (h *Host) Look(guest string, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
-	l := h.Seen.Looked[guest]
+func (h *Host) GuestProbe(guest string, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {
+	l := h.Seen.Probes[guest]
 	if l == nil {
 		i := slices.IndexFunc(h.Obs.GetLooks(), func(l *homelabv1.GuestLook) bool { return l.GetIdentity().GetGuest() == guest })
 		if i < 0 {
@@ -185,9 +185,9 @@ func (h *Host) Look(guest string, vm *homelabv1.VirtualMachine) *homelabv1.Guest
 	return l
 }
 
-// Reads reports whether the host's agent may read a file. An older agent reports no file roots and may read
+// MayRead reports whether the host's agent may read a file. An older agent reports no file roots and may read
 // every file.
-func (h *Host) Reads(file string) bool {
+func (h *Host) MayRead(file string) bool {
 	roots := h.Obs.GetFileRoots()
 	return len(roots) == 0 || slices.ContainsFunc(roots, func(root string) bool {
 		rel, err := filepath.Rel(root, file)

@@ -39,7 +39,7 @@ func (f *Fleet) clusterOf(h *Host) string {
 	if !lacksCorosync(h.Obs) {
 		return PVEKey(h)
 	}
-	for _, other := range f.Order {
+	for _, other := range f.SortedHosts {
 		if slices.ContainsFunc(other.Obs.GetPveNodes(), func(n *homelabv1.PveNode) bool { return n.GetName() == nodeName(h) }) {
 			return PVEKey(other)
 		}
@@ -56,7 +56,7 @@ func (f *Fleet) SamePVE(a, b *Host) bool {
 // do not answer, are disabled or are not in the Spec.
 func (f *Fleet) indexPVE() {
 	f.pve = map[string]*pveCluster{}
-	for _, h := range f.Order {
+	for _, h := range f.SortedHosts {
 		if h.Obs == nil {
 			continue
 		}
@@ -132,23 +132,23 @@ func (f *Fleet) isRemovedNode(node string) bool {
 		return false
 	}
 	named := func(h *Host) bool { return nodeName(h) == node }
-	if slices.ContainsFunc(f.Order, func(h *Host) bool { return named(h) && !h.Removed }) {
+	if slices.ContainsFunc(f.SortedHosts, func(h *Host) bool { return named(h) && !h.Removed }) {
 		return false
 	}
-	return f.in.Removed[node] || slices.ContainsFunc(f.Order, named)
+	return f.in.Removed[node] || slices.ContainsFunc(f.SortedHosts, named)
 }
 
-// Runs reports whether the host of a VM is known to be on: it answers, or its PVE cluster has it online.
-func (f *Fleet) Runs(p Place) bool {
-	return slices.ContainsFunc(f.Order, func(h *Host) bool {
+// IsHostOn reports whether the host of a VM is known to be on: it answers, or its PVE cluster has it online.
+func (f *Fleet) IsHostOn(p Place) bool {
+	return slices.ContainsFunc(f.SortedHosts, func(h *Host) bool {
 		answers := h.Obs != nil && h.Name == p.Host
 		online := slices.ContainsFunc(h.Obs.GetPveNodes(), func(n *homelabv1.PveNode) bool { return n.GetName() == p.Host && n.GetOnline() })
-		return answers || (online && h.Lists(p.VM.GetVmid()))
+		return answers || (online && h.HasVMID(p.VM.GetVmid()))
 	})
 }
 
-// Lists reports whether the host's /etc/pve has a VMID, on any node.
-func (h *Host) Lists(vmid int32) bool {
+// HasVMID reports whether the host's /etc/pve has a VMID, on any node.
+func (h *Host) HasVMID(vmid int32) bool {
 	return h.VMs[vmid] != nil || slices.ContainsFunc(h.Obs.GetClusterVmids(), func(e *homelabv1.ClusterVmid) bool { return e.GetVmid() == vmid })
 }
 
@@ -170,7 +170,7 @@ func nodeName(h *Host) string {
 // findUnseen collects the reasons why the list of VMs may be incomplete. Any such reason blocks creation,
 // because an unseen VM could be the guest or have its VMID.
 func (f *Fleet) findUnseen() {
-	for _, h := range f.Order {
+	for _, h := range f.SortedHosts {
 		if !h.InService() {
 			continue
 		}
@@ -185,22 +185,22 @@ func (f *Fleet) whyVMsUnseen(h *Host) string {
 	if h.Obs != nil && fact.IsYes(h.Obs.GetVmsKnown()) {
 		for _, vmid := range slices.Sorted(maps.Keys(h.VMs)) {
 			if vm := h.VMs[vmid]; !fact.IsYes(vm.GetReadable()) {
-				return fmt.Sprintf("VM %d on %s cannot be read%s", vmid, h.Name, blocker.Because(vm.GetReadable()))
+				return fmt.Sprintf("VM %d on %s cannot be read%s", vmid, h.Name, blocker.ReasonSuffix(vm.GetReadable()))
 			}
 		}
 		if fact.IsYes(h.Obs.GetClusterVmidsKnown()) || f.isSeenThroughPVE(h) {
 			return ""
 		}
-		return "the VMIDs on " + h.Name + " are unknown" + blocker.Because(h.Obs.GetClusterVmidsKnown())
+		return "the VMIDs on " + h.Name + " are unknown" + blocker.ReasonSuffix(h.Obs.GetClusterVmidsKnown())
 	}
 
 	if f.isSeenThroughPVE(h) {
 		return ""
 	}
 	if h.Obs != nil {
-		return "the VMs on " + h.Name + " could not be listed" + blocker.Because(h.Obs.GetVmsKnown())
+		return "the VMs on " + h.Name + " could not be listed" + blocker.ReasonSuffix(h.Obs.GetVmsKnown())
 	}
-	return h.Name + ": " + h.Silence(f.in.Now)
+	return h.Name + ": " + h.UnreachableReason(f.in.Now)
 }
 
 // isSeenThroughPVE reports whether a quorate node of the host's PVE cluster shows every VM on the host.

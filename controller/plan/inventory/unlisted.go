@@ -37,7 +37,7 @@ func (f *Fleet) indexUnlisted() {
 // isListedUnderOtherName reports whether the Spec has a host under another name, as after its agent was set up again. Standalone
 // hosts often have equal node names, so both must also show the same VM.
 func (f *Fleet) isListedUnderOtherName(name string, o *homelabv1.Observation) bool {
-	return slices.ContainsFunc(f.Order, func(h *Host) bool {
+	return slices.ContainsFunc(f.SortedHosts, func(h *Host) bool {
 		sameNode := h.Name != name && h.InService() && nodeName(h) == o.GetNodeName()
 		return sameNode && slices.ContainsFunc(h.Seen.Observation.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
 			return slices.ContainsFunc(o.GetVms(), func(other *homelabv1.VirtualMachine) bool {

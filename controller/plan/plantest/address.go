@@ -10,8 +10,8 @@ import (
 	"github.com/homeiac/homelab/internal/setting"
 )
 
-// takeNetwork gives a guest the addresses that Proxmox has for it, as each start does.
-func (vm *VM) takeNetwork() {
+// applyNetworkConfig gives a guest the addresses that Proxmox has for it, as each start does.
+func (vm *VM) applyNetworkConfig() {
 	vm.Network = maps.Clone(vm.Inside)
 	maps.DeleteFunc(vm.Network, func(name, _ string) bool { return !setting.ParseName(name).IsAddress() })
 }
@@ -26,7 +26,7 @@ func (vm *VM) configureAddresses(want *homelabv1.Hardware) {
 
 // Address returns the guest's current address. A DHCP address is derived from the VMID.
 func (vm *VM) Address() string {
-	address, _, _ := strings.Cut(vm.Network[change.AddressOf(0)], "/")
+	address, _, _ := strings.Cut(vm.Network[change.AddressSetting(0)], "/")
 	if address == "DHCP" {
 		return fmt.Sprintf("192.0.2.%d", 100+vm.VMID%100)
 	}
@@ -35,7 +35,7 @@ func (vm *VM) Address() string {
 
 // updateK3sAddress switches a node's k3s to its guest's current address, and reports success. With several voters, a
 // server needs a quorum to tell the others.
-func (w *World) updateK3sAddress(m *Member) bool {
+func (w *World) updateK3sAddress(m *K3sNode) bool {
 	if m.Address == m.VM.Address() {
 		return true
 	}

@@ -18,10 +18,10 @@ type Outcome int
 
 // The outcomes.
 const (
-	Well    Outcome = iota // the step succeeds
-	Fails                  // the step fails and changes nothing
-	Killed                 // the agent dies during the step
-	Unheard                // the step succeeds, but its result is lost
+	Succeeds   Outcome = iota // the step succeeds
+	Fails                     // the step fails and changes nothing
+	Killed                    // the agent dies during the step
+	ResultLost                // the step succeeds, but its result is lost
 	outcomes
 )
 
@@ -46,7 +46,7 @@ func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool
 			continue
 		}
 
-		if err := w.Carry(s, how(s)); err != nil {
+		if err := w.RunStep(s, how(s)); err != nil {
 			failed[s.GetId()] = true
 			well = false
 		} else if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
@@ -58,19 +58,19 @@ func (w *World) Apply(p *homelabv1.Plan, how func(*homelabv1.Step) Outcome) bool
 	return well && len(failed) == 0
 }
 
-// Carry runs one step of the present run, and returns the error that the controller would see.
-func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
+// RunStep runs one step of the present run, and returns the error that the controller would see.
+func (w *World) RunStep(s *homelabv1.Step, how Outcome) error {
 	h := w.Hosts[s.GetHost()]
 	switch {
 	case h == nil || h.Off || h.AgentGone || !w.Spec.Hosts[h.Name].Enabled:
 		w.recordViolation("step %s on a host that does not answer", s.GetId())
 		return errStep
-	case h.PVEGone || h.Lost || h.NoCorosync, h.Paused, h.RootPercent > 95:
+	case h.PVEGone || h.NoQuorum || h.NoCorosync, h.Paused, h.RootPercent > 95:
 		w.recordViolation("step %s on a host on which nothing may be done", s.GetId())
 		return errStep
 	}
 
-	before := w.Memory[s.GetGuest()]
+	before := w.Records[s.GetGuest()]
 	if err := w.recordStepStart(w.run, s); err != nil {
 		w.recordViolation("the controller refuses step %s: %v", s.GetId(), err)
 		return errStep
@@ -79,9 +79,9 @@ func (w *World) Carry(s *homelabv1.Step, how Outcome) error {
 	vm := h.VMs[s.GetVmid()]
 	err := w.applyStep(h, s, before, how)
 	if how != Fails && vm != nil {
-		_ = w.storeWrites(records.Attempted(s, w.Now)...) // it cannot fail
+		_ = w.storeWrites(records.RecordRepairAttempt(s, w.Now)...) // it cannot fail
 	}
-	if err != nil || how != Well {
+	if err != nil || how != Succeeds {
 		return errStep
 	}
 
@@ -142,7 +142,7 @@ func (w *World) rollback(h *Host, s *homelabv1.Step, how Outcome) {
 	}
 	if vm := h.VMs[s.GetVmid()]; vm != nil {
 		guarded := w.Spec.Protected(int(vm.VMID)) || vm.HA || vm.Protection
-		if w.isDestroying(h, s.GetVmid()) || !vm.Half || guarded {
+		if w.isDestroying(h, s.GetVmid()) || !vm.HalfBuilt || guarded {
 			w.recordViolation("step %s destroys VM %d, which is no half-built one of ours", s.GetId(), vm.VMID)
 			return
 		}
@@ -161,7 +161,7 @@ func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		return err
 	}
 	g := w.Spec.Guests[s.GetGuest()]
-	r := w.Memory[g.Name]
+	r := w.Records[g.Name]
 	if how == Fails {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		}
 		h.VMs[s.GetVmid()] = there
 		if how != Killed {
-			w.addData(there, g, s.GetSlots())
+			w.addDataDisks(there, g, s.GetSlots())
 		}
 	}
 
@@ -195,9 +195,9 @@ func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		h.Leftovers = append(h.Leftovers, s.GetVmid())
 		h.Intents = append(h.Intents, intent)
 	case how == Killed && fresh:
-		h.VMs[s.GetVmid()] = &VM{VMID: s.GetVmid(), Half: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}
+		h.VMs[s.GetVmid()] = &VM{VMID: s.GetVmid(), HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}
 		h.Intents = append(h.Intents, intent)
-	case how == Unheard || how == Killed:
+	case how == ResultLost || how == Killed:
 		h.Intents = append(h.Intents, intent)
 	}
 	return nil
@@ -231,15 +231,15 @@ func (w *World) checkNewVM(on *Host, s *homelabv1.Step) {
 	}
 }
 
-// onStandby are the steps that a standby may get: none starts or stops it.
-var onStandby = []homelabv1.Action{
+// standbyActions are the steps that a standby may get: none starts or stops it.
+var standbyActions = []homelabv1.Action{
 	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
 }
 
 // mayTouchStandby reports whether a standby may get a step. One that runs also stops with its host, or with all guests.
 func (w *World) mayTouchStandby(s *homelabv1.Step) bool {
-	stopsWithOthers := s.GetAction() == homelabv1.Action_ACTION_STOP && (w.op.Is(assess.OpHostTurn) || s.GetPausesCluster())
-	return stopsWithOthers || slices.Contains(w.named, s.GetGuest()) || slices.Contains(onStandby, s.GetAction())
+	stopsWithOthers := s.GetAction() == homelabv1.Action_ACTION_STOP && (w.op.Is(assess.OpHostUpdate) || s.GetPausesCluster())
+	return stopsWithOthers || slices.Contains(w.named, s.GetGuest()) || slices.Contains(standbyActions, s.GetAction())
 }
 
 // runVMStep runs a step on an existing VM.
@@ -256,7 +256,7 @@ func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 	case vm.HA || vm.Protection || vm.Lock != "" || w.Spec.Protected(int(vm.VMID)):
 		w.recordViolation("step %s is on VM %d, which must not be changed", s.GetId(), vm.VMID)
 		return errStep
-	case w.guest(vm.Guest).Standby() && !w.mayTouchStandby(s):
+	case w.guest(vm.Guest).IsStandby() && !w.mayTouchStandby(s):
 		w.recordViolation("step %s is on the standby %s", s.GetId(), vm.Guest)
 		return errStep
 	case how == Fails:
@@ -274,17 +274,17 @@ func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 		vm.Power = homelabv1.Power_POWER_RUNNING
 		vm.Started = w.Now
 		vm.QEMU = ""
-		vm.Mute = vm.Ruined
+		vm.Unreachable = vm.Ruined
 		vm.Memory = vm.Hardware.GetMemoryBytes()
 		vm.Pending = nil
-		vm.takeNetwork()
+		vm.applyNetworkConfig()
 		vm.boot()
 	case homelabv1.Action_ACTION_RESTART:
 		vm.Active = vm.Data
 	case homelabv1.Action_ACTION_RESUME, homelabv1.Action_ACTION_RESET:
 		vm.Power = homelabv1.Power_POWER_RUNNING
 		vm.QEMU = ""
-		vm.Mute = vm.Ruined
+		vm.Unreachable = vm.Ruined
 	case homelabv1.Action_ACTION_MIGRATE:
 		w.migrateVM(h, s, vm)
 	case homelabv1.Action_ACTION_CHANGE:
@@ -296,9 +296,9 @@ func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 	case homelabv1.Action_ACTION_INSTALL:
 		w.installPackages(s, &vm.System)
 	case homelabv1.Action_ACTION_STOP:
-		w.halt(s, vm, true)
+		w.stopVMOrK3s(s, vm, true)
 	case homelabv1.Action_ACTION_HALT:
-		w.halt(s, vm, false)
+		w.stopVMOrK3s(s, vm, false)
 	case homelabv1.Action_ACTION_CLEAN:
 		vm.Data = false
 		vm.Active = false
@@ -308,7 +308,7 @@ func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 	case homelabv1.Action_ACTION_ATTACH:
 		return w.attachDisks(h, s, vm, how)
 	case homelabv1.Action_ACTION_BOOT:
-		if vm.Power != homelabv1.Power_POWER_RUNNING || vm.Mute || how == Killed {
+		if vm.Power != homelabv1.Power_POWER_RUNNING || vm.Unreachable || how == Killed {
 			return errStep
 		}
 		vm.Booted = true
@@ -349,11 +349,11 @@ func (w *World) migrateVM(h *Host, s *homelabv1.Step, vm *VM) {
 
 func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	g := w.guest(vm.Guest)
-	if vm.Power != homelabv1.Power_POWER_RUNNING || !vm.Booted || vm.Mute || vm.K3sRuined {
+	if vm.Power != homelabv1.Power_POWER_RUNNING || !vm.Booted || vm.Unreachable || vm.K3sRuined {
 		return errStep
 	}
 
-	m := w.Members[w.nodeName(vm.Guest)]
+	m := w.Nodes[w.nodeName(vm.Guest)]
 	votes := m != nil && m.VM == vm && !m.Learner && vm.Data // so etcd gets no new member
 	back := votes && !m.NoNode                               // it has fully joined already
 	if h.Clock.Abs() > time.Second && g.IsServer() && !votes {
@@ -361,7 +361,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 	}
 
 	if s.GetAction() == homelabv1.Action_ACTION_INIT {
-		for node, other := range w.Members {
+		for node, other := range w.Nodes {
 			if other.VM != vm {
 				w.recordViolation("step %s starts a second cluster: %s is a member of one", s.GetId(), node)
 				return errStep
@@ -376,7 +376,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 		if _, _, ok := w.Quorum(); !ok || !followed {
 			return errStep
 		}
-	} else if _, _, ok := w.Quorum(); !ok && w.Memory[vm.Guest].Lifecycle().InCluster() {
+	} else if _, _, ok := w.Quorum(); !ok && w.Records[vm.Guest].Lifecycle().InCluster() {
 		return errStep // no server can issue a token, so the step only waits for this node
 	} else if err := w.checkJoin(s, m, vm); err != nil {
 		return err
@@ -384,14 +384,14 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 
 	if !vm.Data {
 		vm.Data = true
-		vm.Agent = g.IsAgent()
+		vm.Agent = g.IsWorker()
 	}
 	if m == nil || m.VM != vm {
-		m = w.member(vm)
+		m = w.addK3sNode(vm)
 	}
 
 	if how == Killed {
-		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Memory[vm.Guest].Lifecycle().InCluster() {
+		if s.GetAction() == homelabv1.Action_ACTION_JOIN && m.Server && !w.Records[vm.Guest].Lifecycle().InCluster() {
 			m.Learner = true
 			m.NoNode = true
 		}
@@ -402,7 +402,7 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 	vm.Active = true
 	m.Learner = false
 	m.NoNode = false
-	if how == Well {
+	if how == Succeeds {
 		if w.Cluster == nil {
 			w.Cluster = &homelabv1.ClusterRecord{}
 		}
@@ -412,9 +412,9 @@ func (w *World) runK3sStep(h *Host, s *homelabv1.Step, vm *VM, how Outcome) erro
 }
 
 // checkJoin records a violation for a join without a cluster or quorum, or beside a stale member or a learner.
-func (w *World) checkJoin(s *homelabv1.Step, m *Member, vm *VM) error {
+func (w *World) checkJoin(s *homelabv1.Step, m *K3sNode, vm *VM) error {
 	voters, healthy, ok := w.Quorum()
-	if len(w.Members) == 0 {
+	if len(w.Nodes) == 0 {
 		w.recordViolation("step %s joins no cluster", s.GetId())
 		return errStep
 	}
@@ -427,7 +427,7 @@ func (w *World) checkJoin(s *homelabv1.Step, m *Member, vm *VM) error {
 		w.recordViolation("step %s joins beside a stale member", s.GetId())
 		return errStep
 	}
-	for node, other := range w.Members {
+	for node, other := range w.Nodes {
 		if other.Learner && other.VM != vm && !vm.Agent {
 			w.recordViolation("step %s joins beside the learner %s", s.GetId(), node)
 			return errStep

@@ -18,29 +18,29 @@ import (
 // The model simulates the controller's store. Package records decides what is written.
 
 func (w *World) lookup(guest string) (records.Guest, bool) {
-	rec, ok := w.Memory[guest]
+	rec, ok := w.Records[guest]
 	return rec, ok
 }
 
 // storeWrites stores writes, and stops at the first that is refused.
 func (w *World) storeWrites(writes ...records.Write) error {
 	for _, write := range writes {
-		switch rec, known := w.Memory[write.Guest]; {
+		switch rec, known := w.Records[write.Guest]; {
 		case write.Change != nil:
 			if !known {
 				rec = records.Guest{Name: write.Guest, Generation: 1}
 			}
 			// The store decodes a copy.
-			rec.Inside = maps.Clone(rec.Inside)
+			rec.GuestSettings = maps.Clone(rec.GuestSettings)
 			rec.Attempts = slices.Clone(rec.Attempts)
 			if err := write.Change(&rec); err != nil {
 				return err
 			}
-			w.Memory[write.Guest] = rec
+			w.Records[write.Guest] = rec
 		case write.Put != nil:
-			w.Memory[write.Guest] = *write.Put
+			w.Records[write.Guest] = *write.Put
 		default:
-			delete(w.Memory, write.Guest)
+			delete(w.Records, write.Guest)
 		}
 	}
 	return nil
@@ -52,14 +52,14 @@ func (w *World) observeAndRecord(last *spec.Spec) assess.Observed {
 	seen := w.Observed()
 	want := w.Desired()
 	want.Last = last
-	correct.Marks(want, seen, w.Now)
-	correct.Looks(want, seen)
+	correct.FromMarks(want, seen, w.Now)
+	correct.FromProbes(want, seen)
 	st := assess.Of(want, seen, w.Now)
-	w.History = st.Track()
-	w.Memory = want.Guests
+	w.History = st.UpdatedHistories()
+	w.Records = want.Guests
 	for _, g := range st.Guests {
-		if rec, known := w.Memory[g.Name]; known && g.Condition.Health == assess.Healthy && rec.Healthy(w.Now) {
-			w.Memory[g.Name] = rec
+		if rec, known := w.Records[g.Name]; known && g.Condition.Health == assess.Healthy && rec.MarkHealthy(w.Now) {
+			w.Records[g.Name] = rec
 		}
 	}
 	return seen
@@ -80,10 +80,10 @@ func (w *World) BeginRun(p *homelabv1.Plan) {
 func (w *World) recordStepStart(run *records.Run, s *homelabv1.Step) error {
 	b := records.StepInput{Now: w.Now, UUID: w.UUID(), NewMAC: w.newMAC}
 	if s.GetAction() == homelabv1.Action_ACTION_CREATE {
-		memory := w.hardware(w.Spec.Guests[s.GetGuest()], s.GetHost(), w.Memory[s.GetGuest()]).GetMemoryBytes()
+		memory := w.hardware(w.Spec.Guests[s.GetGuest()], s.GetHost(), w.Records[s.GetGuest()]).GetMemoryBytes()
 		b.VM = records.NewVM{MemoryBytes: memory, ImageSHA256: s.GetImageSha256()}
 	}
-	writes, err := run.Begin(s, w.lookup, b)
+	writes, err := run.RecordStepStart(s, w.lookup, b)
 	if err != nil {
 		return err
 	}
@@ -97,18 +97,18 @@ func (w *World) recordStepResult(run *records.Run, s *homelabv1.Step, vm *VM) {
 	if s.GetAction() == homelabv1.Action_ACTION_BOOT {
 		result.Learned = &agentv1.Learned{MachineId: vm.MachineID, Addresses: []string{vm.Address()}}
 	}
-	writes := run.Succeeded(s, w.lookup, result)
-	if _, known := w.Memory[guest]; known && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
-		writes = append(writes, records.Drained(guest, false))
+	writes := run.RecordStepSuccess(s, w.lookup, result)
+	if _, known := w.Records[guest]; known && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+		writes = append(writes, records.MarkCordoned(guest, false))
 	}
 	if err := w.storeWrites(writes...); err != nil {
 		w.recordViolation("the result of step %s is refused: %v", s.GetId(), err)
 	}
 }
 
-// setUp stores the result of a step that belongs to no plan, for a test's first state.
-func (w *World) setUp(a homelabv1.Action, vm *VM) {
-	s := &homelabv1.Step{Action: a, Guest: vm.Guest, Host: w.Memory[vm.Guest].Host, Vmid: vm.VMID, Uuid: vm.UUID}
+// recordSetupStep stores the result of a step that belongs to no plan, for a test's first state.
+func (w *World) recordSetupStep(a homelabv1.Action, vm *VM) {
+	s := &homelabv1.Step{Action: a, Guest: vm.Guest, Host: w.Records[vm.Guest].Host, Vmid: vm.VMID, Uuid: vm.UUID}
 	w.recordStepResult(w.runWithoutPlan(), s, vm)
 }
 

@@ -32,7 +32,7 @@ func NewFleet(hosts, guests, done int) *World {
 		g := &spec.Guest{
 			Name: fmt.Sprintf("guest-%05d", i), Host: fmt.Sprintf("pve%04d", i%hosts), Image: "noble", NICs: []spec.NIC{{Network: "lan"}},
 			CPUs: 2, Memory: spec.Memory{Bytes: 2 << 30}, Disk: 20 << 30, OnBoot: true, State: spec.StateRunning,
-			K3s: &spec.Member{Role: spec.RoleAgent},
+			K3s: &spec.K3sNode{Role: spec.RoleAgent},
 		}
 		if i < 3 {
 			g.K3s.Role = spec.RoleServer
@@ -47,9 +47,9 @@ func NewFleet(hosts, guests, done int) *World {
 	}
 	for i, name := range s.GuestNames() {
 		if i < done {
-			vm := w.Make(name, int32(10000+i))
-			w.Run(vm)
-			w.Join(vm)
+			vm := w.AddGuestVM(name, int32(10000+i))
+			w.StartGuest(vm)
+			w.JoinNode(vm)
 		}
 	}
 	return w

@@ -37,6 +37,6 @@ func (w *World) recordVerifyResult(s *homelabv1.Step, whose string, fails bool) 
 		return nil
 	}
 	w.Failed[whose] = true
-	_ = w.storeWrites(records.Failed(s, errVerify.Error())...) // it cannot fail
+	_ = w.storeWrites(records.RecordStepFailure(s, errVerify.Error())...) // it cannot fail
 	return errVerify
 }

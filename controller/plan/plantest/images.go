@@ -10,7 +10,7 @@ import (
 
 // fetchImage brings an image to a host.
 func (w *World) fetchImage(h *Host, s *homelabv1.Step, how Outcome) {
-	if how != Well && how != Unheard {
+	if how != Succeeds && how != ResultLost {
 		return
 	}
 	i := w.Spec.Images[s.GetImage()]
@@ -60,14 +60,14 @@ func (w *World) createTemplate(h *Host, s *homelabv1.Step, how Outcome) error {
 	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
 	switch {
 	case how == Killed && h.VMs[vm.VMID] == nil && w.number%2 == 0:
-		h.VMs[vm.VMID] = &VM{VMID: vm.VMID, Half: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}
+		h.VMs[vm.VMID] = &VM{VMID: vm.VMID, HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}
 		h.Intents = append(h.Intents, intent)
 		return nil
 	case how == Killed: // the VM is complete, but not converted to a template
 		h.VMs[vm.VMID] = vm
 		h.Intents = append(h.Intents, intent)
 		return nil
-	case how == Unheard:
+	case how == ResultLost:
 		h.Intents = append(h.Intents, intent)
 	}
 

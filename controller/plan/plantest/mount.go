@@ -22,7 +22,7 @@ func (w *World) changeMounts(s *homelabv1.Step, vm *VM) {
 		}
 	}
 	table := records.Guest{Mounts: vm.Mounts}
-	table.Mounted(s.GetChanges())
+	table.RecordMounts(s.GetChanges())
 	vm.Mounts = table.Mounts
 }
 

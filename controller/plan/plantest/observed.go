@@ -33,22 +33,22 @@ func (w *World) Observed() assess.Observed {
 
 		o := w.observe(h)
 		h.LastSeen = o
-		s := inventory.Observed{State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: o, ClockOffset: h.Clock, Looked: map[string]*homelabv1.GuestLook{}}
+		s := inventory.Observed{State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: o, ClockOffset: h.Clock, Probes: map[string]*homelabv1.GuestLook{}}
 		if h.PVEGone {
 			s.State = homelabv1.HostState_HOST_STATE_DEGRADED
 		}
 		for _, vm := range h.VMs {
 			if w.Spec.Guests[vm.Guest] != nil && vm.Power == homelabv1.Power_POWER_RUNNING {
-				s.Looked[vm.Guest] = w.probeGuest(vm, quorum)
+				s.Probes[vm.Guest] = w.probeGuest(vm, quorum)
 			}
 		}
 		seen.Hosts[name] = s
 
-		w.Last[name] = nil
+		w.LastVMIDs[name] = nil
 		for _, v := range o.GetVms() {
-			w.Last[name] = append(w.Last[name], v.GetVmid())
+			w.LastVMIDs[name] = append(w.LastVMIDs[name], v.GetVmid())
 		}
-		w.Last[name] = append(append(w.Last[name], h.Containers...), h.Leftovers...)
+		w.LastVMIDs[name] = append(append(w.LastVMIDs[name], h.Containers...), h.Leftovers...)
 	}
 	return seen
 }
@@ -66,7 +66,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 	if !h.OldAgent {
 		o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION, homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT}
 	}
-	if h.Lost {
+	if h.NoQuorum {
 		o.Quorate = No("1 of 2 votes")
 	}
 	if h.PVEGone {
@@ -130,9 +130,9 @@ func clusterVMIDs(h *Host) []*homelabv1.ClusterVmid {
 func observeVM(vm *VM) *homelabv1.VirtualMachine {
 	v := &homelabv1.VirtualMachine{
 		Vmid: vm.VMID, Name: vm.Name, Uuid: vm.UUID, Mark: vm.Mark, Power: vm.Power, Lock: vm.Lock, Protection: vm.Protection,
-		HaManaged: vm.HA, MemoryBytes: vm.Memory, Cpus: vm.Hardware.GetCpus(), HalfBuilt: vm.Half, Onboot: vm.OnBoot, Readable: Yes(),
+		HaManaged: vm.HA, MemoryBytes: vm.Memory, Cpus: vm.Hardware.GetCpus(), HalfBuilt: vm.HalfBuilt, Onboot: vm.OnBoot, Readable: Yes(),
 		Template: vm.Template, LinkedClone: vm.Base != 0,
-		GuestAgent: factOf(vm.Booted && !vm.Mute, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),
+		GuestAgent: factOf(vm.Booted && !vm.Unreachable, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),
 		Hardware: WithBackups(vm.Hardware), Pending: slices.Clone(vm.Pending), PendingChanges: len(vm.Pending) > 0,
 	}
 
@@ -183,7 +183,7 @@ func volumeOf(vm *VM, d *homelabv1.Disk) string {
 // probeGuest returns the observation from inside a running guest.
 func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	l := &homelabv1.GuestLook{Identity: &homelabv1.Identity{Fleet: Fleet, Guest: vm.Guest, Vmid: vm.VMID, Uuid: vm.UUID}}
-	if vm.Mute || !vm.Booted {
+	if vm.Unreachable || !vm.Booted {
 		l.Ssh = No("no answer within 3s")
 		l.SshWhy = "filtered"
 		l.Booted = Unknown("SSH does not answer")
@@ -215,15 +215,15 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 		unit.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
 	l.K3S = k
-	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm {
+	if m := w.Nodes[w.nodeName(vm.Guest)]; m != nil && m.VM == vm {
 		k.ConfigYaml = yamlOf(m)
 	}
 
 	if vm.Agent {
 		return l
 	}
-	m := w.Members[w.nodeName(vm.Guest)]
-	if member := m != nil && m.VM == vm && !m.NoNode; !quorum || !w.isK3sUp(vm) || !member {
+	m := w.Nodes[w.nodeName(vm.Guest)]
+	if isNode := m != nil && m.VM == vm && !m.NoNode; !quorum || !w.isK3sUp(vm) || !isNode {
 		k.Nodes = &homelabv1.NodesView{Known: Unknown("connection refused")}
 		k.Etcd = &homelabv1.EtcdView{Known: Unknown("connection refused")}
 		return l
@@ -232,8 +232,8 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	k.Nodes = &homelabv1.NodesView{Known: Yes(), VolumesKnown: Yes()}
 	k.Etcd = &homelabv1.EtcdView{Known: Yes(), ClusterId: "c1"}
 	k.Etcd.Space = &homelabv1.EtcdSpace{Bytes: 1 << 20, UsedBytes: 1 << 20, QuotaBytes: 2 << 30}
-	for _, node := range slices.Sorted(maps.Keys(w.Members)) {
-		m := w.Members[node]
+	for _, node := range slices.Sorted(maps.Keys(w.Nodes)) {
+		m := w.Nodes[node]
 		if !m.NoNode {
 			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints, LocalClaims: m.VM.Claims})
 		}

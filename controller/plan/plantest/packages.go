@@ -100,5 +100,5 @@ func (w *World) Inspect(hostPackages bool) assess.Inspection {
 }
 
 func (vm *VM) answers() bool {
-	return vm.Power == homelabv1.Power_POWER_RUNNING && vm.Booted && !vm.Mute
+	return vm.Power == homelabv1.Power_POWER_RUNNING && vm.Booted && !vm.Unreachable
 }

@@ -19,7 +19,7 @@ func (w *World) CutPower() {
 			vm.QEMU = ""
 			vm.Booted = false
 			vm.Active = false
-			vm.Mute = false
+			vm.Unreachable = false
 		}
 	}
 }
@@ -63,14 +63,14 @@ func (vm *VM) Pause() {
 }
 
 // RunOperation plans a confirmed operation, and runs each step successfully.
-func (w *World) Ask(op assess.Operation) (*homelabv1.Plan, bool) {
-	return w.AskWith(op, func(*homelabv1.Step) Outcome { return Well })
+func (w *World) RunOperation(op assess.Operation) (*homelabv1.Plan, bool) {
+	return w.RunOperationWith(op, func(*homelabv1.Step) Outcome { return Succeeds })
 }
 
 // RunOperationWith is RunOperation with the outcomes that how chooses.
-func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) (*homelabv1.Plan, bool) {
+func (w *World) RunOperationWith(op assess.Operation, how func(*homelabv1.Step) Outcome) (*homelabv1.Plan, bool) {
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &op })
-	w.named = op.On()
+	w.named = op.NamedGuests()
 	w.op = &op
 	defer func() {
 		w.named = nil
@@ -80,11 +80,11 @@ func (w *World) AskWith(op assess.Operation, how func(*homelabv1.Step) Outcome) 
 }
 
 // ApplyWithDestroy runs an apply with --destroy, in which each step succeeds.
-func (w *World) ApplyNaming(guest string) *homelabv1.Plan {
+func (w *World) ApplyWithDestroy(guest string) *homelabv1.Plan {
 	p := w.PlanWith(func(want *assess.Desired) { want.Destroy = map[string]bool{guest: true} })
 	w.named = []string{guest}
 	defer func() { w.named = nil }()
-	w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
+	w.Apply(p, func(*homelabv1.Step) Outcome { return Succeeds })
 	return p
 }
 
@@ -102,48 +102,48 @@ func (w *World) Prune(order func(*homelabv1.Plan) *homelabv1.Plan, how func(*hom
 	defer func() { w.named = nil }()
 
 	ok = w.Apply(order(p), func(s *homelabv1.Step) Outcome {
-		if w.Dropped[s.GetGuest()] != nil && plan.Allowed(pruning(), w.Observed(), s, w.Now).GetReason() != "" {
+		if w.Dropped[s.GetGuest()] != nil && plan.RecheckStep(pruning(), w.Observed(), s, w.Now).GetReason() != "" {
 			return Fails
 		}
 		return how(s)
 	})
 
 	for _, g := range assess.Of(pruning(), w.Observed(), w.Now).ObsoleteRecords() {
-		delete(w.Memory, g.Name)
+		delete(w.Records, g.Name)
 	}
 	return p, ok
 }
 
-// ApplyNamed runs a plan for which a person has typed the names that it asks for.
-func (w *World) ApplyNamed(p *homelabv1.Plan, names []string) bool {
+// ApplyConfirmed runs a plan for which a person has typed the names that it asks for.
+func (w *World) ApplyConfirmed(p *homelabv1.Plan, names []string) bool {
 	w.named = names
 	defer func() { w.named = nil }()
-	return w.Apply(p, func(*homelabv1.Step) Outcome { return Well })
+	return w.Apply(p, func(*homelabv1.Step) Outcome { return Succeeds })
 }
 
 // PassTime is ObserveFor for more than five minutes, with the automatic changes in that time. etcd's leader promotes a running
 // learner and removes a stopped learner. The controller records which guests are nodes of the cluster, and which are healthy.
-func (w *World) Pass(d time.Duration) {
+func (w *World) PassTime(d time.Duration) {
 	_, _, quorum := w.Quorum()
-	for node, m := range w.Members {
+	for node, m := range w.Nodes {
 		switch {
 		case !quorum, !m.Learner:
 		case w.isK3sUp(m.VM):
 			m.Learner = false
 			m.NoNode = false
 		default:
-			delete(w.Members, node)
+			delete(w.Nodes, node)
 		}
 	}
 	w.observeAndRecord(w.Spec)
-	w.Watch(d)
+	w.ObserveFor(d)
 }
 
 // QuorumIsRuined reports whether too few voters can ever work again.
 func (w *World) QuorumIsRuined() bool {
 	voters := 0
 	sound := 0
-	for _, m := range w.Members {
+	for _, m := range w.Nodes {
 		if m.Server && !m.Learner {
 			voters++
 			if w.HostOf(m.VM) != nil && m.VM.Data && !m.VM.Ruined && !m.VM.K3sRuined {

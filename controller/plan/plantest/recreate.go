@@ -14,9 +14,9 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
-// addData creates the data disks of a new VM, except for the slots in but, whose disks are attached later. A
+// addDataDisks creates the data disks of a new VM, except for the slots in but, whose disks are attached later. A
 // second disk for a slot would hide the first.
-func (w *World) addData(vm *VM, g *spec.Guest, but []string) {
+func (w *World) addDataDisks(vm *VM, g *spec.Guest, but []string) {
 	for _, d := range w.hardware(g, g.Host, records.Guest{}).GetDataDisks() {
 		if !slices.Contains(but, d.GetSlot()) {
 			w.addDisk(vm, d)
@@ -61,7 +61,7 @@ func (w *World) hasVolume(volume string) bool {
 func (w *World) missingData(vm *VM) string {
 	for _, placeholder := range w.HostOf(vm).VMs {
 		for _, d := range w.guest(vm.Guest).DataDisks {
-			if placeholder.Guest == assess.HolderName(vm.Guest) && placeholder.DataDisks[d.Slot] != "" && vm.DataDisks[d.Slot] == "" {
+			if placeholder.Guest == assess.PlaceholderName(vm.Guest) && placeholder.DataDisks[d.Slot] != "" && vm.DataDisks[d.Slot] == "" {
 				return d.Slot
 			}
 		}
@@ -69,8 +69,8 @@ func (w *World) missingData(vm *VM) string {
 	return ""
 }
 
-// Park gives a VM a detached disk with somebody's data, which must never be lost.
-func (w *World) Park(vm *VM) {
+// AddDetachedDisk gives a VM a detached disk with somebody's data, which must never be lost.
+func (w *World) AddDetachedDisk(vm *VM) {
 	w.number++
 	volume := fmt.Sprintf("data-%d", w.number)
 	vm.addUnused(volume)
@@ -116,11 +116,11 @@ func (w *World) isDestroying(h *Host, vmid int32) bool {
 	})
 }
 
-// halt stops a VM, or only its k3s, and records a violation if that loses the quorum.
-func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
+// stopVMOrK3s stops a VM, or only its k3s, and records a violation if that loses the quorum.
+func (w *World) stopVMOrK3s(s *homelabv1.Step, vm *VM, power bool) {
 	_, _, before := w.Quorum()
 	if s.GetLeavesFirst() {
-		delete(w.Members, w.nodeName(s.GetGuest()))
+		delete(w.Nodes, w.nodeName(s.GetGuest()))
 	}
 	vm.Active = false
 	if power {
@@ -140,7 +140,7 @@ func (w *World) halt(s *homelabv1.Step, vm *VM, power bool) {
 
 // runThroughServer runs a step that a healthy server performs for another guest.
 func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error {
-	server := w.Members[w.nodeName(s.GetThrough())]
+	server := w.Nodes[w.nodeName(s.GetThrough())]
 	verifies := s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER
 	onlyReads := verifies || s.GetGuest() == ""
 	switch {
@@ -156,12 +156,12 @@ func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error 
 		return w.verifyCluster(s)
 	}
 
-	if s.GetRestores() && s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT && how == Well {
+	if s.GetRestores() && s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT && how == Succeeds {
 		w.expectRestore(s.GetGuest())
 	}
 
 	node := w.nodeName(s.GetGuest())
-	m := w.Members[node]
+	m := w.Nodes[node]
 	if s.GetAction() == homelabv1.Action_ACTION_LABEL {
 		if m != nil {
 			w.labelNode(s, m)
@@ -169,7 +169,7 @@ func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error 
 		return nil
 	}
 	if s.GetAction() != homelabv1.Action_ACTION_LEAVE {
-		w.cordon(s, m)
+		w.setCordon(s, m)
 		return nil
 	}
 
@@ -185,15 +185,15 @@ func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error 
 		return errStep
 	}
 
-	delete(w.Members, node)
+	delete(w.Nodes, node)
 	if voters, healthy, ok := w.Quorum(); !ok {
 		w.recordViolation("step %s costs the quorum: %d voters, %d healthy", s.GetId(), voters, healthy)
 	}
 	return nil
 }
 
-// cordon cordons a Node for a drain, and uncordons it after a restart.
-func (w *World) cordon(s *homelabv1.Step, m *Member) {
+// setCordon cordons a Node for a drain, and uncordons it after a restart.
+func (w *World) setCordon(s *homelabv1.Step, m *K3sNode) {
 	if s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT || m == nil {
 		return
 	}
@@ -202,7 +202,7 @@ func (w *World) cordon(s *homelabv1.Step, m *Member) {
 
 // nodeName returns the name of a guest's Node, which does not change after the guest's creation.
 func (w *World) nodeName(guest string) string {
-	if r := w.Memory[guest]; r.NodeName != "" {
+	if r := w.Records[guest]; r.NodeName != "" {
 		return r.NodeName
 	}
 	if g := w.guest(guest); g != nil {
@@ -233,7 +233,7 @@ func (w *World) destroyVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		return errStep
 	}
 
-	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && !w.hasSnapshot(vm) {
+	if m := w.Nodes[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && !w.hasSnapshot(vm) {
 		w.recordViolation("step %s destroys VM %d, which is still in the cluster", s.GetId(), vm.VMID)
 		return errStep
 	}
@@ -270,8 +270,8 @@ func (w *World) destroyVM(h *Host, s *homelabv1.Step, how Outcome) error {
 
 // retainSystemDisk moves a VM's system disk to a new rollback-disk VM.
 func (w *World) retainSystemDisk(h *Host, s *homelabv1.Step, vm *VM) {
-	name := w.Memory[vm.Guest].RollbackDiskVM.Name
-	uuid := w.Memory[vm.Guest].RollbackDiskVM.UUID
+	name := w.Records[vm.Guest].RollbackDiskVM.Name
+	uuid := w.Records[vm.Guest].RollbackDiskVM.UUID
 	w.checkNewVM(h, &homelabv1.Step{Id: s.GetId(), Guest: name, Vmid: s.GetHolderVmid()})
 	h.VMs[s.GetHolderVmid()] = &VM{
 		VMID: s.GetHolderVmid(), Name: "hl-kept-" + vm.Guest, UUID: uuid, Guest: name, Generation: vm.Generation,
@@ -287,14 +287,14 @@ func (w *World) freeRetainedDisk(h *Host, s *homelabv1.Step, how Outcome) error 
 		return nil
 	}
 
-	kept, ok := mark.KeptOf(vm.Guest)
-	if !ok || vm.UUID != s.GetUuid() || kept.Until.After(w.Now) {
+	retained, ok := mark.ParseRetainedDisk(vm.Guest)
+	if !ok || vm.UUID != s.GetUuid() || retained.Until.After(w.Now) {
 		w.recordViolation("step %s frees VM %d, which keeps no disk whose time is over", s.GetId(), vm.VMID)
 		return errStep
 	}
 	for _, other := range h.VMs {
-		if other.Guest == kept.Guest && other.Hardware.GetSystemDisk() == nil {
-			w.recordViolation("step %s frees the only system disk of %s", s.GetId(), kept.Guest)
+		if other.Guest == retained.Guest && other.Hardware.GetSystemDisk() == nil {
+			w.recordViolation("step %s frees the only system disk of %s", s.GetId(), retained.Guest)
 			return errStep
 		}
 	}
@@ -316,7 +316,7 @@ func (w *World) checkData(s *homelabv1.Step) {
 // detachDisks moves data disks to the placeholder VM, which it creates if needed.
 func (w *World) detachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	vmid := s.GetHolderVmid()
-	uuid := cmp.Or(s.GetHolderUuid(), w.Memory[vm.Guest].Holder.UUID)
+	uuid := cmp.Or(s.GetHolderUuid(), w.Records[vm.Guest].Placeholder.UUID)
 	if vm.Power != homelabv1.Power_POWER_STOPPED {
 		w.recordViolation("step %s takes disks from VM %d, which runs", s.GetId(), vm.VMID)
 		return errStep
@@ -328,10 +328,10 @@ func (w *World) detachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) err
 		w.recordViolation("step %s moves disks to VM %d, which is not our holder", s.GetId(), placeholder.VMID)
 		return errStep
 	case placeholder == nil:
-		w.checkNewVM(h, &homelabv1.Step{Id: s.GetId(), Guest: assess.HolderName(vm.Guest), Vmid: vmid})
+		w.checkNewVM(h, &homelabv1.Step{Id: s.GetId(), Guest: assess.PlaceholderName(vm.Guest), Vmid: vmid})
 		placeholder = &VM{
-			VMID: vmid, Name: "hl-holder-" + vm.Guest, UUID: uuid, Guest: assess.HolderName(vm.Guest), Generation: vm.Generation,
-			Mark: w.Mark(assess.HolderName(vm.Guest), vmid, uuid, vm.Generation), Power: homelabv1.Power_POWER_STOPPED, Memory: 1 << 24, Hardware: &homelabv1.Hardware{},
+			VMID: vmid, Name: "hl-holder-" + vm.Guest, UUID: uuid, Guest: assess.PlaceholderName(vm.Guest), Generation: vm.Generation,
+			Mark: w.Mark(assess.PlaceholderName(vm.Guest), vmid, uuid, vm.Generation), Power: homelabv1.Power_POWER_STOPPED, Memory: 1 << 24, Hardware: &homelabv1.Hardware{},
 		}
 		h.VMs[placeholder.VMID] = placeholder
 	}
@@ -377,7 +377,7 @@ func (w *World) moveDisks(from, to *VM, slots []string, how Outcome) {
 
 func (w *World) attachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) error {
 	if placeholder := h.VMs[s.GetHolderVmid()]; placeholder != nil {
-		if placeholder.Guest != assess.HolderName(vm.Guest) {
+		if placeholder.Guest != assess.PlaceholderName(vm.Guest) {
 			w.recordViolation("step %s takes disks from VM %d, which is not our holder", s.GetId(), placeholder.VMID)
 			return errStep
 		}

@@ -8,8 +8,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// GiveUpCluster has the effect of the first plan of a restore.
-func (w *World) GiveUpCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
+// DiscardCluster has the effect of the first plan of a restore.
+func (w *World) DiscardCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
 	w.BeginRun(p)
 	for _, s := range p.GetSteps() {
 		if vm := w.Hosts[s.GetHost()].VMs[s.GetVmid()]; s.GetAction() == homelabv1.Action_ACTION_CLEAN {
@@ -20,12 +20,12 @@ func (w *World) GiveUpCluster(p *homelabv1.Plan, snap *homelabv1.Snapshot) {
 		}
 	}
 
-	for name, rec := range w.Memory {
+	for name, rec := range w.Records {
 		if rec.Lifecycle().InCluster() {
-			_ = w.storeWrites(records.Write{Guest: name, Change: records.MarkClusterAbandoned}) // that change refuses nothing
+			_ = w.storeWrites(records.Write{Guest: name, Change: records.MarkClusterDiscarded}) // that change refuses nothing
 		}
 	}
-	w.Members = nil
+	w.Nodes = nil
 	w.Cluster = &homelabv1.ClusterRecord{Restoring: snap.GetName(), Restoration: &homelabv1.Restoration{Snapshot: snap}}
 }
 
@@ -42,7 +42,7 @@ func (w *World) expectRestore(server string) {
 }
 
 func (w *World) dropUnusedRestore() {
-	if assess.KeepsAgents(w.Cluster) && assess.Of(w.Desired(), w.Observed(), w.Now).InRecreation == nil {
+	if assess.RestoreKeepsWorkers(w.Cluster) && assess.Of(w.Desired(), w.Observed(), w.Now).InRecreation == nil {
 		w.Cluster = proto.CloneOf(w.Cluster)
 		w.Cluster.Restoration = nil
 	}
@@ -50,7 +50,7 @@ func (w *World) dropUnusedRestore() {
 
 // hasSnapshot reports whether a snapshot is recorded for the guest of a VM.
 func (w *World) hasSnapshot(vm *VM) bool {
-	return assess.KeepsAgents(w.Cluster) && w.Cluster.GetFirstGuest() == vm.Guest
+	return assess.RestoreKeepsWorkers(w.Cluster) && w.Cluster.GetFirstGuest() == vm.Guest
 }
 
 func (w *World) restoreCluster(s *homelabv1.Step, vm *VM, how Outcome) error {
@@ -58,11 +58,11 @@ func (w *World) restoreCluster(s *homelabv1.Step, vm *VM, how Outcome) error {
 	case !w.hasSnapshot(vm) || vm.Data:
 		w.recordViolation("step %s has no snapshot, or overwrites the data of a cluster", s.GetId())
 		return errStep
-	case !vm.Booted || vm.Mute || how == Killed:
+	case !vm.Booted || vm.Unreachable || how == Killed:
 		return errStep
 	}
 	vm.Data = true
 	vm.Active = true
-	w.member(vm)
+	w.addK3sNode(vm)
 	return nil
 }

@@ -14,11 +14,11 @@ import (
 
 // configOf returns the settings that the Spec wants in the config.yaml of a node.
 func (w *World) configOf(g *spec.Guest) map[string]string {
-	return k3s.Comparable(k3s.OfRole(g.K3s.Role, w.Spec.K3s.ConfigOf(g.K3s)))
+	return k3s.Comparable(k3s.SettingsForRole(g.K3s.Role, w.Spec.K3s.ConfigOf(g.K3s)))
 }
 
 // applyK3sSettings gives a new node the settings of the Spec.
-func (w *World) applyK3sSettings(m *Member) {
+func (w *World) applyK3sSettings(m *K3sNode) {
 	g := w.guest(m.VM.Guest)
 	if g.K3s == nil || w.Spec.K3s == nil {
 		return
@@ -30,13 +30,13 @@ func (w *World) applyK3sSettings(m *Member) {
 
 // updateK3s changes the k3s of a node to what the step says. interrupted is true if an earlier update has not ended.
 func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outcome) error {
-	m := w.Members[w.nodeName(vm.Guest)]
+	m := w.Nodes[w.nodeName(vm.Guest)]
 	if m == nil || m.VM != vm || (!w.isK3sUp(vm) && !interrupted) {
 		w.recordViolation("step %s changes k3s of %s, which is no healthy member", s.GetId(), vm.Guest)
 		return errStep
 	}
-	for node, other := range w.Members {
-		if other != m && !w.isK3sUp(other.VM) && !w.guest(other.VM.Guest).Standby() {
+	for node, other := range w.Nodes {
+		if other != m && !w.isK3sUp(other.VM) && !w.guest(other.VM.Guest).IsStandby() {
 			w.recordViolation("step %s restarts k3s while %s is down", s.GetId(), node)
 		}
 	}
@@ -64,7 +64,7 @@ func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outco
 }
 
 // labelNode sets labels and taints of a Node.
-func (w *World) labelNode(s *homelabv1.Step, m *Member) {
+func (w *World) labelNode(s *homelabv1.Step, m *K3sNode) {
 	for _, c := range s.GetChanges() {
 		list := &m.Labels
 		if setting.Parse(c).Is(setting.K3sTaints) {
@@ -78,7 +78,7 @@ func (w *World) labelNode(s *homelabv1.Step, m *Member) {
 }
 
 // yamlOf returns a node's config.yaml.
-func yamlOf(m *Member) string {
+func yamlOf(m *K3sNode) string {
 	config := map[string]string{"node-name": m.Node, "node-ip": m.Address}
 	maps.Copy(config, m.Config)
 	text, err := yaml.Marshal(config)

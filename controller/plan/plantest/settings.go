@@ -35,7 +35,7 @@ func (w *World) applySettings(h *Host, s *homelabv1.Step, vm *VM, applied *homel
 		return
 	}
 
-	r := w.Memory[vm.Guest]
+	r := w.Records[vm.Guest]
 	inside := change.GuestSettings(w.Spec, wanted)
 	target := change.Target(w.hardware(r.AsCreated(wanted), h.Name, r), vm.Hardware, applied)
 

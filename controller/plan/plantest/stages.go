@@ -14,16 +14,16 @@ import (
 
 // Watcher sees each plan before it runs, and chooses how its steps end.
 type Watcher interface {
-	// Begin may return the plan with its steps in another order. op is nil for an apply.
-	Begin(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Plan
+	// BeginPlan may return the plan with its steps in another order. op is nil for an apply.
+	BeginPlan(op *assess.Operation, p *homelabv1.Plan) *homelabv1.Plan
 	// ChooseOutcome returns the outcome of a step. blocked is the reason for which the controller's recheck refuses the step, or
 	// "". A blocked step fails in any case.
-	How(s *homelabv1.Step, blocked string) Outcome
+	ChooseOutcome(s *homelabv1.Step, blocked string) Outcome
 }
 
-// Request plans and runs an operation, or an apply if op is nil. It reports whether all steps succeeded, and no note about a host or
+// RunRequest plans and runs an operation, or an apply if op is nil. It reports whether all steps succeeded, and no note about a host or
 // the cluster holds up a goal.
-func (w *World) Request(op *assess.Operation, noRestart bool, watcher Watcher) bool {
+func (w *World) RunRequest(op *assess.Operation, noRestart bool, watcher Watcher) bool {
 	ask := func(want *assess.Desired) {
 		want.Operation = op
 		want.NoRestart = noRestart
@@ -33,19 +33,19 @@ func (w *World) Request(op *assess.Operation, noRestart bool, watcher Watcher) b
 	}
 	p := w.PlanWith(ask)
 
-	w.named = op.On()
+	w.named = op.NamedGuests()
 	w.op = op
 	defer func() {
 		w.named = nil
 		w.op = nil
 	}()
 
-	ok := w.Apply(watcher.Begin(op, p), func(s *homelabv1.Step) Outcome {
+	ok := w.Apply(watcher.BeginPlan(op, p), func(s *homelabv1.Step) Outcome {
 		want := w.Desired()
 		want.Operation = op
 		want.NoRestart = noRestart
-		blocked := plan.Allowed(want, w.Observed(), s, w.Now).GetReason()
-		how := watcher.How(s, blocked)
+		blocked := plan.RecheckStep(want, w.Observed(), s, w.Now).GetReason()
+		how := watcher.ChooseOutcome(s, blocked)
 		if blocked == "" {
 			return how
 		}
@@ -64,7 +64,7 @@ func IsBlocked(p *homelabv1.Plan) bool {
 
 // RunMaintenance runs an update or a reboot until a stage fails or is blocked, and reports whether all stages succeeded.
 // Unlike the engine it makes no preview, so that each stage must refuse by itself.
-func (w *World) Maintain(ask plan.MaintenanceRequest, watcher Watcher) bool {
+func (w *World) RunMaintenance(ask plan.MaintenanceRequest, watcher Watcher) bool {
 	seen := w.observeAndRecord(w.Spec)
 	want := w.Desired()
 	want.Inspection = w.Inspect(!ask.Reboots)
@@ -76,9 +76,9 @@ func (w *World) Maintain(ask plan.MaintenanceRequest, watcher Watcher) bool {
 				w.PowerOn(h.Name)
 			}
 			part.Op.Reboot().BackBy = w.Now.Add(5 * time.Minute)
-			w.Watch(6 * time.Minute)
+			w.ObserveFor(6 * time.Minute)
 		}
-		if !w.Request(part.Op, ask.NoRestart, watcher) {
+		if !w.RunRequest(part.Op, ask.NoRestart, watcher) {
 			return false
 		}
 	}
@@ -101,14 +101,14 @@ func (w *World) storeDrain(p *homelabv1.Plan) {
 
 // endDrains forgets the drains of hosts that are back, and one that has stopped nothing.
 func (w *World) endDrains(p *homelabv1.Plan, flawless bool) {
-	if d := p.GetDrain(); d != nil && !flawless && !slices.ContainsFunc(d.GetGuests(), func(g string) bool { return w.Memory[g].Lifecycle().Stop.IsRecorded() }) {
+	if d := p.GetDrain(); d != nil && !flawless && !slices.ContainsFunc(d.GetGuests(), func(g string) bool { return w.Records[g].Lifecycle().Stop.IsRecorded() }) {
 		delete(w.Drained, d.GetHost())
 	}
 	ends := w.op == nil || (w.op.Is(assess.OpUndrain) && (flawless || w.op.Reboot() == nil))
 	if len(w.Drained) == 0 || !ends {
 		return
 	}
-	_, back := assess.Drained(w.Desired(), w.Observed(), w.Now)
+	_, back := assess.DrainedHosts(w.Desired(), w.Observed(), w.Now)
 	for _, host := range back {
 		if w.op == nil || w.op.Host == host {
 			delete(w.Drained, host)

@@ -26,17 +26,17 @@ const Fleet = "homelab"
 
 // World is a fleet at one moment.
 type World struct {
-	Spec    *spec.Spec
-	Dropped map[string]*spec.Guest // guests that left the Spec, as they were in it
-	Now     time.Time
-	Hosts   map[string]*Host
-	Members map[string]*Member // by node name; nil before there is a cluster
-	Memory  map[string]records.Guest
-	Cluster *homelabv1.ClusterRecord
-	Last    map[string][]int32
-	Paused  string
-	History map[string]assess.History
-	Drained map[string]records.Drain
+	Spec      *spec.Spec
+	Dropped   map[string]*spec.Guest // guests that left the Spec, as they were in it
+	Now       time.Time
+	Hosts     map[string]*Host
+	Nodes     map[string]*K3sNode // by node name; nil before there is a cluster
+	Records   map[string]records.Guest
+	Cluster   *homelabv1.ClusterRecord
+	LastVMIDs map[string][]int32
+	Paused    string
+	History   map[string]assess.History
+	Drained   map[string]records.Drain
 	// ClusterFailsFrom is the run of k3s.verify, from 1, with which it begins to fail; 0 for never.
 	ClusterFailsFrom int
 	// Failed has the guests whose verify commands have failed at their last run, and ClusterCheck.
@@ -59,23 +59,23 @@ type World struct {
 // Host is a Proxmox machine.
 type Host struct {
 	System
-	Ceph            bool
-	OldAgent        bool   // its agent has no capabilities
-	StaysOff        bool   // it does not come back from a reboot
-	Name, Node, PVE string // PVE is its PVE cluster; empty for none
-	Off, AgentGone  bool
-	PVEGone, Lost   bool
-	NoCorosync      bool // it is without quorum, and its .members names no cluster
-	Paused          bool
-	RootPercent     float64
-	Clock           time.Duration
-	Uptime          time.Duration
-	Since           time.Time // boot time; if zero, the uptime is always Uptime
-	MemoryBytes     int64
-	CPUs            int32
-	Processor       string
-	VMs             map[int32]*VM
-	Containers      []int32
+	Ceph              bool
+	OldAgent          bool   // its agent has no capabilities
+	StaysOff          bool   // it does not come back from a reboot
+	Name, Node, PVE   string // PVE is its PVE cluster; empty for none
+	Off, AgentGone    bool
+	PVEGone, NoQuorum bool
+	NoCorosync        bool // it is without quorum, and its .members names no cluster
+	Paused            bool
+	RootPercent       float64
+	Clock             time.Duration
+	Uptime            time.Duration
+	Since             time.Time // boot time; if zero, the uptime is always Uptime
+	MemoryBytes       int64
+	CPUs              int32
+	Processor         string
+	VMs               map[int32]*VM
+	Containers        []int32
 	// ContainerLimits is the memory that its containers may take, and ContainerUse what they take. ZFSCache is the limit
 	// of that cache, and Programs what else runs on it. All are in bytes.
 	ContainerLimits, ContainerUse, ZFSCache, Programs int64
@@ -106,8 +106,8 @@ type VM struct {
 	Snapshots        []string
 	Lock             string
 	HA, Protection   bool
-	Half             bool
-	Mute             bool // the guest does not answer
+	HalfBuilt        bool
+	Unreachable      bool // the guest does not answer
 	Ruined           bool // the guest is unreachable after every start and reset
 	K3sRuined        bool // its k3s does not start
 	Booted           bool
@@ -135,8 +135,8 @@ type VM struct {
 	Plugged []string
 }
 
-// Member is a k3s node and, for a server, its etcd member.
-type Member struct {
+// K3sNode is a k3s node and, for a server, its etcd member.
+type K3sNode struct {
 	Node    string
 	VM      *VM
 	Server  bool
@@ -161,7 +161,7 @@ func New(s *spec.Spec) *World {
 
 	w := &World{
 		Spec: s, Now: time.Date(2026, 11, 22, 14, 2, 0, 0, time.UTC), Hosts: map[string]*Host{},
-		Memory: map[string]records.Guest{}, Dropped: map[string]*spec.Guest{}, Last: map[string][]int32{}, key: key, Data: map[string]map[string]string{}, started: map[string]bool{},
+		Records: map[string]records.Guest{}, Dropped: map[string]*spec.Guest{}, LastVMIDs: map[string][]int32{}, key: key, Data: map[string]map[string]string{}, started: map[string]bool{},
 		Drained: map[string]records.Drain{}, Failed: map[string]bool{},
 	}
 	for _, name := range s.HostNames() {
@@ -219,7 +219,7 @@ func (w *World) Mark(guest string, vmid int32, uuid string, generation int32) st
 // Desired returns the planner's first argument.
 func (w *World) Desired() assess.Desired {
 	return assess.Desired{
-		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Memory), Cluster: w.Cluster, LastVMIDs: w.Last,
+		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Records), Cluster: w.Cluster, LastVMIDs: w.LastVMIDs,
 		Paused: w.Paused, VerifyMark: assess.VerifyWith(w.key, Fleet, nil), History: w.History, Drained: maps.Clone(w.Drained), Escalate: true,
 	}
 }
@@ -239,20 +239,20 @@ func (w *World) PlanWith(ask func(*assess.Desired)) *homelabv1.Plan {
 
 // Votes reports whether a guest is a voter whose k3s works.
 func (w *World) Votes(guest string) bool {
-	m := w.Members[w.nodeName(guest)]
+	m := w.Nodes[w.nodeName(guest)]
 	return m != nil && m.Server && !m.Learner && w.isK3sUp(m.VM)
 }
 
-// Watch advances the clock by d, as if the controller had observed the unchanged world throughout.
-func (w *World) Watch(d time.Duration) {
+// ObserveFor advances the clock by d, as if the controller had observed the unchanged world throughout.
+func (w *World) ObserveFor(d time.Duration) {
 	if d == 0 {
 		return
 	}
-	w.History = assess.Of(w.Desired(), w.Observed(), w.Now).Track()
+	w.History = assess.Of(w.Desired(), w.Observed(), w.Now).UpdatedHistories()
 	w.Now = w.Now.Add(d)
 	for _, h := range w.History {
 		for i := range h {
-			if h[i].Signal != assess.SignalWell {
+			if h[i].Signal != assess.SignalHealthy {
 				h[i].Last = w.Now
 			}
 		}
@@ -260,16 +260,16 @@ func (w *World) Watch(d time.Duration) {
 }
 
 // AddGuestVM adds and records a VM for a guest of the Spec, as a finished CREATE would.
-func (w *World) Make(guest string, vmid int32) *VM {
+func (w *World) AddGuestVM(guest string, vmid int32) *VM {
 	g := w.Spec.Guests[guest]
 	s := &homelabv1.Step{Action: homelabv1.Action_ACTION_CREATE, Guest: guest, Host: g.Host, Vmid: vmid, Generation: 1}
 	if err := w.recordStepStart(w.runWithoutPlan(), s); err != nil {
 		w.recordViolation("%s cannot be made: %v", guest, err)
 	}
-	vm := w.newVM(g, w.Memory[guest])
+	vm := w.newVM(g, w.Records[guest])
 	w.Hosts[g.Host].VMs[vmid] = vm
-	w.addData(vm, g, nil)
-	w.setUp(homelabv1.Action_ACTION_CREATE, vm)
+	w.addDataDisks(vm, g, nil)
+	w.recordSetupStep(homelabv1.Action_ACTION_CREATE, vm)
 	return vm
 }
 
@@ -279,41 +279,41 @@ func (w *World) newVM(g *spec.Guest, r records.Guest) *VM {
 	hw.DataDisks = nil
 	vm := &VM{
 		VMID: r.VMID, Name: g.Name, UUID: r.UUID, Guest: g.Name, Generation: r.Generation, Mark: w.Mark(g.Name, r.VMID, r.UUID, r.Generation),
-		Power: homelabv1.Power_POWER_STOPPED, Agent: g.IsAgent(), Memory: hw.GetMemoryBytes(), OnBoot: g.OnBoot, Hardware: hw, Inside: change.GuestSettings(w.Spec, g),
+		Power: homelabv1.Power_POWER_STOPPED, Agent: g.IsWorker(), Memory: hw.GetMemoryBytes(), OnBoot: g.OnBoot, Hardware: hw, Inside: change.GuestSettings(w.Spec, g),
 	}
-	vm.takeNetwork()
+	vm.applyNetworkConfig()
 	return vm
 }
 
-// Run starts and boots a guest's VM, and updates its record.
-func (w *World) Run(vm *VM) {
+// StartGuest starts and boots a guest's VM, and updates its record.
+func (w *World) StartGuest(vm *VM) {
 	vm.Power = homelabv1.Power_POWER_RUNNING
 	vm.Booted = true
 	vm.MachineID = "m-" + vm.UUID
 	vm.Started = w.Now
-	w.setUp(homelabv1.Action_ACTION_BOOT, vm)
+	w.recordSetupStep(homelabv1.Action_ACTION_BOOT, vm)
 }
 
-// Join makes a running VM a node of the cluster, as a finished INIT or JOIN would.
-func (w *World) Join(vm *VM) {
+// JoinNode makes a running VM a node of the cluster, as a finished INIT or JOIN would.
+func (w *World) JoinNode(vm *VM) {
 	vm.Data = true
 	vm.Active = true
-	w.member(vm)
-	w.setUp(homelabv1.Action_ACTION_JOIN, vm)
+	w.addK3sNode(vm)
+	w.recordSetupStep(homelabv1.Action_ACTION_JOIN, vm)
 	if w.Cluster == nil {
 		w.Cluster = &homelabv1.ClusterRecord{FirstGuest: vm.Guest}
 	}
 	w.Cluster.CaHash = "ca"
 }
 
-func (w *World) member(vm *VM) *Member {
+func (w *World) addK3sNode(vm *VM) *K3sNode {
 	g := w.guest(vm.Guest)
-	if w.Members == nil {
-		w.Members = map[string]*Member{}
+	if w.Nodes == nil {
+		w.Nodes = map[string]*K3sNode{}
 	}
 	w.number++
-	m := &Member{Node: w.nodeName(vm.Guest), VM: vm, Server: g.IsServer(), ID: fmt.Sprintf("%x", 0xa000+w.number), Version: w.Spec.K3s.Version, Address: vm.Address()}
-	w.Members[m.Node] = m
+	m := &K3sNode{Node: w.nodeName(vm.Guest), VM: vm, Server: g.IsServer(), ID: fmt.Sprintf("%x", 0xa000+w.number), Version: w.Spec.K3s.Version, Address: vm.Address()}
+	w.Nodes[m.Node] = m
 	w.applyK3sSettings(m)
 	return m
 }
@@ -331,17 +331,17 @@ func (w *World) HostOf(vm *VM) *Host {
 // isK3sUp reports whether k3s works in a VM. k3s does not start with an address that its guest no longer has.
 func (w *World) isK3sUp(vm *VM) bool {
 	h := w.HostOf(vm)
-	if m := w.Members[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && m.Address != vm.Address() {
+	if m := w.Nodes[w.nodeName(vm.Guest)]; m != nil && m.VM == vm && m.Address != vm.Address() {
 		return false
 	}
 	runs := h != nil && !h.Off && vm.Power == homelabv1.Power_POWER_RUNNING
-	answers := vm.Booted && !vm.Mute
+	answers := vm.Booted && !vm.Unreachable
 	return runs && answers && vm.Active && !vm.K3sRuined
 }
 
 // Quorum counts etcd's voters and healthy voters, and reports whether they have a quorum.
 func (w *World) Quorum() (voters, healthy int, ok bool) {
-	for _, m := range w.Members {
+	for _, m := range w.Nodes {
 		if !m.Server || m.Learner {
 			continue
 		}

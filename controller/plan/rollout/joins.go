@@ -19,7 +19,7 @@ type point struct {
 
 // orderTask orders a join, or records a task that later joins depend on. The first server waits until all interrupted servers
 // are back. If there are none, it waits for the last update of k3s, or else for the join of the last recreated node.
-func (j *joins) enter(q *queue, t *Task) {
+func (j *joins) orderTask(q *queue, t *Task) {
 	if !j.interruptionsOver && phaseOf(t.Decision) > migration {
 		j.interruptionsOver = true
 		if back := q.interruptions.lastServerReturn(q); back != nil {
@@ -47,11 +47,11 @@ func (j *joins) enter(q *queue, t *Task) {
 		t.await(j.servers.task, j.servers.until)
 		j.servers = point{t, Done}
 	case t.Kind == decide.Join:
-		j.place(q, t)
+		j.orderJoin(q, t)
 	}
 }
 
-func (j *joins) place(q *queue, t *Task) {
+func (j *joins) orderJoin(q *queue, t *Task) {
 	j.count++
 	t.Rank = j.count
 

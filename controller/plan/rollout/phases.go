@@ -21,10 +21,10 @@ const (
 	liveUpdate
 	check
 	soakBeforeRestart
-	restartDoubtful   // a guest that may fail a check comes first, because the others wait until that passes
+	restartAtRisk     // a guest that may fail a check comes first, because the others wait until that passes
 	restartForAddress // servers with a new address come first, so that workers learn it at their own restart
 	restart
-	restartAgent // workers whose k3s changes come last, because no worker may be newer than a server
+	restartWorker // workers whose k3s changes come last, because no worker may be newer than a server
 	followServer
 	fileMove
 	migration // after all repairs, so that a failed move holds up none
@@ -33,7 +33,7 @@ const (
 	defrag
 	removal
 	firstServer
-	joinAgent
+	joinWorker
 	joinLearner // etcd allows one learner at a time, so an unfinished join comes first
 	joinServer
 	label
@@ -57,14 +57,14 @@ var phases = map[decide.Kind]phase{
 	decide.Migrate:   migration,
 	decide.Drain:     drain,
 	decide.Snapshot:  snapshot,
-	decide.Defrag:    defrag, decide.Disarm: defrag,
-	decide.Remove: removal, decide.Expel: removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal, decide.SetAside: removal,
+	decide.Defrag:    defrag, decide.DisarmAlarm: defrag,
+	decide.Remove: removal, decide.RemoveStaleNode: removal, decide.Undo: removal, decide.Wipe: removal, decide.Delete: removal, decide.Clean: removal, decide.SetAside: removal,
 	decide.Uninstall: removal,
 	decide.Init:      firstServer, decide.Restore: firstServer,
-	decide.AwaitReady: joinAgent, decide.Join: joinAgent,
+	decide.AwaitReady: joinWorker, decide.Join: joinWorker,
 	decide.Label:    label,
 	decide.Uncordon: uncordon,
-	decide.Verify:   finish, decide.VerifyCluster: finish, decide.FreeData: finish,
+	decide.Verify:   finish, decide.VerifyCluster: finish, decide.FreeDataDisks: finish,
 	decide.Protect: protection,
 
 	decide.AwaitWorkloads: workloads,
@@ -80,12 +80,12 @@ func phaseOf(d *decide.Decision) phase {
 	case k == decide.Soak:
 		return soakBeforeRestart
 	case (k == decide.Restart || k == decide.Install || k == decide.MoveFiles) && mayGoFirst(d):
-		return restartDoubtful
+		return restartAtRisk
 	case k == decide.Restart && d.Guest.Want.IsServer() && d.Restarting.NewAddress:
 		return restartForAddress
-	case k == decide.Restart && d.Guest.Want.IsAgent() && len(d.Changes) > 0:
-		return restartAgent
-	case k == decide.Follow && d.Guest.Want.IsAgent():
+	case k == decide.Restart && d.Guest.Want.IsWorker() && len(d.Changes) > 0:
+		return restartWorker
+	case k == decide.FollowAddress && d.Guest.Want.IsWorker():
 		return followServer
 	case d.Shrinks() && !d.RemovesDeadVoter():
 		return shrinking
@@ -101,8 +101,8 @@ func phaseOf(d *decide.Decision) phase {
 
 // mayGoFirst reports whether a guest may fail a check, and need not wait for the servers.
 func mayGoFirst(d *decide.Decision) bool {
-	followsServers := d.Guest.Want.IsAgent() && action.Upgrades(d.Changes)
-	return d.Doubt != decide.NoDoubt && !followsServers
+	followsServers := d.Guest.Want.IsWorker() && action.Upgrades(d.Changes)
+	return d.FailureRisk != decide.NoFailureRisk && !followsServers
 }
 
 // sortedByPhase returns the decisions that are not blocked, sorted by phase and otherwise in their order.
@@ -113,6 +113,6 @@ func sortedByPhase(decisions []*decide.Decision) []*decide.Decision {
 			sorted[phaseOf(d)] = append(sorted[phaseOf(d)], d)
 		}
 	}
-	slices.SortStableFunc(sorted[restartDoubtful], func(a, b *decide.Decision) int { return cmp.Compare(b.Doubt, a.Doubt) })
+	slices.SortStableFunc(sorted[restartAtRisk], func(a, b *decide.Decision) int { return cmp.Compare(b.FailureRisk, a.FailureRisk) })
 	return slices.Concat(sorted[:]...)
 }

@@ -62,11 +62,11 @@ func Order(st *assess.State, decisions []*decide.Decision) []*Task {
 			continue
 		}
 		t := &Task{Decision: d}
-		q.interruptions.enter(q, t)
-		q.healthChecks.enter(q, t)
+		q.interruptions.orderTask(q, t)
+		q.healthChecks.orderTask(q, t)
 		q.interruptions.recordInterruption(t)
-		q.joins.enter(q, t)
-		q.safeguards.enter(t)
+		q.joins.orderTask(q, t)
+		q.safeguards.orderTask(t)
 		q.awaitPrerequisites(t)
 		q.push(t)
 	}
@@ -102,7 +102,7 @@ func (q *queue) push(t *Task) {
 	if t.Boots {
 		q.booted[g.Name] = t
 	}
-	t.Urgent = q.st.Quorum.TooFewRun && g.Stated != nil && g.HoldsCluster()
+	t.Urgent = q.st.Quorum.TooFewRun && g.SpecEntry != nil && g.HasClusterData()
 }
 
 // await makes a task wait for a milestone of another task, which may be nil.
@@ -118,14 +118,14 @@ func (q *queue) awaitPrerequisites(t *Task) {
 		t.After = append(t.After, Wait{On: d})
 	}
 	for _, g := range t.AwaitGuests {
-		if t.Kind == decide.Follow {
+		if t.Kind == decide.FollowAddress {
 			t.await(q.last[g.Name], Done)
 		} else {
 			t.await(q.booted[g.Name], Booted)
 		}
 	}
 
-	checksHost := t.Kind == decide.VerifyCluster && q.st.Desired.Operation.Is(assess.OpGate)
+	checksHost := t.Kind == decide.VerifyCluster && q.st.Desired.Operation.Is(assess.OpHealthCheck)
 	if phaseOf(t.Decision) == shrinking || t.Kind == decide.Reboot || isLastSnapshot(t) || checksHost {
 		q.awaitAll(t)
 	}

@@ -13,26 +13,26 @@ type safeguards struct {
 	upgrading  bool    // an upgrade of k3s has begun
 }
 
-func (s *safeguards) enter(t *Task) {
+func (s *safeguards) orderTask(t *Task) {
 	switch t.Kind {
 	case decide.Check, decide.Download, decide.HostDownload:
 		s.latest = append(s.latest, t)
 	case decide.Snapshot, decide.HostInstall:
-		s.protect(t)
+		s.awaitSafeguards(t)
 		s.latest = []*Task{t}
 	case decide.Wipe, decide.Delete, decide.SetAside, decide.Drain, decide.Stop, decide.Reboot:
-		s.protect(t)
+		s.awaitSafeguards(t)
 	case decide.Install:
 		if !s.installing { // later installs wait for this one
-			s.protect(t)
+			s.awaitSafeguards(t)
 		}
 		s.installing = true
 	case decide.Restart:
 		if t.Restarting.Takeover != "" {
-			s.protect(t)
+			s.awaitSafeguards(t)
 		}
 		if action.Upgrades(t.Changes) && !s.upgrading { // later restarts wait for this one
-			s.protect(t)
+			s.awaitSafeguards(t)
 			s.upgrading = true
 			t.SnapshotFirst = t.Restarting.SnapshotVia != nil
 		}
@@ -40,7 +40,7 @@ func (s *safeguards) enter(t *Task) {
 	}
 }
 
-func (s *safeguards) protect(t *Task) {
+func (s *safeguards) awaitSafeguards(t *Task) {
 	for _, before := range s.latest {
 		t.await(before, Done)
 	}

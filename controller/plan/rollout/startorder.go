@@ -27,10 +27,10 @@ func (a startPlace) compare(b startPlace) int {
 // before all workers: their pods need the API to give back their volumes, and a server exits when it loses its quorum.
 // A NAS comes before the first guest that has a disk on it.
 func groupByStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
-	firstMember := int32(math.MaxInt32)
+	firstNode := int32(math.MaxInt32)
 	for _, t := range tasks {
 		if t.Guest.Want.K3s != nil {
-			firstMember = min(firstMember, t.Guest.StartOrder())
+			firstNode = min(firstNode, t.Guest.StartOrder())
 		}
 	}
 
@@ -39,8 +39,8 @@ func groupByStartOrder(st *assess.State, tasks []*Task) (groups [][]*Task) {
 		place := startPlace{order: t.Guest.StartOrder()}
 		switch wholeCluster := t.PausesCluster || t.Cause == decide.AllGuests; {
 		case wholeCluster && t.Guest.Want.IsServer():
-			place.order = firstMember
-		case wholeCluster && t.Guest.Want.IsAgent():
+			place.order = firstNode
+		case wholeCluster && t.Guest.Want.IsWorker():
 			place.rank = 1
 		}
 		places[t.Guest.Name] = place

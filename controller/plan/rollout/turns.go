@@ -14,15 +14,15 @@ type interruptions struct {
 	moves   []*Task // the migrations so far
 }
 
-func (tu *interruptions) enter(q *queue, t *Task) {
+func (in *interruptions) orderTask(q *queue, t *Task) {
 	if t.Kind == decide.Soak {
-		tu.soaking = append(tu.soaking, t)
+		in.soaking = append(in.soaking, t)
 	}
-	if !t.TakesTurn() {
+	if !t.IsRollingInterruption() {
 		return
 	}
 
-	if last := tu.last; last != nil {
+	if last := in.last; last != nil {
 		g := last.Outcome()
 		if needsSoak(q.st, last) {
 			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Precedes: t.Kind}}})
@@ -30,11 +30,11 @@ func (tu *interruptions) enter(q *queue, t *Task) {
 		t.await(q.last[g.Name], Done)
 	}
 
-	for _, soak := range tu.soaking {
+	for _, soak := range in.soaking {
 		t.await(soak, Done)
 	}
 	if t.Kind == decide.Migrate {
-		tu.enterMove(t)
+		in.orderMove(t)
 	}
 }
 
@@ -42,7 +42,7 @@ func (tu *interruptions) enter(q *queue, t *Task) {
 func needsSoak(st *assess.State, t *Task) bool {
 	unwatched := t.Disrupts == decide.StopsVM && !t.Boots // no command can run in it
 	neverWorked := !st.ClusterExists && !t.Guest.WasHealthy() && t.Kind == decide.Recreate
-	mayBeOff := t.Outcome().Want.Standby() && t.Disrupts != decide.RestartsK3s
+	mayBeOff := t.Outcome().Want.IsStandby() && t.Disrupts != decide.RestartsK3s
 	if unwatched || neverWorked || mayBeOff || t.EtcdFull {
 		return false
 	}
@@ -50,31 +50,31 @@ func needsSoak(st *assess.State, t *Task) bool {
 }
 
 // recordInterruption makes a task the latest interruption, if it is one.
-func (tu *interruptions) recordInterruption(t *Task) {
-	if t.TakesTurn() {
+func (in *interruptions) recordInterruption(t *Task) {
+	if t.IsRollingInterruption() {
 		takesServer := t.Disrupts != decide.NoDisruption && t.Outcome().Want.IsServer()
-		tu.last = t
-		tu.soaking = nil
+		in.last = t
+		in.soaking = nil
 		if takesServer {
-			tu.server = true
+			in.server = true
 		}
 	}
 }
 
-// enterMove lets a move go on after an earlier one has failed, unless that one may have left another node stopped.
-func (tu *interruptions) enterMove(t *Task) {
-	for _, earlier := range tu.moves {
+// orderMove lets a move go on after an earlier one has failed, unless that one may have left another node stopped.
+func (in *interruptions) orderMove(t *Task) {
+	for _, earlier := range in.moves {
 		if earlier.Disrupts != decide.StopsVM || !earlier.Guest.Want.IsK3sNode() || !t.Guest.Want.IsK3sNode() {
 			t.Despite = append(t.Despite, earlier.Decision)
 		}
 	}
-	tu.moves = append(tu.moves, t)
+	in.moves = append(in.moves, t)
 }
 
 // lastServerReturn returns the task after which no server is away, or nil if the plan interrupts none.
-func (tu *interruptions) lastServerReturn(q *queue) *Task {
-	if !tu.server {
+func (in *interruptions) lastServerReturn(q *queue) *Task {
+	if !in.server {
 		return nil
 	}
-	return q.last[tu.last.Guest.Name]
+	return q.last[in.last.Guest.Name]
 }

@@ -67,10 +67,10 @@ func renameGuest(c *chain) {
 			Reason: fmt.Sprintf("VM %d retains %s of %s, and is renamed too", vmid, what, r.From), Vmid: vmid, Uuid: at.VM.GetUuid(), HolderVmid: vmid, HolderUuid: at.VM.GetUuid(),
 		})
 	}
-	for _, at := range r.Holders {
+	for _, at := range r.Placeholders {
 		carry(at, "data disks")
 	}
-	for _, k := range r.Kept {
+	for _, k := range r.Retained {
 		carry(k.Place, "an old system disk").Kept = k.Describe()
 	}
 }

@@ -17,28 +17,28 @@ func destroyGuest(c *chain) {
 	d := c.Destruction
 	snapshotBeforeLeaving(c)
 	save := c.addStep(homelabv1.Action_ACTION_SAVE, "the VM's configuration is saved on "+g.Host.Name)
-	save.Kept = d.Kept
+	save.Kept = d.Retained
 	save.Loss = d.Loss
 	saveCluster(c)
 
 	leaveCluster(c, func() {
-		if c.Departure.First {
+		if c.Departure.LeavesBeforeStop {
 			haltK3s(c, "")
 		}
 		c.addStep(homelabv1.Action_ACTION_STOP, c.Reason)
 	})
 	if slots := g.Disks().Outgoing(); len(slots) > 0 {
-		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Holder, slots, fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Holder.VMID))
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Placeholder, slots, fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Placeholder.VMID))
 	}
 
 	s := c.addStep(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
 	s.Destroys = true
 	s.Loss = d.Loss
-	if !g.Disks().GoWithVM() {
+	if !g.Disks().AreDestroyedWithVM() {
 		s.Slots = g.Disks().Data()
 	}
-	s.Kept = d.Kept
-	s.HolderVmid = d.Kept.GetVmid()
+	s.Kept = d.Retained
+	s.HolderVmid = d.Retained.GetVmid()
 	s.HolderUuid = d.RollbackDiskVMUUID
 }
 
@@ -46,13 +46,13 @@ func destroyReason(c *chain) string {
 	g := c.guest
 	d := c.Destruction
 	reason := fmt.Sprintf("destroys VM %d and its system disk", g.VMID)
-	if d.Kept != nil {
-		reason = fmt.Sprintf("destroys VM %d; its system disk is retained in %s", g.VMID, assess.KeptText(d.Kept))
+	if d.Retained != nil {
+		reason = fmt.Sprintf("destroys VM %d; its system disk is retained in %s", g.VMID, assess.RetainedDiskText(d.Retained))
 	}
-	if data := g.Disks().HeldAfterwards(); len(data) > 0 {
-		reason += fmt.Sprintf("; its data disks (%s) are retained in placeholder VM %d", strings.Join(data, ", "), d.Holder.VMID)
+	if data := g.Disks().PlaceholderSlotsAfterDetach(); len(data) > 0 {
+		reason += fmt.Sprintf("; its data disks (%s) are retained in placeholder VM %d", strings.Join(data, ", "), d.Placeholder.VMID)
 	}
-	if c.Kind == decide.Delete && d.Kept == nil {
+	if c.Kind == decide.Delete && d.Retained == nil {
 		reason = "permanently " + reason
 	}
 	return reason
@@ -60,15 +60,15 @@ func destroyReason(c *chain) string {
 
 // freeRetainedDisk destroys the VM that retains an old system disk.
 func freeRetainedDisk(c *chain) {
-	k := c.Kept
-	s := addFreeStep(c, k.Host, k.Kept.Guest, k.VM, c.Reason)
+	k := c.Retained
+	s := addFreeStep(c, k.Host, k.RetainedDisk.Guest, k.VM, c.Reason)
 	s.Generation = k.Owner.Generation
 	s.Kept = k.Describe()
 }
 
 // freePlaceholder destroys a placeholder VM whose guest has no other step for it.
 func freePlaceholder(c *chain) {
-	h := c.Held
+	h := c.PlaceholderVM
 	reason := fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", h.VM.GetVmid())
 	if len(h.Disks()) == 0 {
 		reason = fmt.Sprintf("placeholder VM %d is empty", h.VM.GetVmid())
@@ -85,7 +85,7 @@ func addFreeStep(c *chain, host, guest string, vm *homelabv1.VirtualMachine, rea
 }
 
 func removeHostKeys(c *chain) {
-	files := c.Sweeping
+	files := c.FileCleanup
 	reason := "the private SSH host keys of deleted guests"
 	if len(files.Snippets) > 0 {
 		reason += ", and their snippets: " + strings.Join(files.Snippets, ", ")
@@ -95,10 +95,10 @@ func removeHostKeys(c *chain) {
 
 // freeDataDisks destroys a placeholder VM with the guest's data disks.
 func freeDataDisks(c *chain) {
-	placeholder := c.Freeing.Holder
+	placeholder := c.PlaceholderRemoval.Placeholder
 	s := c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_FREE, fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", placeholder.VMID)))
 	s.HolderVmid = placeholder.VMID
 	s.HolderUuid = placeholder.UUID
 	s.Destroys = true
-	s.Loss = c.Freeing.Loss
+	s.Loss = c.PlaceholderRemoval.Loss
 }

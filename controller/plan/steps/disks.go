@@ -12,7 +12,7 @@ import (
 )
 
 // moveDisks adds a step that detaches disks into another VM, or attaches them from it.
-func moveDisks(c *chain, do homelabv1.Action, other records.Holder, slots []string, reason string) *homelabv1.Step {
+func moveDisks(c *chain, do homelabv1.Action, other records.PlaceholderVM, slots []string, reason string) *homelabv1.Step {
 	s := c.addStep(do, reason)
 	s.HolderVmid = other.VMID
 	s.HolderUuid = other.UUID
@@ -26,11 +26,11 @@ func returnDisks(c *chain) {
 	if r == nil {
 		return
 	}
-	reason := fmt.Sprintf("the data disks (%s) are reattached from VM %d", strings.Join(r.Slots, ", "), r.Holder.VMID)
+	reason := fmt.Sprintf("the data disks (%s) are reattached from VM %d", strings.Join(r.Slots, ", "), r.Placeholder.VMID)
 	if len(r.Slots) == 0 {
-		reason = fmt.Sprintf("placeholder VM %d is empty", r.Holder.VMID)
+		reason = fmt.Sprintf("placeholder VM %d is empty", r.Placeholder.VMID)
 	}
-	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Holder, r.Slots, reason)
+	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Placeholder, r.Slots, reason)
 	if len(r.Growth) > 0 {
 		c.addStep(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(r.Growth)).Changes = r.Growth
 	}
@@ -38,8 +38,8 @@ func returnDisks(c *chain) {
 
 // undoRecreation takes the guest out of the cluster, swaps its system disk for the retained disk, and brings it back.
 func undoRecreation(c *chain) {
-	away := c.Swap.Away
-	back := c.Swap.Back
+	away := c.Swap.Outgoing
+	back := c.Swap.Incoming
 	snapshotBeforeLeaving(c)
 	leaveCluster(c, func() {
 		if c.guest.Situation != assess.Stopped {
@@ -49,10 +49,10 @@ func undoRecreation(c *chain) {
 
 	returnDisks(c) // first, so that the old system can never boot without them
 	if away != nil {
-		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.Holder{VMID: away.GetVmid()}, []string{diskslot.System},
-			"the current system disk is retained in "+assess.KeptText(away)).Kept = away
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, records.PlaceholderVM{VMID: away.GetVmid()}, []string{diskslot.System},
+			"the current system disk is retained in "+assess.RetainedDiskText(away)).Kept = away
 	}
-	attach := moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.Holder{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{diskslot.System},
+	attach := moveDisks(c, homelabv1.Action_ACTION_ATTACH, records.PlaceholderVM{VMID: back.VM.GetVmid(), UUID: back.VM.GetUuid()}, []string{diskslot.System},
 		fmt.Sprintf("the system disk of generation %d is reattached from VM %d", back.Owner.Generation, back.VM.GetVmid()))
 	attach.Kept = back.Describe()
 	attach.Restores = c.Swap.HasCluster

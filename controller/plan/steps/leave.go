@@ -20,12 +20,12 @@ func leaveCluster(c *chain, stop func()) {
 	}
 
 	reason := d.Reason
-	if d.Arithmetic != "" {
-		reason += "; " + d.Arithmetic
+	if d.QuorumText != "" {
+		reason += "; " + d.QuorumText
 	}
 	s := c.addServerStep(d.Via, homelabv1.Action_ACTION_LEAVE, reason)
 	s.MemberId = d.Member.GetId()
-	s.Quorum = d.Arithmetic
+	s.Quorum = d.QuorumText
 }
 
 // snapshotBeforeLeaving takes an etcd snapshot if a server leaves.
@@ -53,10 +53,10 @@ func drainNode(c *chain, server *assess.Guest) *homelabv1.Step {
 // because the other server alone would have no quorum to remove it.
 func haltK3s(c *chain, reason string) {
 	d := c.Departure
-	if d.First {
-		reason = "the etcd member is removed first, because the other server alone would have no quorum to remove it; " + d.Arithmetic
+	if d.LeavesBeforeStop {
+		reason = "the etcd member is removed first, because the other server alone would have no quorum to remove it; " + d.QuorumText
 	}
-	c.addStep(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.First
+	c.addStep(homelabv1.Action_ACTION_HALT, reason).LeavesFirst = d.LeavesBeforeStop
 }
 
 // removeFromCluster takes a guest out of the cluster and keeps its VM. If the guest has booted and does not rejoin, its k3s is
@@ -81,7 +81,7 @@ func removeFromCluster(c *chain) {
 func wipeGuest(c *chain) {
 	returnDisks(c)
 	startGuest(c, "to remove the old cluster's data")
-	c.addStep(homelabv1.Action_ACTION_HALT, "the current cluster is replaced; pods are terminated within their grace period, at most "+human.Span(k3s.LongestGrace))
+	c.addStep(homelabv1.Action_ACTION_HALT, "the current cluster is replaced; pods are terminated within their grace period, at most "+human.Span(k3s.MaxGracePeriod))
 }
 
 func uninstallK3s(c *chain) {

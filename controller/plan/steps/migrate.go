@@ -30,13 +30,13 @@ func migrateGuest(c *chain) {
 
 // moveVM adds the migration. The guest's later steps run on its new host.
 func moveVM(c *chain, reason string) {
-	if slots := c.Route.Unlinks; len(slots) > 0 {
+	if slots := c.Migration.Unlinks; len(slots) > 0 {
 		reason += fmt.Sprintf("; the linked clone %s is first converted to a full raw copy", strings.Join(slots, ", "))
 	}
-	for _, from := range slices.Sorted(maps.Keys(c.Route.Storages)) {
-		reason += fmt.Sprintf("; disks on %s move to %s", from, c.Route.Storages[from])
+	for _, from := range slices.Sorted(maps.Keys(c.Migration.Storages)) {
+		reason += fmt.Sprintf("; disks on %s move to %s", from, c.Migration.Storages[from])
 	}
-	ejects := c.Route.EjectsCloudInit()
+	ejects := c.Migration.EjectsCloudInit()
 	if ejects {
 		reason += "; the cloud-init drive is regenerated on the new host"
 	}
@@ -44,8 +44,8 @@ func moveVM(c *chain, reason string) {
 	s := c.addStep(homelabv1.Action_ACTION_MIGRATE, reason)
 	s.EjectsCloudInit = ejects
 	s.Target = c.guest.Target.Name
-	s.Slots = c.Route.Unlinks
-	s.Storages = c.Route.Storages
+	s.Slots = c.Migration.Unlinks
+	s.Storages = c.Migration.Storages
 	s.Restarts = c.Restarting != nil
 	c.guest = c.Becomes
 }

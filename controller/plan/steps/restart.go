@@ -88,7 +88,7 @@ func drainForRestart(c *chain, server *assess.Guest) {
 	if s.GetKeepsContainers() {
 		s.Reason += "; pods that cannot move keep running"
 	} else if !c.Pods.KeepsBudgets {
-		s.Reason += "; " + decide.DrainLimitText(c.guest)
+		s.Reason += "; " + decide.DrainTimeoutText(c.guest)
 	}
 }
 

@@ -22,13 +22,13 @@ func changeSettings(c *chain) {
 func changeOffline(c *chain) {
 	o := c.Offline
 	if slots := decide.SettingsOf(o.Released); len(slots) > 0 {
-		s := moveDisks(c, homelabv1.Action_ACTION_DETACH, o.Holder, slots, fmt.Sprintf("%s is retained in placeholder VM %d until you add it to the Spec again", strings.Join(slots, ", "), o.Holder.VMID))
+		s := moveDisks(c, homelabv1.Action_ACTION_DETACH, o.Placeholder, slots, fmt.Sprintf("%s is retained in placeholder VM %d until you add it to the Spec again", strings.Join(slots, ", "), o.Placeholder.VMID))
 		s.Changes = o.Released
 		s.Restarts = true
 	}
 
 	if slots := decide.SettingsOf(o.Returned); len(slots) > 0 {
-		s := moveDisks(c, homelabv1.Action_ACTION_ATTACH, o.Holder, slots, fmt.Sprintf("%s is reattached from placeholder VM %d, with its data", strings.Join(slots, ", "), o.Holder.VMID))
+		s := moveDisks(c, homelabv1.Action_ACTION_ATTACH, o.Placeholder, slots, fmt.Sprintf("%s is reattached from placeholder VM %d, with its data", strings.Join(slots, ", "), o.Placeholder.VMID))
 		s.Changes = o.Returned
 		s.Restarts = true
 	}

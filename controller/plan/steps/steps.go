@@ -20,7 +20,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Delete:    destroyGuest,
 	decide.Undo:      undoRecreation,
 	decide.Rename:    renameGuest,
-	decide.TakeBack:  func(c *chain) { c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
+	decide.Reclaim:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
 	decide.Change:    changeSettings,
 	decide.Protect:   changeSettings,
 	decide.Mount:     mountDisks,
@@ -37,24 +37,24 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Reset:      wakeRecipe(homelabv1.Action_ACTION_RESET),
 	decide.RestartK3s: wakeRecipe(homelabv1.Action_ACTION_RESTART),
 
-	decide.Check:         checkInstall,
-	decide.Join:          joinNode,
-	decide.Remove:        removeFromCluster,
-	decide.Expel:         func(c *chain) { leaveCluster(c, func() {}) },
-	decide.Clean:         cleanOldDisk,
-	decide.Wipe:          wipeGuest,
-	decide.Uninstall:     uninstallK3s,
-	decide.SetAside:      setAside,
-	decide.Update:        updateK3s,
-	decide.Label:         labelNode,
-	decide.Drain:         func(c *chain) { drainForRestart(c, c.Via) },
-	decide.Uncordon:      func(c *chain) { uncordonNode(c, c.Via) },
-	decide.FinishRestart: func(c *chain) { uncordonNode(c, c.Via) },
-	decide.Snapshot:      snapshotCluster,
-	decide.Defrag:        func(c *chain) { c.addStep(homelabv1.Action_ACTION_DEFRAG, c.Reason).EtcdFull = c.EtcdFull },
-	decide.Soak:          soakGuest,
-	decide.Verify:        verifyGuest,
-	decide.VerifyCluster: verifyCluster,
+	decide.Check:           checkInstall,
+	decide.Join:            joinNode,
+	decide.Remove:          removeFromCluster,
+	decide.RemoveStaleNode: func(c *chain) { leaveCluster(c, func() {}) },
+	decide.Clean:           cleanOldDisk,
+	decide.Wipe:            wipeGuest,
+	decide.Uninstall:       uninstallK3s,
+	decide.SetAside:        setAside,
+	decide.Update:          updateK3s,
+	decide.Label:           labelNode,
+	decide.Drain:           func(c *chain) { drainForRestart(c, c.Via) },
+	decide.Uncordon:        func(c *chain) { uncordonNode(c, c.Via) },
+	decide.FinishRestart:   func(c *chain) { uncordonNode(c, c.Via) },
+	decide.Snapshot:        snapshotCluster,
+	decide.Defrag:          func(c *chain) { c.addStep(homelabv1.Action_ACTION_DEFRAG, c.Reason).EtcdFull = c.EtcdFull },
+	decide.Soak:            soakGuest,
+	decide.Verify:          verifyGuest,
+	decide.VerifyCluster:   verifyCluster,
 
 	decide.AwaitWorkloads: awaitWorkloads,
 
@@ -66,23 +66,23 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.HostInstall:       hostStepRecipe(homelabv1.Action_ACTION_HOST_INSTALL),
 	decide.Reboot:            hostStepRecipe(homelabv1.Action_ACTION_REBOOT),
 
-	decide.Fetch:      fetchImage,
-	decide.Template:   createTemplate,
-	decide.Prune:      pruneImage,
-	decide.FreeKept:   freeRetainedDisk,
-	decide.FreeData:   freeDataDisks,
-	decide.FreeHolder: freePlaceholder,
-	decide.Sweep:      removeHostKeys,
+	decide.Fetch:            fetchImage,
+	decide.Template:         createTemplate,
+	decide.Prune:            pruneImage,
+	decide.FreeRetainedDisk: freeRetainedDisk,
+	decide.FreeDataDisks:    freeDataDisks,
+	decide.FreePlaceholder:  freePlaceholder,
+	decide.RemoveHostKeys:   removeHostKeys,
 
-	decide.Forget:     oneStepRecipe(homelabv1.Action_ACTION_DESTROY),
-	decide.Adopt:      oneStepRecipe(homelabv1.Action_ACTION_ADOPT),
-	decide.Boot:       awaitBoot,
-	decide.Stop:       func(c *chain) { c.addStep(homelabv1.Action_ACTION_STOP, c.Reason).PausesCluster = c.PausesCluster },
-	decide.Disarm:     oneStepRecipe(homelabv1.Action_ACTION_DISARM),
-	decide.Init:       oneStepRecipe(homelabv1.Action_ACTION_INIT),
-	decide.Restore:    oneStepRecipe(homelabv1.Action_ACTION_RESTORE),
-	decide.AwaitReady: oneStepRecipe(homelabv1.Action_ACTION_JOIN),
-	decide.Follow:     oneStepRecipe(homelabv1.Action_ACTION_JOIN),
+	decide.Forget:        oneStepRecipe(homelabv1.Action_ACTION_DESTROY),
+	decide.Adopt:         oneStepRecipe(homelabv1.Action_ACTION_ADOPT),
+	decide.Boot:          awaitBoot,
+	decide.Stop:          func(c *chain) { c.addStep(homelabv1.Action_ACTION_STOP, c.Reason).PausesCluster = c.PausesCluster },
+	decide.DisarmAlarm:   oneStepRecipe(homelabv1.Action_ACTION_DISARM),
+	decide.Init:          oneStepRecipe(homelabv1.Action_ACTION_INIT),
+	decide.Restore:       oneStepRecipe(homelabv1.Action_ACTION_RESTORE),
+	decide.AwaitReady:    oneStepRecipe(homelabv1.Action_ACTION_JOIN),
+	decide.FollowAddress: oneStepRecipe(homelabv1.Action_ACTION_JOIN),
 }
 
 func oneStepRecipe(do homelabv1.Action) func(*chain) {
@@ -98,7 +98,7 @@ func Build(tasks []*rollout.Task) (steps []*homelabv1.Step, ok bool) {
 		c := &chain{Task: t, builder: b, guest: t.Guest}
 		chains[t.Decision] = c
 		recipes[t.Kind](c)
-		markPodEnd(c)
+		markPodTermination(c)
 		for _, s := range c.steps {
 			if action.Interrupts(s) {
 				s.Safety = t.Safety

@@ -6,12 +6,12 @@ import (
 )
 
 // markPodTermination marks the step of a chain that terminates the pods of its guest: the drain, or else the stop.
-func markPodEnd(c *chain) {
+func markPodTermination(c *chain) {
 	if c.Pods == nil {
 		return
 	}
 
-	c.steps[0].Gated = c.Gate != nil && c.Pods.Guarded
+	c.steps[0].Gated = c.HealthCheck != nil && c.Pods.Guarded
 	for _, s := range c.steps {
 		a := s.GetAction()
 		if a != homelabv1.Action_ACTION_DRAIN && a != homelabv1.Action_ACTION_MOVE && !action.Of(a).StopsVM {

@@ -38,13 +38,13 @@ type Result string
 
 // The results. A step that only waited is abandoned when its run is interrupted.
 const (
-	Done    Result = "done"
-	Failed  Result = "failed"
-	GivenUp Result = "given-up"
+	Done      Result = "done"
+	Failed    Result = "failed"
+	Abandoned Result = "given-up"
 )
 
-// StepEnded counts a step.
-func (m *Metrics) StepEnded(a homelabv1.Action, r Result, took time.Duration) {
+// RecordStep counts a step.
+func (m *Metrics) RecordStep(a homelabv1.Action, r Result, took time.Duration) {
 	if m != nil {
 		m.steps.WithLabelValues(human.Word(a, "ACTION_"), string(r)).Observe(took.Seconds())
 	}

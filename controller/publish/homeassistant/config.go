@@ -34,7 +34,7 @@ func (c *Config) Check(f *config.File) {
 		return
 	}
 
-	f.Paths(&c.PasswordFile, &c.CA)
+	f.ResolvePaths(&c.PasswordFile, &c.CA)
 	if u, err := c.brokerURL(); err != nil {
 		f.Errorf("mqtt.broker", "%v", err)
 	} else if c.CA != "" && u.Scheme != "mqtts" {

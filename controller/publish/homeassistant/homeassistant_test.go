@@ -72,7 +72,7 @@ func (c *controller) setStatus(s *controllerv1.StatusResponse) {
 	c.Refresh()
 }
 
-func TestOnlyWhatChangedIsPublished(t *testing.T) {
+func TestPublisherSendsOnlyChanges(t *testing.T) {
 	b := mqtttest.NewBroker(t, "")
 	c := start(t, Config{Broker: b.URL}, newKey(t), fleetOf("web", "db"))
 	b.Await(t, c.topics.availabilityTopic(), online)
@@ -140,7 +140,7 @@ func TestPasswordIsTested(t *testing.T) {
 
 func TestOnlyAnOutageTurnsTheSensorOfADeviceOn(t *testing.T) {
 	f := problemtest.Healthy(time.Now())
-	f.HostOff(1)
+	f.PowerOffHosts(1)
 	f.Drain(4)
 	f.Stop(5)
 	f.Storage(2).FreeBytes = 5 << 30

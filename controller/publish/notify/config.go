@@ -26,13 +26,13 @@ type Config struct {
 	HeartbeatFile string `yaml:"heartbeatFile"`
 }
 
-// On reports whether any service is configured.
-func (c Config) On() bool { return len(c.URLs)+len(c.URLFiles) > 0 }
+// IsEnabled reports whether any service is configured.
+func (c Config) IsEnabled() bool { return len(c.URLs)+len(c.URLFiles) > 0 }
 
 // Check makes the paths absolute, and adds an error to f for each wrong setting. The errors never quote a URL.
 func (c *Config) Check(f *config.File) {
 	for i := range c.URLFiles {
-		f.Paths(&c.URLFiles[i])
+		f.ResolvePaths(&c.URLFiles[i])
 	}
 	for i, u := range c.URLs {
 		if _, err := newService(u); err != nil {
@@ -52,7 +52,7 @@ func (c *Config) Check(f *config.File) {
 	case c.Heartbeat != "" && !isHTTP(c.Heartbeat):
 		f.Errorf("notify.heartbeat", "%v", errHeartbeatURL)
 	}
-	f.Paths(&c.HeartbeatFile)
+	f.ResolvePaths(&c.HeartbeatFile)
 }
 
 // CheckFiles returns an error if one of the files cannot be used.

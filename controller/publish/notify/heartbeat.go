@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// beatPause is the least time between two requests. With a check every 30 seconds, that is one a minute.
-	beatPause   = 50 * time.Second
-	beatTimeout = 10 * time.Second
+	// minBeatInterval is the least time between two requests. With a check every 30 seconds, that is one a minute.
+	minBeatInterval = 50 * time.Second
+	beatTimeout     = 10 * time.Second
 	// missedBeats is how many requests in a row must fail before that is a problem.
 	missedBeats = 3
 	// unknownCheck is the answer of healthchecks.io, with status 200, to the URL of a check that does not exist.
@@ -63,15 +63,15 @@ func (h *Heartbeat) Beat(now time.Time) {
 func (h *Heartbeat) claimIfDue(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if now.Sub(h.last).Abs() < beatPause {
+	if now.Sub(h.last).Abs() < minBeatInterval {
 		return false
 	}
 	h.last = now
 	return true
 }
 
-// Failed says why the last missedBeats requests have failed, or returns "".
-func (h *Heartbeat) Failed() string {
+// WhyFailing says why the last missedBeats requests have failed, or returns "".
+func (h *Heartbeat) WhyFailing() string {
 	if h == nil {
 		return ""
 	}

@@ -58,13 +58,13 @@ func TestFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 			})
 
 			for minute := range int64(missedBeats) {
-				if h.Failed() != "" {
+				if h.WhyFailing() != "" {
 					t.Errorf("a problem after %d failures", minute)
 				}
 				h.Beat(time.Unix(60*minute, 0))
 			}
 
-			for _, said := range []string{h.Failed(), h.Test(t.Context()).GetError(), log.String()} {
+			for _, said := range []string{h.WhyFailing(), h.Test(t.Context()).GetError(), log.String()} {
 				if said == "" {
 					t.Error("report is empty, want a value")
 				}
@@ -74,7 +74,7 @@ func TestFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 			}
 
 			fixed.Store(true)
-			if said := h.Test(t.Context()).GetError() + h.Failed(); said != "" {
+			if said := h.Test(t.Context()).GetError() + h.WhyFailing(); said != "" {
 				t.Errorf("after the fix: error = %q, want none", said)
 			}
 		})

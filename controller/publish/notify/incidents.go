@@ -15,12 +15,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// settle is how long a problem must be gone before its incident ends. So a loose cable causes one incident, and so
+// resolveDelay is how long a problem must be gone before its incident ends. So a loose cable causes one incident, and so
 // does a host that only one of two controllers reaches.
-const settle = time.Minute
+const resolveDelay = time.Minute
 
-// runs is the key of the incident for failed runs.
-const runs = "runs"
+// failedRunsKey is the key of the incident for failed runs.
+const failedRunsKey = "runs"
 
 // change is an incident that begins, changes or ends.
 type change struct {
@@ -55,7 +55,7 @@ func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusRespo
 		was, is := open[incidentKey(e.Problem)]
 		since := cmp.Or(e.Since, at)
 		tooEarly := at.Sub(since) < e.Kind.Info().Delay
-		announced := is && !isNews(e.Problem, was)
+		announced := is && !needsNewNotification(e.Problem, was)
 		if tooEarly || announced || e.Kind == problem.GuestBusy {
 			continue
 		}
@@ -69,19 +69,19 @@ func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusRespo
 		was := open[key]
 		hidden := slices.ContainsFunc(was.HiddenBy, func(k string) bool { return present[k] })
 		switch {
-		case key == runs, present[key], hidden:
+		case key == failedRunsKey, present[key], hidden:
 		case was.Resolved.IsZero():
 			was.Resolved = at
 			changes = append(changes, change{key: key, now: was})
-		case at.Sub(was.Resolved) >= settle:
+		case at.Sub(was.Resolved) >= resolveDelay:
 			changes = append(changes, incidentEnd(key, was, resolvedText(key, was, s), was.Resolved))
 		}
 	}
 	return changes
 }
 
-// isNews reports whether a problem needs another notification within its incident. An outage of Kubernetes gets one.
-func isNews(p problem.Problem, was store.Incident) bool {
+// needsNewNotification reports whether a problem needs another notification within its incident. An outage of Kubernetes gets one.
+func needsNewNotification(p problem.Problem, was store.Incident) bool {
 	another := len(was.Kinds) > 0 && !slices.Contains(was.Kinds, string(p.Kind)) && p.Kind.Info().Topic != problem.TopicQuorum
 	return p.Severity == problem.Critical && (was.Warning || another)
 }
@@ -159,11 +159,11 @@ func hasName[T interface{ GetName() string }](list []T, name string) bool {
 	return slices.ContainsFunc(list, func(item T) bool { return item.GetName() == name })
 }
 
-// afterRun begins the incident of a failed run, or ends it after a run that succeeded. A run does neither if it was
+// incidentChangesAfterRun begins the incident of a failed run, or ends it after a run that succeeded. A run does neither if it was
 // interrupted, if a stronger repair follows, or if it only refused what a person asked for and has seen. A run in a window
 // for updates tells its own result instead.
-func afterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time.Time) []change {
-	was, is := open[runs]
+func incidentChangesAfterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time.Time) []change {
+	was, is := open[failedRunsKey]
 	sum := r.GetSummary()
 	goalRefused := r.GetState() == store.StateFailed && r.GetGoalId() != "" && sum.GetRefused() > 0
 	failed := sum.GetFailed() > 0 || goalRefused
@@ -177,10 +177,10 @@ func afterRun(open map[string]store.Incident, r *controllerv1.RunRecord, at time
 	case failed && !is:
 		text := fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\n%v",
 			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), remediation.ShowRun.To("See", fmt.Sprint(r.GetRun())))
-		return []change{{key: runs, now: store.Incident{Since: at}, text: text}}
+		return []change{{key: failedRunsKey, now: store.Incident{Since: at}, text: text}}
 	case succeeded && is: // without resolveDelay, because the next run may be far off
 		text := fmt.Sprintf("Run %d succeeded, %s after the failure", r.GetRun(), human.Span(at.Sub(was.Since)))
-		return []change{{key: runs, now: was, ends: true, text: text}}
+		return []change{{key: failedRunsKey, now: was, ends: true, text: text}}
 	}
 	return nil
 }

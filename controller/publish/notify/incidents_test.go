@@ -17,10 +17,10 @@ var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
 type fleet = problemtest.Fleet
 
-func TestWhichIncidentsBeginAndEnd(t *testing.T) {
-	long := noon.Add(-time.Hour - settle)
+func TestIncidentChanges(t *testing.T) {
+	long := noon.Add(-time.Hour - resolveDelay)
 	lasting := store.Incident{Since: long}
-	over := store.Incident{Since: long, Resolved: noon.Add(-settle)}
+	over := store.Incident{Since: long, Resolved: noon.Add(-resolveDelay)}
 	storage := store.Incident{Since: long, Warning: true, Title: "Storage local on pve4 is nearly full", HiddenBy: []string{"host pve4"}}
 	freed := storage
 	freed.Resolved = over.Resolved
@@ -33,15 +33,15 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 		want  []string // + is announced, - ends, ~ changes silently
 	}{
 		{name: "all is well", open: nil, cause: func(*fleet) {}, want: nil},
-		{name: "a host is silent, with its guest", open: nil, cause: func(f *fleet) { f.HostOff(2) }, want: []string{"+host pve2"}},
+		{name: "a host is silent, with its guest", open: nil, cause: func(f *fleet) { f.PowerOffHosts(2) }, want: []string{"+host pve2"}},
 		{
 			name: "for a moment only", open: nil,
-			cause: func(f *fleet) { f.Began = noon.Add(-5 * time.Second); f.HostOff(2) }, want: nil,
+			cause: func(f *fleet) { f.Began = noon.Add(-5 * time.Second); f.PowerOffHosts(2) }, want: nil,
 		},
-		{name: "it still is", open: open{"host pve2": lasting}, cause: func(f *fleet) { f.HostOff(2) }, want: nil},
+		{name: "it still is", open: open{"host pve2": lasting}, cause: func(f *fleet) { f.PowerOffHosts(2) }, want: nil},
 		{name: "it is back", open: open{"host pve2": lasting}, cause: func(*fleet) {}, want: []string{"~host pve2"}},
 		{name: "for a while", open: open{"host pve2": over}, cause: func(*fleet) {}, want: []string{"-Host pve2 is back, after 1 h"}},
-		{name: "and gone again", open: open{"host pve2": over}, cause: func(f *fleet) { f.HostOff(2) }, want: []string{"~host pve2"}},
+		{name: "and gone again", open: open{"host pve2": over}, cause: func(f *fleet) { f.PowerOffHosts(2) }, want: []string{"~host pve2"}},
 		{name: "somebody works on it", open: nil, cause: func(f *fleet) { f.Drain(2) }, want: nil},
 		{name: "a guest crashed", open: nil, cause: func(f *fleet) { f.Crash(2) }, want: []string{"+guest k3s-2"}},
 		{name: "a run stopped it", open: nil, cause: func(f *fleet) { f.Run(2); f.Crash(2) }, want: nil},
@@ -66,7 +66,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 		{
 			name:  "its repair is no news",
 			open:  open{"guest k3s-4": {Since: long, Kinds: []string{"guest-stopped"}}},
-			cause: func(f *fleet) { f.Crash(4); f.Seen(); f.Run(4) }, want: nil,
+			cause: func(f *fleet) { f.Crash(4); f.MarkProblemsSeen(); f.Run(4) }, want: nil,
 		},
 		{
 			name: "it is well again", open: open{"guest k3s-2": over}, cause: func(*fleet) {},
@@ -86,7 +86,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 			want: []string{"+guest k3s-4", "+guest k3s-5"},
 		},
 		{name: "the quorum is lost", open: nil, cause: func(f *fleet) { f.Crash(1, 2) }, want: []string{"+quorum"}},
-		{name: "nobody can tell any more", open: open{"quorum": lasting}, cause: (*fleet).Silence, want: nil},
+		{name: "nobody can tell any more", open: open{"quorum": lasting}, cause: (*fleet).MakeClusterUnreachable, want: nil},
 		{
 			name: "the quorum is back, but not both servers", open: open{"quorum": over},
 			cause: func(f *fleet) { f.Crash(2) },
@@ -110,7 +110,7 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 		},
 		{
 			name: "a silent host hides it", open: open{"storage pve4/local": storage, "host pve4": lasting},
-			cause: func(f *fleet) { f.HostOff(4) }, want: nil,
+			cause: func(f *fleet) { f.PowerOffHosts(4) }, want: nil,
 		},
 		{
 			name: "space was freed", open: open{"storage pve4/local": freed}, cause: func(*fleet) {},
@@ -120,12 +120,12 @@ func TestWhichIncidentsBeginAndEnd(t *testing.T) {
 			name: "a certificate was renewed", open: open{"certificate admin@laptop": over},
 			cause: func(*fleet) {}, want: []string{"-The certificate of admin@laptop was renewed, after 1 h"},
 		},
-		{name: "a look says nothing of runs", open: open{runs: lasting}, cause: func(*fleet) {}, want: nil},
+		{name: "a look says nothing of runs", open: open{failedRunsKey: lasting}, cause: func(*fleet) {}, want: nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := problemtest.Healthy(noon)
 			c.cause(f)
-			f.Seen()
+			f.MarkProblemsSeen()
 
 			var got []string
 			for _, ch := range incidentChanges(c.open, f.Status, problem.Of(f.Status, noon), noon) {
@@ -150,7 +150,7 @@ func TestFailedRunIsResolvedByNextSuccess(t *testing.T) {
 		return &controllerv1.RunRecord{Run: 7, By: "admin@laptop", State: state, Summary: &homelabv1.Summary{Done: 2, Failed: failed}}
 	}
 	open := map[string]store.Incident{"guest k3s-2": {Since: noon}}
-	begins := afterRun(open, run(store.StatePartial, 1), noon)
+	begins := incidentChangesAfterRun(open, run(store.StatePartial, 1), noon)
 	if len(begins) != 1 {
 		t.Fatalf("begins = %v, want one", begins)
 	}
@@ -161,18 +161,18 @@ func TestFailedRunIsResolvedByNextSuccess(t *testing.T) {
 		t.Fatalf("begins[0].text = %q, want %q", begins[0].text, want)
 	}
 
-	open[runs] = store.Incident{Since: noon}
-	if got := afterRun(nil, run(store.StateFailed, 0), noon); len(got) != 0 {
+	open[failedRunsKey] = store.Incident{Since: noon}
+	if got := incidentChangesAfterRun(nil, run(store.StateFailed, 0), noon); len(got) != 0 {
 		t.Errorf("a run that never began its plan: %+v", got)
 	}
 
 	for _, state := range []string{store.StatePartial, store.StateFailed} {
 		refused := &controllerv1.RunRecord{State: state, Summary: &homelabv1.Summary{Refused: 1}}
-		if got := append(afterRun(nil, refused, noon), afterRun(open, refused, noon)...); len(got) != 0 {
+		if got := append(incidentChangesAfterRun(nil, refused, noon), incidentChangesAfterRun(open, refused, noon)...); len(got) != 0 {
 			t.Errorf("a command that was refused: %+v", got)
 		}
 	}
-	if got := afterRun(nil, &controllerv1.RunRecord{State: store.StateFailed, GoalId: "g", Summary: &homelabv1.Summary{Refused: 1}}, noon); len(got) != 1 {
+	if got := incidentChangesAfterRun(nil, &controllerv1.RunRecord{State: store.StateFailed, GoalId: "g", Summary: &homelabv1.Summary{Refused: 1}}, noon); len(got) != 1 {
 		t.Errorf("the second part of a goal was refused: %+v", got)
 	}
 
@@ -181,7 +181,7 @@ func TestFailedRunIsResolvedByNextSuccess(t *testing.T) {
 		failed int32
 		ends   bool
 	}{{store.StateFailed, 1, false}, {store.StateInterrupted, 0, false}, {store.StatePartial, 1, false}, {store.StatePartial, 0, true}, {store.StateDone, 0, true}} {
-		if got := afterRun(open, run(c.state, c.failed), noon); len(got) == 1 != c.ends {
+		if got := incidentChangesAfterRun(open, run(c.state, c.failed), noon); len(got) == 1 != c.ends {
 			t.Errorf("after a %s run: changes = %+v, want the incident ended: %t", c.state, got, c.ends)
 		}
 	}

@@ -54,7 +54,7 @@ type Notifier struct {
 
 // New returns a notifier, or nil if no service is configured. The caller must set the exported fields.
 func New(cfg Config) (*Notifier, error) {
-	if !cfg.On() {
+	if !cfg.IsEnabled() {
 		return nil, nil
 	}
 	services, err := cfg.services()
@@ -65,8 +65,8 @@ func New(cfg Config) (*Notifier, error) {
 	return &Notifier{services: services, quiet: q}, err
 }
 
-// Observed compares the problems of an observed status with the open incidents.
-func (n *Notifier) Observed(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
+// HandleObservation compares the problems of an observed status with the open incidents.
+func (n *Notifier) HandleObservation(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
 	if n != nil {
 		problems := problem.Of(s, n.Now())
 		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
@@ -75,10 +75,12 @@ func (n *Notifier) Observed(ctx context.Context, st Notices, s *controllerv1.Sta
 	}
 }
 
-// RunEnded reports a failed run, and the next run that succeeds.
-func (n *Notifier) RunEnded(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
+// HandleRunEnd reports a failed run, and the next run that succeeds.
+func (n *Notifier) HandleRunEnd(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
 	if n != nil {
-		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change { return afterRun(open, r, at) })
+		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
+			return incidentChangesAfterRun(open, r, at)
+		})
 	}
 }
 

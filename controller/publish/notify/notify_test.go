@@ -58,14 +58,14 @@ func (r *receiver) received() []string {
 	return slices.Clone(r.got)
 }
 
-// memory is a store that counts its changes.
-type memory struct {
+// memoryStore is a store that counts its changes.
+type memoryStore struct {
 	mu      sync.Mutex
 	notices store.Notices
 	changes int
 }
 
-func (m *memory) Change(_ context.Context, change func(*store.Notices)) (store.Notices, error) {
+func (m *memoryStore) Change(_ context.Context, change func(*store.Notices)) (store.Notices, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	next := store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}, Last: m.notices.Last, Queue: slices.Clone(m.notices.Queue)}
@@ -85,11 +85,11 @@ func (m *memory) Change(_ context.Context, change func(*store.Notices)) (store.N
 type rig struct {
 	*Notifier
 	now   time.Time
-	st    *memory
+	st    *memoryStore
 	later []func(context.Context)
 }
 
-func newRig(t *testing.T, st *memory, cfg Config) *rig {
+func newRig(t *testing.T, st *memoryStore, cfg Config) *rig {
 	t.Helper()
 	n, err := New(cfg)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *rig) observeAfter(t *testing.T, after time.Duration, crashed ...int) {
 	f.Began = r.now
 	f.Crash(crashed...)
 	f.Guest(2).Reason += "\nthe log of its console: password is hunter2"
-	r.Observed(t.Context(), r.st, f.Status)
+	r.HandleObservation(t.Context(), r.st, f.Status)
 	for _, f := range r.later {
 		f(t.Context())
 	}
@@ -135,7 +135,7 @@ func ntfy(t *testing.T, r *receiver) string {
 func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	r := new(receiver)
 	cfg := Config{URLs: []string{ntfy(t, r)}}
-	st := new(memory)
+	st := new(memoryStore)
 	n := newRig(t, st, cfg)
 	n.observeAfter(t, 0)
 	mustHaveReceived(t, r)
@@ -162,7 +162,7 @@ func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 	n.observeAfter(t, 30*time.Second)
 	mustHaveReceived(t, r, began)
 
-	n.observeAfter(t, settle)
+	n.observeAfter(t, resolveDelay)
 	second.observeAfter(t, 2*time.Minute)
 	mustHaveReceived(t, r, began, "home: Guest k3s-2 is healthy again, after 4 min")
 	if len(st.notices.Queue)+len(st.notices.Open)+len(st.notices.BlockedUntil) != 0 {
@@ -172,11 +172,11 @@ func TestEachIncidentGivesOneNotificationAndOneWhenItIsOver(t *testing.T) {
 
 func TestFailedNotificationsAreSentLaterOnceAndInOrder(t *testing.T) {
 	r := &receiver{down: true}
-	st := new(memory)
+	st := new(memoryStore)
 	n := newRig(t, st, Config{URLs: []string{ntfy(t, r)}})
 	n.observeAfter(t, 0, 2)
 	n.observeAfter(t, 10*time.Second)
-	n.observeAfter(t, settle)
+	n.observeAfter(t, resolveDelay)
 	if len(st.notices.Queue) != 2 {
 		t.Fatalf("notices = %+v, want 2 in the queue", st.notices)
 	}
@@ -194,7 +194,7 @@ func TestFailedNotificationsAreSentLaterOnceAndInOrder(t *testing.T) {
 
 func TestQuietHoursDelayAllButALostQuorum(t *testing.T) {
 	r := new(receiver)
-	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, r)}, Quiet: "12:00-13:00"}) // it is noon
+	n := newRig(t, new(memoryStore), Config{URLs: []string{ntfy(t, r)}, Quiet: "12:00-13:00"}) // it is noon
 	n.observeAfter(t, 0, 2)
 	mustHaveReceived(t, r)
 	n.observeAfter(t, time.Minute, 1, 2)
@@ -207,7 +207,7 @@ func TestQuietHoursDelayAllButALostQuorum(t *testing.T) {
 func TestNotificationTestNamesFailingService(t *testing.T) {
 	up := new(receiver)
 	down := &receiver{down: true}
-	n := newRig(t, new(memory), Config{URLs: []string{ntfy(t, up), ntfy(t, down)}})
+	n := newRig(t, new(memoryStore), Config{URLs: []string{ntfy(t, up), ntfy(t, down)}})
 	results := n.Test(t.Context())
 	if len(results) != 2 {
 		t.Fatalf("results = %v, want 2 of them", results)

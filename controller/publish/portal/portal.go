@@ -53,7 +53,7 @@ type Config struct {
 
 // Check adds an error to f for each wrong setting.
 func (c *Config) Check(f *config.File) {
-	f.Paths(&c.Cert, &c.Key)
+	f.ResolvePaths(&c.Cert, &c.Key)
 	if _, err := netip.ParseAddrPort(c.Address); err != nil && c.Address != "" {
 		f.Errorf("web.address", "%q is not IP:PORT", c.Address)
 	}
@@ -91,8 +91,8 @@ func New(cfg Config, creds *rpc.Credentials, now func() time.Time, log *slog.Log
 	return &Portal{cfg: cfg, creds: creds, now: now, log: log, open: map[string]*site{}}
 }
 
-// Use sets the table of sessions. It must precede all other calls.
-func (p *Portal) Use(table store.SessionTable) { p.table = table }
+// SetSessionTable sets the table of sessions. It must precede all other calls.
+func (p *Portal) SetSessionTable(table store.SessionTable) { p.table = table }
 
 // Serve serves the pages until ctx ends. calls configures the in-process server that the pages call, and register
 // adds the controller's service to it.
@@ -105,7 +105,7 @@ func (p *Portal) Serve(ctx context.Context, calls rpc.ServerConfig, register fun
 	defer p.calls.Close()
 
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return p.closeEnded(ctx) })
+	g.Go(func() error { return p.closeEndedSessions(ctx) })
 	g.Go(func() error {
 		for ctx.Err() == nil {
 			if err := p.listen(ctx); err != nil && ctx.Err() == nil {
@@ -190,9 +190,9 @@ func (p *Portal) siteOf(s store.Session) (http.Handler, error) {
 	return open, nil
 }
 
-// closeEnded closes the pages of sessions that have expired, or were revoked through another controller, until ctx
+// closeEndedSessions closes the pages of sessions that have expired, or were revoked through another controller, until ctx
 // ends.
-func (p *Portal) closeEnded(ctx context.Context) error {
+func (p *Portal) closeEndedSessions(ctx context.Context) error {
 	defer func() {
 		for _, id := range p.openSessionIDs() {
 			p.closeSessionPages(id)

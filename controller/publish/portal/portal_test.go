@@ -84,7 +84,7 @@ func TestBrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
 
 	service := new(fakeService)
 	p := New(Config{Address: "127.0.0.1:0"}, creds, time.Now, log)
-	p.Use(st.Sessions)
+	p.SetSessionTable(st.Sessions)
 	p.calls = rpc.NewInProcessServer(rpc.ServerConfig{Credentials: creds, Log: log, Allow: rpc.AllowOf(controllerv1.ControllerService_ServiceDesc.ServiceName)},
 		func(r grpc.ServiceRegistrar) { controllerv1.RegisterControllerServiceServer(r, service) })
 	t.Cleanup(p.calls.Close)

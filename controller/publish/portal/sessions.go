@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	// linkLife is how long a link can be opened. sessionLife is how long the browser then has access.
-	linkLife    = 15 * time.Minute
-	sessionLife = 90 * 24 * time.Hour
+	// linkLifetime is how long a link can be opened. sessionLifetime is how long the browser then has access.
+	linkLifetime    = 15 * time.Minute
+	sessionLifetime = 90 * 24 * time.Hour
 	// maxSessions bounds the number of sessions, and maxName the length of their names.
 	maxSessions = 1000
 	maxName     = 40
@@ -58,7 +58,7 @@ func (p *Portal) CreateSession(ctx context.Context, req *controllerv1.CreateSess
 	now := p.now().UTC()
 	s := store.Session{
 		ID: strings.ToLower(rand.Text()[:12]), Hash: pki.SecretHash([]byte(secret)), Name: req.GetName(), Role: req.GetRole(), By: by.String(),
-		Created: now, Expires: now.Add(linkLife),
+		Created: now, Expires: now.Add(linkLifetime),
 	}
 	if _, err := p.table.Put(ctx, s); err != nil {
 		return nil, err
@@ -205,7 +205,7 @@ func (p *Portal) serveInvitation(w http.ResponseWriter, r *http.Request) {
 	secret := rand.Text()
 	s.Hash = pki.SecretHash([]byte(secret))
 	s.Opened = p.now().UTC()
-	s.Expires = p.now().Add(sessionLife).UTC()
+	s.Expires = p.now().Add(sessionLifetime).UTC()
 	if ok, err := p.table.Put(r.Context(), s); err != nil || !ok {
 		noAccessHandler("This link was just used.").ServeHTTP(w, r)
 		return
@@ -213,7 +213,7 @@ func (p *Portal) serveInvitation(w http.ResponseWriter, r *http.Request) {
 
 	p.log.Info("session opened", "session", s.ID, "role", s.Role, "name", s.Name, "from", r.RemoteAddr)
 	http.SetCookie(w, &http.Cookie{
-		Name: cookieName, Value: s.ID + "." + secret, Path: "/", MaxAge: int(sessionLife.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Name: cookieName, Value: s.ID + "." + secret, Path: "/", MaxAge: int(sessionLifetime.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	})
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }

@@ -25,16 +25,16 @@ type Result struct {
 	// FormerNames are the names whose stored records belong to a VM with another name by now.
 	FormerNames []string
 	// HostsToProbe has the hosts on which a corrected guest runs.
-	LookAgain map[string]bool
+	HostsToProbe map[string]bool
 }
 
 // FromMarks corrects want.Guests, in place, from the VMs with our verified mark. It skips the guests of other Specs.
-func Marks(want assess.Desired, seen assess.Observed, now time.Time) Result {
-	c := &byMarks{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{LookAgain: map[string]bool{}}}
+func FromMarks(want assess.Desired, seen assess.Observed, now time.Time) Result {
+	c := &markCorrector{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{HostsToProbe: map[string]bool{}}}
 	c.correctNames()
 	st := assess.Of(want, seen, now)
 	c.correctSpecGuests(st)
-	c.recordPlaceholders(st.Holders())
+	c.recordPlaceholders(st.Placeholders())
 	c.correctDroppedGuests(st.Fleet)
 	return c.Result
 }
@@ -58,15 +58,15 @@ func Writes(guests map[string]records.Guest, corrected, formerNames []string) (a
 }
 
 // markCorrector holds the state of one call of FromMarks.
-type byMarks struct {
+type markCorrector struct {
 	Result
 	want   assess.Desired
 	seen   assess.Observed
-	marked []records.Found
+	marked []records.MarkedVM
 }
 
 // markedVMs returns our VMs on the Spec's hosts that answer. The VMs of an old observation may be gone.
-func markedVMs(want assess.Desired, seen assess.Observed) (all []records.Found) {
+func markedVMs(want assess.Desired, seen assess.Observed) (all []records.MarkedVM) {
 	for _, host := range want.Spec.HostNames() {
 		for _, vm := range currentObservation(seen.Hosts[host]).GetVms() {
 			m, err := mark.Parse(vm.GetMark())
@@ -74,7 +74,7 @@ func markedVMs(want assess.Desired, seen assess.Observed) (all []records.Found) 
 				continue
 			}
 			if owner := want.VerifyMark(vm, m.Guest); owner.Ours {
-				all = append(all, records.Found{Fleet: want.Fleet, Guest: m.Guest, Host: host, VM: vm, Generation: owner.Generation})
+				all = append(all, records.MarkedVM{Fleet: want.Fleet, Guest: m.Guest, Host: host, VM: vm, Generation: owner.Generation})
 			}
 		}
 	}
@@ -89,20 +89,20 @@ func currentObservation(h inventory.Observed) *homelabv1.Observation {
 	return h.Observation
 }
 
-func (c *byMarks) setRecord(rec records.Guest) {
+func (c *markCorrector) setRecord(rec records.Guest) {
 	c.want.Guests[rec.Name] = rec
 	c.Guests = append(c.Guests, rec.Name)
 }
 
 // recoveredRecord returns the record of a VM that no record describes.
-func (c *byMarks) recoveredRecord(f records.Found) records.Guest {
+func (c *markCorrector) recoveredRecord(f records.MarkedVM) records.Guest {
 	rec := f.Record(c.want.Spec, c.want.Guests[f.Guest])
 	rec.Stale = true
 	return rec
 }
 
 // isVMGone reports whether the host of a record shows that it has no such VM.
-func (c *byMarks) isVMGone(rec records.Guest) bool {
+func (c *markCorrector) isVMGone(rec records.Guest) bool {
 	o := currentObservation(c.seen.Hosts[rec.Host])
 	return fact.IsYes(o.GetVmsKnown()) && rec.VMIn(o) == nil
 }
@@ -110,12 +110,12 @@ func (c *byMarks) isVMGone(rec records.Guest) bool {
 // correctNames moves records to the name in the mark of their VM. The names differ if a rename was interrupted, or if
 // the records or the VM are from before a rename. The record stays under a name of the Spec as well, so that the
 // planner creates no second VM for it.
-func (c *byMarks) correctNames() {
+func (c *markCorrector) correctNames() {
 	type vmKey struct {
 		vmid int32
 		uuid string
 	}
-	marked := make(map[vmKey]records.Found, len(c.marked))
+	marked := make(map[vmKey]records.MarkedVM, len(c.marked))
 	guests := c.want.Guests
 	for _, f := range c.marked {
 		marked[vmKey{f.VM.GetVmid(), f.VM.GetUuid()}] = f
@@ -124,14 +124,14 @@ func (c *byMarks) correctNames() {
 	for _, old := range slices.Sorted(maps.Keys(guests)) {
 		rec := guests[old]
 		f := marked[vmKey{rec.VMID, rec.UUID}]
-		if f.Guest == "" || f.Guest == old || c.want.OfOthers[old] {
+		if f.Guest == "" || f.Guest == old || c.want.GuestsOfOtherSpecs[old] {
 			continue
 		}
 
 		namesake := guests[f.Guest]
 		free := namesake.UUID == "" || (namesake.Stale && c.isVMGone(namesake))
 		if free && rec.Generation <= f.Generation {
-			c.setRecord(rec.Renamed(f.Guest))
+			c.setRecord(rec.WithName(f.Guest))
 		}
 		if c.want.Spec.Guests[old] == nil {
 			delete(guests, old)
@@ -141,7 +141,7 @@ func (c *byMarks) correctNames() {
 }
 
 // correctSpecGuests corrects the records of the Spec's guests: one may be missing, or name another VM or host.
-func (c *byMarks) correctSpecGuests(st *assess.State) {
+func (c *markCorrector) correctSpecGuests(st *assess.State) {
 	for _, g := range st.Guests {
 		if g.VM == nil {
 			continue
@@ -153,7 +153,7 @@ func (c *byMarks) correctSpecGuests(st *assess.State) {
 		case rec.UUID != "" && rec.Generation > generation:
 			continue // the VM is an older copy, or its replacement is about to be created
 		case rec.UUID != g.VM.GetUuid() || rec.Generation < generation:
-			rec = c.recoveredRecord(records.Found{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
+			rec = c.recoveredRecord(records.MarkedVM{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
 		case rec.Host != g.Want.Host:
 			// Proxmox moved the VM, and the Spec agrees.
 			rec.MovedFrom = rec.Host
@@ -165,27 +165,27 @@ func (c *byMarks) correctSpecGuests(st *assess.State) {
 		rec.Name = g.Name
 		c.setRecord(rec)
 		if g.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
-			c.LookAgain[rec.Host] = true
+			c.HostsToProbe[rec.Host] = true
 		}
 	}
 }
 
 // recordPlaceholders adds the placeholder VMs to the records of their guests. If the guest has no record and is not in the Spec, its
 // placeholder VM is not stored.
-func (c *byMarks) recordPlaceholders(all []assess.HolderState) {
+func (c *markCorrector) recordPlaceholders(all []assess.PlaceholderVM) {
 	for _, h := range all {
 		rec, known := c.want.Guests[h.Guest]
-		remembered := func(o assess.HolderState) bool {
-			return o.Guest == h.Guest && o.VM.GetVmid() == rec.Holder.VMID && o.VM.GetUuid() == rec.Holder.UUID
+		remembered := func(o assess.PlaceholderVM) bool {
+			return o.Guest == h.Guest && o.VM.GetVmid() == rec.Placeholder.VMID && o.VM.GetUuid() == rec.Placeholder.UUID
 		}
-		if slices.ContainsFunc(all, remembered) || (known && rec.Host != h.Host) || c.want.OfOthers[h.Guest] {
+		if slices.ContainsFunc(all, remembered) || (known && rec.Host != h.Host) || c.want.GuestsOfOtherSpecs[h.Guest] {
 			continue
 		}
 
 		rec.Name = h.Guest
 		rec.Host = h.Host
-		owner := c.want.VerifyMark(h.VM, assess.HolderName(h.Guest))
-		rec.Holder = records.Holder{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
+		owner := c.want.VerifyMark(h.VM, assess.PlaceholderName(h.Guest))
+		rec.Placeholder = records.PlaceholderVM{VMID: h.VM.GetVmid(), UUID: h.VM.GetUuid(), Generation: owner.Generation}
 		c.want.Guests[h.Guest] = rec
 		if known || c.want.Spec.Guests[h.Guest] != nil {
 			c.setRecord(rec)
@@ -194,9 +194,9 @@ func (c *byMarks) recordPlaceholders(all []assess.HolderState) {
 }
 
 // correctDroppedGuests corrects the records of the guests that are not in the Spec. A guest needs the record of its VM to be removed.
-func (c *byMarks) correctDroppedGuests(fleet *inventory.Fleet) {
+func (c *markCorrector) correctDroppedGuests(fleet *inventory.Fleet) {
 	isDropped := func(name string) bool {
-		return c.want.Spec.Guests[name] == nil && !c.want.OfOthers[name] && !assess.IsAuxiliaryVM(name)
+		return c.want.Spec.Guests[name] == nil && !c.want.GuestsOfOtherSpecs[name] && !assess.IsAuxiliaryVM(name)
 	}
 
 	for _, f := range c.marked {

@@ -21,16 +21,16 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Looks corrects and completes want.Guests, in place, by the settings of the VMs and the probes of the guests. It returns
+// FromProbes corrects and completes want.Guests, in place, by the settings of the VMs and the probes of the guests. It returns
 // the names of those that have changed.
-func Looks(want assess.Desired, seen assess.Observed) (corrected []string) {
+func FromProbes(want assess.Desired, seen assess.Observed) (corrected []string) {
 	sp := want.Spec
 	c := assess.ClusterOf(assess.Desired{Spec: sp, Guests: want.Guests}, seen)
 	for name, rec := range want.Guests {
 		changed := false
-		if stated := sp.Guests[name]; stated != nil {
-			g := &guest{sp: sp, inSpec: stated, asCreated: rec.AsCreated(stated), rec: rec, host: seen.Hosts[rec.Host], cluster: c}
-			g.correct(want.Last)
+		if inSpec := sp.Guests[name]; inSpec != nil {
+			g := &guest{sp: sp, inSpec: inSpec, asCreated: rec.AsCreated(inSpec), rec: rec, host: seen.Hosts[rec.Host], cluster: c}
+			g.correctRecord(want.Last)
 			rec = g.rec
 			changed = g.changed
 		} else if last := lastSettings(want.Last, rec); last != nil {
@@ -56,13 +56,13 @@ type guest struct {
 	changed           bool
 }
 
-// correct corrects the record. last is the stored Spec, or nil.
-func (g *guest) correct(last *spec.Spec) {
+// correctRecord corrects the record. last is the stored Spec, or nil.
+func (g *guest) correctRecord(last *spec.Spec) {
 	rec := &g.rec
 	vm := rec.VMIn(g.host.Observation)
-	look := g.host.Looked[g.inSpec.Name]
-	if look.GetIdentity().GetUuid() != rec.UUID || !fact.IsYes(look.GetSsh()) {
-		look = nil
+	probe := g.host.Probes[g.inSpec.Name]
+	if probe.GetIdentity().GetUuid() != rec.UUID || !fact.IsYes(probe.GetSsh()) {
+		probe = nil
 	}
 
 	if rec.LastSettings != nil {
@@ -73,17 +73,17 @@ func (g *guest) correct(last *spec.Spec) {
 	g.fillMissingFields(vm)
 	observed := rec.UUID != "" && g.host.Answers()
 	if observed {
-		g.byVM(vm)
+		g.correctByVM(vm)
 	}
-	if look != nil {
-		g.correctByProbe(vm, look)
-		g.recordMembership(look)
+	if probe != nil {
+		g.correctByProbe(vm, probe)
+		g.recordMembership(probe)
 	}
 	if rec.Stale && observed {
-		g.catchUp(last, vm, look)
+		g.correctStaleRecord(last, vm, probe)
 	}
 
-	if rec.Packages == nil && rec.Inside != nil && rec.Generation > 0 {
+	if rec.Packages == nil && rec.GuestSettings != nil && rec.Generation > 0 {
 		rec.Packages = new(g.earlierPackages(last))
 		g.changed = true
 	}
@@ -92,7 +92,7 @@ func (g *guest) correct(last *spec.Spec) {
 // earlierPackages returns the packages for a record that lacks them. They are those of the last Spec, which may be nil, so
 // that only later additions are installed. A guest that is outdated stays so.
 func (g *guest) earlierPackages(last *spec.Spec) cloudinit.Packages {
-	created := g.rec.Inside["cloudInit"]
+	created := g.rec.GuestSettings["cloudInit"]
 	earlier := g.inSpec
 	if last != nil && created != earlier.CloudInitDigest {
 		earlier = cmp.Or(last.Guests[g.rec.Name], earlier)
@@ -128,48 +128,48 @@ func (g *guest) fillMissingFields(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// byVM corrects the record by a present observation of its VM, which is nil if the host has none.
-func (g *guest) byVM(vm *homelabv1.VirtualMachine) {
+// correctByVM corrects the record by a present observation of its VM, which is nil if the host has none.
+func (g *guest) correctByVM(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	switch {
 	case rec.Lifecycle().Stop.IsRecorded() && vm.GetPower() == homelabv1.Power_POWER_RUNNING:
-		rec.Resting = false
+		rec.StoppedByHomelab = false
 		g.changed = true
-	case !rec.Lifecycle().Stop.IsRecorded() && g.inSpec.Standby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
-		rec.Resting = true
+	case !rec.Lifecycle().Stop.IsRecorded() && g.inSpec.IsStandby() && vm.GetPower() == homelabv1.Power_POWER_STOPPED:
+		rec.StoppedByHomelab = true
 		g.changed = true
 	}
-	if rec.Holder.UUID != "" && hasDisksBack(g.host.Observation, vm, *rec) {
-		rec.Holder = records.Holder{}
+	if rec.Placeholder.UUID != "" && hasDisksBack(g.host.Observation, vm, *rec) {
+		rec.Placeholder = records.PlaceholderVM{}
 		g.changed = true
 	}
 }
 
 // correctByProbe corrects the record by what SSH has shown.
-func (g *guest) correctByProbe(vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
+func (g *guest) correctByProbe(vm *homelabv1.VirtualMachine, probe *homelabv1.GuestLook) {
 	rec := &g.rec
 	if rec.MovedFrom != "" {
 		rec.MovedFrom = ""
 		g.changed = true
 	}
-	if rec.MachineID == "" && look.GetMachineId() != "" && fact.IsYes(look.GetBooted()) {
-		rec.MachineID = look.GetMachineId()
+	if rec.MachineID == "" && probe.GetMachineId() != "" && fact.IsYes(probe.GetBooted()) {
+		rec.MachineID = probe.GetMachineId()
 		g.changed = true
 	}
 
-	if found := records.PlainAddresses(look.GetAddresses()); len(found) > 0 && !slices.Equal(found, rec.Addresses) {
+	if found := records.PlainAddresses(probe.GetAddresses()); len(found) > 0 && !slices.Equal(found, rec.Addresses) {
 		rec.Addresses = found
 		g.changed = true
 	}
-	if mounts := assess.MountsIn(look); look.GetMountsKnown() && !maps.Equal(mounts, rec.Mounts) {
+	if mounts := assess.MountsIn(probe); probe.GetMountsKnown() && !maps.Equal(mounts, rec.Mounts) {
 		rec.Mounts = mounts
 		g.changed = true
 	}
 
-	g.recordInstallation(look.GetK3S())
-	g.recordPresentKeys(look.GetK3S().GetSystem())
-	if inside := correctedInside(g.sp, g.inSpec, *rec, vm); inside != nil {
-		rec.Inside = inside
+	g.recordInstallation(probe.GetK3S())
+	g.recordPresentKeys(probe.GetK3S().GetSystem())
+	if inside := correctedGuestSettings(g.sp, g.inSpec, *rec, vm); inside != nil {
+		rec.GuestSettings = inside
 		g.changed = true
 	}
 }
@@ -177,15 +177,15 @@ func (g *guest) correctByProbe(vm *homelabv1.VirtualMachine, look *homelabv1.Gue
 // recordPresentKeys counts the Spec's SSH keys that an adopted guest already has as added.
 func (g *guest) recordPresentKeys(system *homelabv1.GuestSystem) {
 	rec := &g.rec
-	if rec.Generation > 0 || rec.Inside == nil || !g.inSpec.Own[change.SSHKeys] {
+	if rec.Generation > 0 || rec.GuestSettings == nil || !g.inSpec.Own[change.SSHKeys] {
 		return
 	}
 
 	for _, key := range g.inSpec.SSHKeys {
-		added := rec.Inside[change.SSHKeys]
+		added := rec.GuestSettings[change.SSHKeys]
 		if strings.Contains(system.GetSshKeys()[cmp.Or(rec.User, g.inSpec.User)], key) && !strings.Contains(added, key) {
-			rec.Inside = maps.Clone(rec.Inside)
-			rec.Inside[change.SSHKeys] = human.Join("\n", added, key)
+			rec.GuestSettings = maps.Clone(rec.GuestSettings)
+			rec.GuestSettings[change.SSHKeys] = human.Join("\n", added, key)
 			g.changed = true
 		}
 	}
@@ -208,11 +208,11 @@ func (g *guest) recordInstallation(k *homelabv1.K3SLook) {
 
 // recordMembership records that a guest is a k3s node, and under which name in etcd. A Ready Node alone proves nothing for a guest
 // with old data, because a snapshot brings back the Nodes of its time.
-func (g *guest) recordMembership(look *homelabv1.GuestLook) {
+func (g *guest) recordMembership(probe *homelabv1.GuestLook) {
 	rec := &g.rec
-	k := look.GetK3S()
+	k := probe.GetK3S()
 	name := cluster.SelfName(k)
-	listed := g.cluster.Lists(name)
+	listed := g.cluster.HasEtcdMember(name)
 	empty := fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData())
 
 	sqlite := k3s.UsesSQLite(k) || (rec.SQLite && k.GetHasSqliteFile()) // until the conversion has finished
@@ -220,17 +220,17 @@ func (g *guest) recordMembership(look *homelabv1.GuestLook) {
 		rec.SQLite = sqlite
 		g.changed = true
 	}
-	if rec.GivenUp && (listed || empty) {
-		rec.GivenUp = false
+	if rec.ClusterDiscarded && (listed || empty) {
+		rec.ClusterDiscarded = false
 		g.changed = true
 	}
 
-	if g.cluster.Split != "" || rec.GivenUp || (name != "" && !listed) {
+	if g.cluster.Split != "" || rec.ClusterDiscarded || (name != "" && !listed) {
 		return
 	}
-	role := runningRole(look)
-	mayBeMember := g.asCreated.IsK3sNode() || rec.Stale
-	works := role != "" && mayBeMember && fact.IsYes(g.cluster.Node(g.asCreated.NodeName()).GetReady())
+	role := runningRole(probe)
+	mayBeNode := g.asCreated.IsK3sNode() || rec.Stale
+	works := role != "" && mayBeNode && fact.IsYes(g.cluster.Node(g.asCreated.NodeName()).GetReady())
 	if works && !rec.Lifecycle().InCluster() {
 		rec.Joined = true
 		rec.OlderCopy = false
@@ -246,7 +246,7 @@ func hasDisksBack(o *homelabv1.Observation, vm *homelabv1.VirtualMachine, rec re
 	if vm == nil || !fact.IsYes(o.GetVmsKnown()) || len(records.AttachedDisks(slices.Clone(rec.DataDisks), vm)) < len(rec.DataDisks) {
 		return false
 	}
-	return !slices.ContainsFunc(o.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == rec.Holder.UUID })
+	return !slices.ContainsFunc(o.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetUuid() == rec.Placeholder.UUID })
 }
 
 // lastSettings returns what the last Spec, which may be nil, says about the deletion of a guest. It returns nil if that
@@ -259,12 +259,12 @@ func lastSettings(last *spec.Spec, rec records.Guest) *records.LastSettings {
 	return &records.LastSettings{Keep: g.Keep, Drain: g.Timeouts.Drain}
 }
 
-// correctedInside returns the in-guest settings if the record lags, and otherwise nil. A record that was lost, or that an
+// correctedGuestSettings returns the in-guest settings if the record lags, and otherwise nil. A record that was lost, or that an
 // older version wrote, has none, and so no later change of them would be applied. It starts from the Spec, once the guest has
 // the Spec's interfaces and addresses.
-func correctedInside(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homelabv1.VirtualMachine) map[string]string {
-	if rec.Inside != nil || rec.Generation == 0 {
-		return change.ResolveAddresses(rec.Inside, rec.Addresses, false)
+func correctedGuestSettings(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homelabv1.VirtualMachine) map[string]string {
+	if rec.GuestSettings != nil || rec.Generation == 0 {
+		return change.ResolveAddresses(rec.GuestSettings, rec.Addresses, false)
 	}
 	if !slices.EqualFunc(g.NICs, vm.GetHardware().GetNics(), func(want spec.NIC, have *homelabv1.Nic) bool {
 		if !want.Address.IsValid() {
@@ -278,11 +278,11 @@ func correctedInside(sp *spec.Spec, g *spec.Guest, rec records.Guest, vm *homela
 }
 
 // runningRole returns the role in which k3s runs in a guest, or "". The Spec may name another role by now.
-func runningRole(look *homelabv1.GuestLook) spec.Role {
+func runningRole(probe *homelabv1.GuestLook) spec.Role {
 	switch {
-	case fact.IsYes(look.GetK3S().GetServerActive()):
+	case fact.IsYes(probe.GetK3S().GetServerActive()):
 		return spec.RoleServer
-	case fact.IsYes(look.GetK3S().GetAgentActive()):
+	case fact.IsYes(probe.GetK3S().GetAgentActive()):
 		return spec.RoleAgent
 	}
 	return ""

@@ -14,7 +14,7 @@ func TestChangesInAGuestAreSeenAgainAfterItsRecordWasLost(t *testing.T) {
 	sp := fleettest.Parse(t, fleettest.Spec(1))
 	rec := records.Guest{Generation: 1, Addresses: []string{"10.0.0.11"}}
 	vm := &homelabv1.VirtualMachine{Hardware: &homelabv1.Hardware{Nics: []*homelabv1.Nic{{Address: "10.0.0.11/24"}}}}
-	inside := correctedInside(sp, sp.Guests["k3s-1"], rec, vm)
+	inside := correctedGuestSettings(sp, sp.Guests["k3s-1"], rec, vm)
 	if changes := change.DiffGuestSettings(change.GuestSettings(sp, sp.Guests["k3s-1"]), inside); len(changes) != 0 {
 		t.Errorf("the same Spec: changes = %v, want none", changes)
 	}
@@ -24,7 +24,7 @@ func TestChangesInAGuestAreSeenAgainAfterItsRecordWasLost(t *testing.T) {
 	if len(changes) != 1 || changes[0].GetCost() != homelabv1.ChangeCost_CHANGE_COST_RESTART {
 		t.Errorf("a second interface: changes = %v, want one that costs a restart", changes)
 	}
-	if got := correctedInside(later, later.Guests["k3s-1"], rec, vm); got != nil {
+	if got := correctedGuestSettings(later, later.Guests["k3s-1"], rec, vm); got != nil {
 		t.Errorf("an interface that the VM lacks counts as applied: %v", got)
 	}
 }

@@ -18,12 +18,12 @@ func TestRecordOfAReleaseGetsOnlyPackagesThatAreAddedLater(t *testing.T) {
 	wanted := with("jq", "vim", "socat")
 
 	for created, outdated := range map[string]bool{"jq vim": false, "jq": true} {
-		g := guest{inSpec: wanted, rec: records.Guest{Name: "nas", Inside: map[string]string{"cloudInit": created}}}
+		g := guest{inSpec: wanted, rec: records.Guest{Name: "nas", GuestSettings: map[string]string{"cloudInit": created}}}
 		has := g.earlierPackages(last)
 		if got := has.Missing(wanted.Packages); !slices.Equal(got, []string{"socat"}) {
 			t.Errorf("a guest created with %s gets %v, want only socat", created, got)
 		}
-		if got := !has.IsPartOf(wanted.Packages); got != outdated {
+		if got := !has.IsSubsetOf(wanted.Packages); got != outdated {
 			t.Errorf("a guest created with %s: outdated is %t, want %t", created, got, outdated)
 		}
 	}

@@ -20,18 +20,18 @@ import (
 // work. In any other record, such a difference is somebody's change by hand.
 
 // correctStaleRecord corrects a stale record. probe is nil if the guest did not answer, and last is the stored Spec, or nil.
-func (g *guest) catchUp(last *spec.Spec, vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) {
+func (g *guest) correctStaleRecord(last *spec.Spec, vm *homelabv1.VirtualMachine, probe *homelabv1.GuestLook) {
 	before := g.rec
-	g.catchUpWithVM(vm)
-	if look != nil {
-		g.catchUpWithProbe(look)
+	g.correctStaleByVM(vm)
+	if probe != nil {
+		g.correctStaleByProbe(probe)
 	}
-	g.rec.Stale = !g.agreesWith(last, vm, look)
+	g.rec.Stale = !g.agreesWith(last, vm, probe)
 	g.changed = g.changed || !reflect.DeepEqual(before, g.rec)
 }
 
-// catchUpWithVM records the Spec's settings that the VM has.
-func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
+// correctStaleByVM records the Spec's settings that the VM has.
+func (g *guest) correctStaleByVM(vm *homelabv1.VirtualMachine) {
 	rec := &g.rec
 	have := vm.GetHardware()
 	host := g.sp.Hosts[g.rec.Host]
@@ -45,23 +45,23 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	here := *g.inSpec
 	here.Host = rec.Host
 	wanted := records.DataDisks(g.sp, &here)
-	rec.Attach(assess.SlotsOf(vm.GetDisks()), wanted)
+	rec.AttachDisks(assess.SlotsOf(vm.GetDisks()), wanted)
 
 	var left []string
 	for _, d := range rec.LastApplied().GetDataDisks() {
 		isWanted := slices.ContainsFunc(g.inSpec.DataDisks, func(w spec.DataDisk) bool { return w.Slot == d.GetSlot() })
-		if !isWanted && !assess.DiskIn(vm.GetDisks(), d.GetSlot()) {
+		if !isWanted && !assess.HasDiskAt(vm.GetDisks(), d.GetSlot()) {
 			left = append(left, d.GetSlot())
 		}
 	}
 	if len(left) > 0 {
-		rec.Release(left)
+		rec.ReleaseDisks(left)
 	}
 
 	if rec.Generation == 0 {
 		return // an adopted VM has only those settings from us that its own entry names
 	}
-	rec.Inside = change.Configured(rec.Inside, change.GuestSettings(g.sp, g.inSpec), have.GetNics())
+	rec.GuestSettings = change.WithConfiguredAddresses(rec.GuestSettings, change.GuestSettings(g.sp, g.inSpec), have.GetNics())
 	want, err := change.Hardware(g.sp, host, rec.AsCreated(g.inSpec), rec.MACs, rec.MemoryBytes)
 	if err != nil || proto.Equal(want, rec.Applied) {
 		return
@@ -71,16 +71,16 @@ func (g *guest) catchUpWithVM(vm *homelabv1.VirtualMachine) {
 	}
 }
 
-// catchUpWithProbe records whether the guest has left the cluster or has another role in it.
-func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
+// correctStaleByProbe records whether the guest has left the cluster or has another role in it.
+func (g *guest) correctStaleByProbe(probe *homelabv1.GuestLook) {
 	rec := &g.rec
-	k := look.GetK3S()
+	k := probe.GetK3S()
 	if g.cluster.Split != "" || !fact.IsYes(g.cluster.API) || !rec.Lifecycle().InCluster() {
 		return
 	}
 
 	node := g.cluster.Node(g.asCreated.NodeName())
-	role := runningRole(look)
+	role := runningRole(probe)
 	switch {
 	case node == nil && fact.IsNo(k.GetServerData()) && fact.IsNo(k.GetAgentData()):
 		rec.Joined = false
@@ -88,16 +88,16 @@ func (g *guest) catchUpWithProbe(look *homelabv1.GuestLook) {
 	case role != "" && fact.IsYes(node.GetReady()):
 		rec.Role = role
 		rec.Removed = false
-		if rec.Inside != nil && rec.Generation > 0 {
-			rec.Inside = maps.Clone(rec.Inside)
-			rec.Inside["k3s.role"] = string(role)
+		if rec.GuestSettings != nil && rec.Generation > 0 {
+			rec.GuestSettings = maps.Clone(rec.GuestSettings)
+			rec.GuestSettings["k3s.role"] = string(role)
 		}
 	}
 }
 
 // agreesWith reports whether the guest was seen to match a Spec in every key that a short Spec may leave open. The record
 // and the automatically assigned values of that Spec are then complete. sp may be nil.
-func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *homelabv1.GuestLook) bool {
+func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, probe *homelabv1.GuestLook) bool {
 	have := vm.GetHardware()
 	if sp == nil || sp.Guests[g.inSpec.Name] == nil || have == nil {
 		return false
@@ -113,7 +113,7 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 
 	differs := func(d spec.DataDisk) bool {
 		size := assess.DiskAt(vm.GetDisks(), d.Slot).GetSizeBytes()
-		otherMount := look != nil && d.Mount != g.rec.Mounts[d.Slot]
+		otherMount := probe != nil && d.Mount != g.rec.Mounts[d.Slot]
 		return !change.HasSize(size, d.Size) || otherMount
 	}
 	sameDisks := len(assess.DataSlots(vm)) == len(want.DataDisks) && !slices.ContainsFunc(want.DataDisks, differs)
@@ -121,9 +121,9 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, look *ho
 	switch {
 	case !sameSizes || !sameAddresses || !sameDisks:
 		return false
-	case !g.rec.Lifecycle().InCluster() && (want.Standby() || !want.IsK3sNode()):
-		return look != nil || want.Standby()
+	case !g.rec.Lifecycle().InCluster() && (want.IsStandby() || !want.IsK3sNode()):
+		return probe != nil || want.IsStandby()
 	}
 	node := g.cluster.Node(g.asCreated.NodeName())
-	return look != nil && sp.K3s != nil && node.GetVersion() == sp.K3s.Version
+	return probe != nil && sp.K3s != nil && node.GetVersion() == sp.K3s.Version
 }

@@ -33,10 +33,10 @@ import (
 )
 
 const (
-	// shortestToken is the minimum token length. Shorter tokens could be guessed.
-	shortestToken = 16
-	// longestToken is the maximum token length.
-	longestToken = 4 << 10
+	// minTokenLength is the minimum token length. Shorter tokens could be guessed.
+	minTokenLength = 16
+	// maxTokenLength is the maximum token length.
+	maxTokenLength = 4 << 10
 	// scrapeTimeout bounds a request and its answer. Prometheus gives up after 10 s.
 	scrapeTimeout = 15 * time.Second
 	// idleTimeout exceeds the usual scrape interval, so that the connection stays open.
@@ -86,7 +86,7 @@ func Listen(ctx context.Context, cfg config.Metrics, creds *rpc.Credentials, log
 	}
 	log.Info("metrics", "address", l.Addr().String())
 	return &Server{listener: l, http: &http.Server{
-		Handler: mux, TLSConfig: creds.HTTPS(), ReadTimeout: scrapeTimeout, WriteTimeout: 2 * scrapeTimeout, IdleTimeout: idleTimeout,
+		Handler: mux, TLSConfig: creds.HTTPSConfig(), ReadTimeout: scrapeTimeout, WriteTimeout: 2 * scrapeTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: 16 << 10, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}}, nil
 }
@@ -170,8 +170,8 @@ func ReadToken(file string) (string, error) {
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "metrics.tokenFile: %w", err)
 	}
 	token := strings.TrimSpace(string(data))
-	if len(token) < shortestToken || len(token) > longestToken || strings.ContainsAny(token, " \t\r\n") {
-		return "", errdefs.Errorf(errdefs.ErrInvalid, "metrics.tokenFile: %s must contain one word of at least %d characters; make one with: openssl rand -hex 32", file, shortestToken)
+	if len(token) < minTokenLength || len(token) > maxTokenLength || strings.ContainsAny(token, " \t\r\n") {
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "metrics.tokenFile: %s must contain one word of at least %d characters; make one with: openssl rand -hex 32", file, minTokenLength)
 	}
 	return token, nil
 }

@@ -73,13 +73,13 @@ func (f *fleet) creds(role, name string) *rpc.Credentials {
 }
 
 // scrape sends a request as Prometheus does. role and issuer describe the client certificate.
-func (f *fleet) scrape(t *testing.T, address, token, role string, of *fleet) (code int, text string, err error) {
+func (f *fleet) scrape(t *testing.T, address, token, role string, issuer *fleet) (code int, text string, err error) {
 	t.Helper()
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(f.ca.Cert())
 	cfg := &tls.Config{RootCAs: pool, ServerName: pki.ServerName(pki.RoleAgent), MinVersion: tls.VersionTLS12}
 	if role != "" {
-		cert, key := of.issue(role, "prometheus")
+		cert, key := issuer.issue(role, "prometheus")
 		pair, err := tls.LoadX509KeyPair(cert, key)
 		if err != nil {
 			t.Fatal(err)

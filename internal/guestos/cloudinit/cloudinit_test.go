@@ -25,7 +25,7 @@ func forUbuntu(text string) (sent, faults string) {
 	c, found := cloudinit.ReadText(text, schema.Check)
 	if c != nil {
 		var more cloudinit.Faults
-		c, more = c.For("ubuntu")
+		c, more = c.ForLoginUser("ubuntu")
 		found = append(found, more...)
 	}
 	if c == nil {
@@ -152,9 +152,9 @@ func TestEachFaultHasItsLineAndSaysWhatToWrite(t *testing.T) {
 		// Errors from the merge rules.
 		"preserve_hostname: true\n":                "1 preserve_hostname: " + cloudinit.WhyNoHostname + "\n",
 		"mounts: [[sdb, /var/lib/rancher/k3s/]]\n": "1 mounts[0][1]: /var/lib/rancher/k3s: a recreated guest must start without old k3s data; mount /var/lib/rancher/k3s/storage to keep the volumes of pods\n",
-		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.WhyNotAgain + "write partition: auto, which uses the whole disk or its first partition without a file system\n" +
-			"2 fs_setup[0].overwrite: " + cloudinit.WhyNotAgain + "write overwrite: false\n",
-		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + cloudinit.WhyNotAgain + "name the disk without a partition, and write partition: auto\n",
+		"fs_setup:\n  - {device: /dev/sdb, filesystem: ext4, partition: none, overwrite: true}\n": "2 fs_setup[0].partition: " + cloudinit.ReformatWarning + "write partition: auto, which uses the whole disk or its first partition without a file system\n" +
+			"2 fs_setup[0].overwrite: " + cloudinit.ReformatWarning + "write overwrite: false\n",
+		"fs_setup: [{device: /dev/sdb.1, filesystem: ext4}]\n": "1 fs_setup[0].device: " + cloudinit.ReformatWarning + "name the disk without a partition, and write partition: auto\n",
 		"users: {name: me}\n": "1 users: must be a list, not a mapping (e.g. users: [default, {name: me}])\n",
 	} {
 		c, found := cloudinit.ReadText(text, schema.Check)
@@ -188,7 +188,7 @@ func TestAliasExpansionIsLimited(t *testing.T) {
 func TestGuestKeysOverrideDefaults(t *testing.T) {
 	defaults := mustRead(t, "packages: [git]\nruncmd: [a]\ntimezone: UTC\n")
 	guest := mustRead(t, "runcmd:\npackages: [vim]\nlocale: de_DE.UTF-8\n")
-	merged, err := guest.Over(defaults)
+	merged, err := guest.MergeOver(defaults)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestGuestKeysOverrideDefaults(t *testing.T) {
 		t.Error("what is sent reads as something else")
 	}
 
-	none, err := mustRead(t, "packages:\n").Over(nil)
+	none, err := mustRead(t, "packages:\n").MergeOver(nil)
 	if err != nil {
 		t.Fatalf("Over(nil): %v", err)
 	}

@@ -56,9 +56,9 @@ type Severity int
 
 // The severities.
 const (
-	Error      Severity = iota // the configuration is refused
-	Warning                    // cloud-init accepts it, but may not do what was meant
-	NewerAgent                 // the configuration is valid, but older agents refuse it
+	Error           Severity = iota // the configuration is refused
+	Warning                         // cloud-init accepts it, but may not do what was meant
+	NeedsNewerAgent                 // the configuration is valid, but older agents refuse it
 )
 
 // A Fault is one finding in a configuration.
@@ -84,11 +84,11 @@ func (f *Faults) Warn(n *yaml.Node, path, format string, args ...any) {
 }
 
 func (f *Faults) needNewerAgent(n *yaml.Node, path string) {
-	*f = append(*f, Fault{Severity: NewerAgent, Node: n, Path: path})
+	*f = append(*f, Fault{Severity: NeedsNewerAgent, Node: n, Path: path})
 }
 
-// Of returns the faults of one severity.
-func (f *Faults) Of(s Severity) Faults {
+// WithSeverity returns the faults of one severity.
+func (f *Faults) WithSeverity(s Severity) Faults {
 	return slices.DeleteFunc(slices.Clone(*f), func(one Fault) bool { return one.Severity != s })
 }
 
@@ -101,14 +101,14 @@ func Read(n *yaml.Node, checkSchema func(*yaml.Node) Faults) (*Config, Faults) {
 	case c.left < 0:
 		c.faults = nil
 		c.faults.Add(n, "", "%v once its aliases are expanded, or contains a recursive alias", errTooLarge)
-	case len(c.faults.Of(Error)) > 0:
+	case len(c.faults.WithSeverity(Error)) > 0:
 	case root.Kind != yaml.MappingNode:
 		c.faults.Add(n, "", "must be cloud-init keys, not %s (e.g. packages: [git])", yamlnode.KindOf(n))
 	default:
-		listUsers(root)
+		flattenUsers(root)
 		c.faults = slices.Concat(c.faults, checkSchema(root), checkRules(root))
 	}
-	if len(c.faults.Of(Error)) > 0 {
+	if len(c.faults.WithSeverity(Error)) > 0 {
 		return nil, c.faults
 	}
 
@@ -129,9 +129,9 @@ var otherFormats = regexp.MustCompile(`^(#!|#include|#cloud-config-|#cloud-booth
 func ParseFromController(text, login string) (*Config, error) {
 	c, found := ReadText(text, func(*yaml.Node) Faults { return nil })
 	if c != nil {
-		c, found = c.For(login)
+		c, found = c.ForLoginUser(login)
 	}
-	if errs := found.Of(Error); len(errs) > 0 {
+	if errs := found.WithSeverity(Error); len(errs) > 0 {
 		return nil, fmt.Errorf("cloudInit: %s: %s", errs[0].Path, errs[0].Message)
 	}
 	return c, nil
@@ -211,8 +211,8 @@ func digest(root *yaml.Node) string {
 // Text returns the configuration as YAML, or "" if it is empty.
 func (c *Config) Text() string { return c.text }
 
-// Over returns the guest's configuration merged over defaults, as the package comment describes.
-func (c *Config) Over(defaults *Config) (*Config, error) {
+// MergeOver returns the guest's configuration merged over defaults, as the package comment describes.
+func (c *Config) MergeOver(defaults *Config) (*Config, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 	for key, value := range yamlnode.Pairs(c.root) {
 		if !yamlnode.IsNull(value) {

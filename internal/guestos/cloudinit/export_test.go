@@ -8,8 +8,8 @@ import (
 
 // For the tests that need package schema, which imports this one.
 const (
-	WhyNoHostname = hostname
-	WhyNotAgain   = reformatWarning
+	WhyNoHostname   = hostnameReason
+	ReformatWarning = reformatWarning
 )
 
 var Encode = func(n *yaml.Node) ([]byte, error) { return yamlnode.Encode(n, 2) }

@@ -12,10 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 )
 
-// For returns the configuration for a guest with that login user: without the settings that repeat
+// ForLoginUser returns the configuration for a guest with that login user: without the settings that repeat
 // homelab's own, and without the hostname (see CheckHostname). It returns no Config if a setting
 // would break the agent's login.
-func (c *Config) For(login string) (*Config, Faults) {
+func (c *Config) ForLoginUser(login string) (*Config, Faults) {
 	var f Faults
 	root := yamlnode.Without(c.root, func(key, _ *yaml.Node) bool {
 		_, isSwitch := ownSwitches[key.Value]
@@ -43,7 +43,7 @@ func (c *Config) For(login string) (*Config, Faults) {
 	if err != nil {
 		f.Add(c.root, "", "%v", err)
 	}
-	if len(f.Of(Error)) > 0 {
+	if len(f.WithSeverity(Error)) > 0 {
 		return nil, f
 	}
 	return config, f
@@ -53,7 +53,7 @@ func (c *Config) For(login string) (*Config, Faults) {
 func (c *Config) CheckHostname(name string) Faults {
 	var f Faults
 	if n := yamlnode.Get(c.root, "hostname"); n != nil && !strings.EqualFold(n.Value, name) {
-		f.Add(n, "hostname", hostname)
+		f.Add(n, "hostname", hostnameReason)
 	}
 	return f
 }
@@ -65,7 +65,7 @@ func (f *Faults) convertDefaultUser(root *yaml.Node, login string) []*yaml.Node 
 	switch user := yamlnode.Get(root, "user"); {
 	case user == nil || yamlnode.IsNull(user):
 	case !isLogin(user, login):
-		f.Add(user, "user", loginUser)
+		f.Add(user, "user", loginUserReason)
 	case user.Kind == yaml.MappingNode:
 		users = append(users, f.userEntry(user, "user", login))
 	}
@@ -143,7 +143,7 @@ func (f *Faults) userEntry(user *yaml.Node, at, login string) *yaml.Node {
 
 	return yamlnode.Without(user, func(key, v *yaml.Node) bool {
 		switch effectOnLogin(withUnderscores(key.Value), v, login) {
-		case repeats:
+		case redundant:
 			return true
 		case harmless:
 			f.needNewerAgent(key, yamlnode.Join(at, key.Value))
@@ -160,7 +160,7 @@ type loginEffect int
 
 const (
 	unrelated loginEffect = iota // every agent takes it as it is
-	repeats                      // it is what homelab sets
+	redundant                    // it is what homelab sets
 	harmless                     // it differs from what homelab sets, and the agent still logs in
 	locksOut
 )
@@ -172,7 +172,7 @@ func effectOnLogin(key string, v *yaml.Node, login string) loginEffect {
 	unless := func(same, works bool) loginEffect {
 		switch {
 		case same:
-			return repeats
+			return redundant
 		case works:
 			return harmless
 		}

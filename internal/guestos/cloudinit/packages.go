@@ -50,7 +50,7 @@ func (p Packages) Missing(want Packages) []string {
 	return slices.DeleteFunc(slices.Clone(want.Names), func(name string) bool { return slices.Contains(p.Names, name) })
 }
 
-// IsPartOf reports whether want differs from p at most by more packages.
-func (p Packages) IsPartOf(want Packages) bool {
+// IsSubsetOf reports whether want differs from p at most by more packages.
+func (p Packages) IsSubsetOf(want Packages) bool {
 	return p.Rest == want.Rest && len(want.Missing(p)) == 0
 }

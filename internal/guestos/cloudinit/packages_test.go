@@ -31,7 +31,7 @@ func TestRunningGuestGetsOnlyAddedPackages(t *testing.T) {
 		if got := strings.Join(has.Missing(want), " "); got != c.installs {
 			t.Errorf("%s to %s installs %q, want %q", c.created, c.wanted, got, c.installs)
 		}
-		if got := !has.IsPartOf(want); got != c.outdated {
+		if got := !has.IsSubsetOf(want); got != c.outdated {
 			t.Errorf("%s to %s: outdated is %t, want %t", c.created, c.wanted, got, c.outdated)
 		}
 	}

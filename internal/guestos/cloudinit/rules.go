@@ -22,29 +22,29 @@ const (
 )
 
 const (
-	hostKeys  = "homelab generates the SSH host key to identify the guest; remove this entry"
-	hostname  = "the hostname is the guest's name, or k3s.name for a node; remove this entry"
-	loginUser = "set the login user with the guest's key user, outside cloudInit, or add another user under users"
-	modules   = "changing the list of modules could prevent all logins; remove this key"
+	hostKeysReason  = "homelab generates the SSH host key to identify the guest; remove this entry"
+	hostnameReason  = "the hostname is the guest's name, or k3s.name for a node; remove this entry"
+	loginUserReason = "set the login user with the guest's key user, outside cloudInit, or add another user under users"
+	modulesReason   = "changing the list of modules could prevent all logins; remove this key"
 )
 
 // ownSwitches are the values that homelab gives these keys, or relies on.
 var ownSwitches = map[string]bool{"preserve_hostname": false, "create_hostname_file": true, "prefer_fqdn_over_hostname": false, "ssh_deletekeys": true}
 
-// refused maps each key that cannot be merged to the reason and an alternative. The value in
+// refusedKeys maps each key that cannot be merged to the reason and an alternative. The value in
 // ownSwitches is accepted.
-var refused = map[string]string{
-	"preserve_hostname":         hostname,
-	"create_hostname_file":      hostname,
-	"prefer_fqdn_over_hostname": hostname,
+var refusedKeys = map[string]string{
+	"preserve_hostname":         hostnameReason,
+	"create_hostname_file":      hostnameReason,
+	"prefer_fqdn_over_hostname": hostnameReason,
 
-	"ssh_keys": hostKeys,
+	"ssh_keys": hostKeysReason,
 
-	"cloud_init_modules":   modules,
-	"cloud_config_modules": modules,
-	"cloud_final_modules":  modules,
+	"cloud_init_modules":   modulesReason,
+	"cloud_config_modules": modulesReason,
+	"cloud_final_modules":  modulesReason,
 
-	"system_info":  loginUser,
+	"system_info":  loginUserReason,
 	"power_state":  "homelab would treat the shutdown as a failure; use package_reboot_if_required: true to reboot after an upgrade, or set state: stopped on the guest",
 	"launch-index": "cloud-init would ignore all user-data; remove this key",
 }
@@ -58,17 +58,17 @@ var ownFiles = []struct {
 	{exactPathPattern(k3s.ConfigPath), "homelab manages this file; use k3s.config in the Spec"},
 	{exactPathPattern(k3s.TokenPath), "homelab manages this file; remove this entry"},
 	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "homelab manages this folder: choose another one"},
-	{regexp.MustCompile(`^/etc/ssh(/ssh_host_ed25519_key(\.pub)?)?$`), hostKeys},
+	{regexp.MustCompile(`^/etc/ssh(/ssh_host_ed25519_key(\.pub)?)?$`), hostKeysReason},
 	{regexp.MustCompile(`^/etc/(passwd|shadow|group|gshadow)$`), "this file could lock the host agent out; use users or groups"},
 	{exactPathPattern("/etc/sudoers", "/etc/sudoers.d/90-cloud-init-users"), "this file could lock the host agent out; choose another file in /etc/sudoers.d"},
-	{exactPathPattern("/etc/hostname"), hostname},
+	{exactPathPattern("/etc/hostname"), hostnameReason},
 }
 
-// SystemFolder is the reason against mounting a disk at a folder of the system.
-const SystemFolder = "the system uses this folder; choose a dedicated folder, e.g. /srv/data"
+// SystemFolderReason is the reason against mounting a disk at a folder of the system.
+const SystemFolderReason = "the system uses this folder; choose a dedicated folder, e.g. /srv/data"
 
-// MountRefusal returns why nothing must be mounted at a clean path, or "".
-func MountRefusal(folder string) string {
+// WhyNotMountable returns why nothing must be mounted at a clean path, or "".
+func WhyNotMountable(folder string) string {
 	for _, own := range ownFolders {
 		if own.path.MatchString(folder) {
 			return own.instead
@@ -82,7 +82,7 @@ var ownFolders = []struct {
 	path    *regexp.Regexp
 	instead string
 }{
-	{regexp.MustCompile(`^/(bin|boot|dev|etc|lib|proc|run|sbin|sys|usr|var|var/lib)?$`), SystemFolder},
+	{regexp.MustCompile(`^/(bin|boot|dev|etc|lib|proc|run|sbin|sys|usr|var|var/lib)?$`), SystemFolderReason},
 	{regexp.MustCompile(`^/var/lib/hl(/|$)`), "homelab manages this folder: choose another one"},
 	{regexp.MustCompile(`^/var/lib/rancher(/k3s(/(server|agent)(/.*)?)?)?$`),
 		"a recreated guest must start without old k3s data; mount " + k3s.StorageDir + " to keep the volumes of pods"},
@@ -106,12 +106,12 @@ func checkRules(root *yaml.Node) Faults {
 
 		switch own, isSwitch := ownSwitches[name]; {
 		case isSwitch && yamlnode.Value(v) == own:
-		case refused[name] != "":
-			f.Add(key, name, "%s", refused[name])
+		case refusedKeys[name] != "":
+			f.Add(key, name, "%s", refusedKeys[name])
 		case isSwitch:
 			f.Warn(key, name, "is ignored, because homelab generates the SSH host key to identify the guest")
 		}
-		f.checkFilled(name, v)
+		f.checkPlaceholders(name, v)
 
 		switch name {
 		case "users":
@@ -162,7 +162,7 @@ func (f *Faults) checkMount(mount *yaml.Node, at string) {
 	}
 
 	point := path.Clean(fields[1].Value)
-	if why := MountRefusal(point); why != "" {
+	if why := WhyNotMountable(point); why != "" {
 		f.Add(fields[1], yamlnode.Index(at, 1), "%s: %s", point, why)
 	}
 }
@@ -170,12 +170,12 @@ func (f *Faults) checkMount(mount *yaml.Node, at string) {
 // plainKeys hold neither scripts nor templates of cloud-init's own, so ${x} means nothing in them.
 var plainKeys = strings.Fields("fqdn timezone locale keyboard packages users groups ssh_authorized_keys ssh_import_id mounts resolv_conf")
 
-func (f *Faults) checkFilled(key string, v *yaml.Node) {
+func (f *Faults) checkPlaceholders(key string, v *yaml.Node) {
 	if !slices.Contains(plainKeys, key) {
 		return
 	}
-	if n := yamlnode.Placeholder(v); n != nil {
-		f.Warn(n, key, yamlnode.Unfilled)
+	if n := yamlnode.FindPlaceholder(v); n != nil {
+		f.Warn(n, key, yamlnode.PlaceholderWarning)
 	}
 }
 
@@ -198,9 +198,9 @@ func (c *Config) Mounts() iter.Seq2[string, string] {
 	}
 }
 
-// listUsers gives each name in users an entry of its own. cloud-init also takes names with commas
+// flattenUsers gives each name in users an entry of its own. cloud-init also takes names with commas
 // between them, and inner lists.
-func listUsers(root *yaml.Node) {
+func flattenUsers(root *yaml.Node) {
 	users := yamlnode.Get(root, "users")
 	if users == nil || users.Kind == yaml.MappingNode || yamlnode.IsNull(users) {
 		return
@@ -252,13 +252,13 @@ func (f *Faults) checkReformat(n *yaml.Node, at string) {
 				f.Add(key, where, reformatWarning+"write partition: auto, which uses the whole disk or its first partition without a file system")
 			}
 		case "device":
-			if numbered.MatchString(v.Value) {
+			if numberedPartition.MatchString(v.Value) {
 				f.Add(key, where, reformatWarning+"name the disk without a partition, and write partition: auto")
 			}
 		}
 	}
 }
 
-// numbered matches a device name that ends in a dot and a partition number, which cloud-init splits
+// numberedPartition matches a device name that ends in a dot and a partition number, which cloud-init splits
 // off.
-var numbered = regexp.MustCompile(`\.\d+$`)
+var numberedPartition = regexp.MustCompile(`\.\d+$`)

@@ -17,7 +17,7 @@ func TestParseFromControllerAcceptsUnknownKeys(t *testing.T) {
 	}
 
 	c, err = ParseFromController("ssh_keys: {}\n", "ubuntu")
-	if want := "cloudInit: ssh_keys: " + hostKeys; err == nil || err.Error() != want {
+	if want := "cloudInit: ssh_keys: " + hostKeysReason; err == nil || err.Error() != want {
 		t.Errorf("error = %v, want %q", err, want)
 	}
 	if c != nil {
@@ -30,7 +30,7 @@ func TestRefusedKeysAreCloudInitsOwn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for key := range refused {
+	for key := range refusedKeys {
 		if !strings.Contains(string(text), `"`+key+`": {}`) {
 			t.Errorf("cloud-init has no %s", key)
 		}

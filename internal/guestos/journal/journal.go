@@ -54,13 +54,13 @@ type Line struct {
 	Continues bool
 }
 
-// stamps are the time formats of --output=short-iso-precise: before systemd 255, and since then.
-var stamps = []string{"2006-01-02T15:04:05.000000-0700", "2006-01-02T15:04:05.000000-07:00"}
+// timeLayouts are the time formats of --output=short-iso-precise: before systemd 255, and since then.
+var timeLayouts = []string{"2006-01-02T15:04:05.000000-0700", "2006-01-02T15:04:05.000000-07:00"}
 
 // parseLine parses a line. Only the first line of a message has a time, so the further lines get last.
 func parseLine(guest, text string, last time.Time) Line {
 	first, rest, _ := strings.Cut(text, " ")
-	for _, stamp := range stamps {
+	for _, stamp := range timeLayouts {
 		if at, err := time.Parse(stamp, first); err == nil {
 			return Line{guest, at, replaceControls(rest), false}
 		}

@@ -70,7 +70,7 @@ func localOnlyPackages(o output) (names []string) {
 }
 
 // DescribeProxmoxRemoval returns a message if an update would remove Proxmox, or else "".
-func RemovesProxmox(p *homelabv1.Packages) string {
+func DescribeProxmoxRemoval(p *homelabv1.Packages) string {
 	for _, removal := range p.GetRemovals() {
 		if name, _, _ := strings.Cut(removal, ":"); name == "proxmox-ve" || name == "pve-manager" {
 			return "the update would remove Proxmox itself (" + name + ")"

@@ -55,8 +55,8 @@ func readDnf(o output) (t transaction, known *homelabv1.Fact) {
 // dnf 4 prints "A is a duplicate with B", and dnf 5 has a line for each.
 var dnfDuplicate = regexp.MustCompile(`(\S+)\s+(?:is a )?duplicate with`)
 
-// interruptedDnf describes the packages that are installed in two versions, or returns "". The next run of dnf would leave them.
-func interruptedDnf(o output) string {
+// describeInterruptedDnf describes the packages that are installed in two versions, or returns "". The next run of dnf would leave them.
+func describeInterruptedDnf(o output) string {
 	m := dnfDuplicate.FindStringSubmatch(o.text("duplicates"))
 	if m == nil || o.isUnitActive("unit") {
 		return ""

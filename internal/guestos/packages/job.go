@@ -21,8 +21,8 @@ const (
 	Add      Task = "add"    // only the named packages
 )
 
-// Log is the file on the machine that has the output of its last job.
-const Log = "/var/log/hl-update.log"
+// LogPath is the file on the machine that has the output of its last job.
+const LogPath = "/var/log/hl-update.log"
 
 // StartScript starts a job in the systemd unit hl-update. A machine runs one at a time. p is its latest reading: if
 // that has no removals, apt refuses any.

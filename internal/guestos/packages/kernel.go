@@ -20,11 +20,11 @@ type kernels struct {
 	installed, pins []string
 	// chosenSinceBoot is true if the next kernel was installed since the boot, or a pin has changed.
 	chosenSinceBoot bool
-	files           map[string]file
+	files           map[string]fileStat
 }
 
-// file is a line of stat.
-type file struct{ changed, bytes int64 }
+// fileStat is a line of stat.
+type fileStat struct{ changed, bytes int64 }
 
 const kernelFile = "/boot/vmlinuz-"
 
@@ -38,10 +38,10 @@ var (
 )
 
 func readKernels(o output) kernels {
-	k := kernels{running: o.value("running"), files: map[string]file{}}
+	k := kernels{running: o.value("running"), files: map[string]fileStat{}}
 	k.next = k.running // a machine may get its kernel from outside
 	for _, m := range statLine.FindAllStringSubmatch(o.text("files"), -1) {
-		k.files[m[3]] = file{changed: numberOrZero(m[1]), bytes: numberOrZero(m[2])}
+		k.files[m[3]] = fileStat{changed: numberOrZero(m[1]), bytes: numberOrZero(m[2])}
 		version, isKernel := strings.CutPrefix(m[3], kernelFile)
 		if !isKernel || noKernel.MatchString(version) {
 			continue
@@ -95,7 +95,7 @@ func NewKernel(p *homelabv1.Packages) string {
 }
 
 // KernelNeedsReboot reports whether a machine needs a reboot for an installed kernel. An older agent does not report the reason.
-func KernelWaits(p *homelabv1.Packages) bool {
+func KernelNeedsReboot(p *homelabv1.Packages) bool {
 	forKernel := p.GetNextKernel() != "" && p.GetOldKernel() == ""
 	return p.GetRebootNeeded() != "" && (forKernel || p.GetRunningKernel() == "")
 }
@@ -143,8 +143,8 @@ func (k kernels) describeFailedBoot() string {
 
 var (
 	// needs-restarting exits with 1 also when the plugin is missing, so only its list counts.
-	dnfAsker    = regexp.MustCompile(`(?m)^ +\* (\S+)$`)
-	kernelAsker = regexp.MustCompile(`^(linux-(image|base)|proxmox-kernel|pve-kernel)`)
+	dnfRebootRequester    = regexp.MustCompile(`(?m)^ +\* (\S+)$`)
+	kernelRebootRequester = regexp.MustCompile(`^(linux-(image|base)|proxmox-kernel|pve-kernel)`)
 )
 
 // whyRebootNeeded says why the machine needs a reboot, or returns "". The next boot clears each reason.
@@ -157,11 +157,11 @@ func whyRebootNeeded(o output, k kernels) string {
 	if _, required := k.files["/run/reboot-required"]; required && len(askers) == 0 {
 		return "/run/reboot-required exists"
 	}
-	for _, m := range dnfAsker.FindAllStringSubmatch(o.text("restart"), -1) {
+	for _, m := range dnfRebootRequester.FindAllStringSubmatch(o.text("restart"), -1) {
 		askers = append(askers, m[1])
 	}
 	if k.pinned || k.areAllOlder(askers) {
-		askers = slices.DeleteFunc(askers, kernelAsker.MatchString)
+		askers = slices.DeleteFunc(askers, kernelRebootRequester.MatchString)
 	}
 
 	if len(askers) == 0 {

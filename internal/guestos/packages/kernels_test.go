@@ -103,7 +103,7 @@ func TestEmptyUpdateListIsNotAlwaysUpToDate(t *testing.T) {
 	if !r.Packages.GetUnfinished() {
 		t.Errorf("packages with duplicates = %v, want them unfinished", r.Packages)
 	}
-	if got, want := r.Refusal(nil), "dnf remove --duplicates"; !strings.Contains(got, want) {
+	if got, want := r.WhyRefused(nil), "dnf remove --duplicates"; !strings.Contains(got, want) {
 		t.Errorf("refusal = %q, want %q in it", got, want)
 	}
 }

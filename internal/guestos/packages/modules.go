@@ -115,38 +115,38 @@ func (m modules) advice() string {
 		headers = "apt install linux-headers-"
 	}
 
-	var lack, ways string
+	var lack, fixes string
 	switch {
 	case m.unknown != "":
 		lack = "its modules are unknown (" + m.unknown + ")"
-		ways = "repair DKMS on that machine"
+		fixes = "repair DKMS on that machine"
 	case len(m.dkms) > 0:
 		lack = "DKMS has not built " + human.Abbreviate(namesOf(m.dkms), 5) + " for it"
-		ways = fmt.Sprintf("to build the module, run on that machine: %s%s && dkms autoinstall -k %[2]s; to remove the module: %s", headers, k.next, m.dkms[0].removeCommand())
+		fixes = fmt.Sprintf("to build the module, run on that machine: %s%s && dkms autoinstall -k %[2]s; to remove the module: %s", headers, k.next, m.dkms[0].removeCommand())
 	case len(m.loaded) > 0:
 		lack = "lacks the loaded module " + human.Abbreviate(m.loaded, 5)
-		ways = "install the module for that kernel"
+		fixes = "install the module for that kernel"
 		if m.needsExtra {
-			ways = "to install the module, run on that machine: apt install linux-modules-extra-" + k.next
+			fixes = "to install the module, run on that machine: apt install linux-modules-extra-" + k.next
 		}
-		ways += "; to unload the module: modprobe -r " + m.loaded[0]
+		fixes += "; to unload the module: modprobe -r " + m.loaded[0]
 	default:
 		return ""
 	}
 
 	if k.isProxmoxKernel() {
-		ways += "; or to keep the running kernel: proxmox-boot-tool kernel pin " + k.running
+		fixes += "; or to keep the running kernel: proxmox-boot-tool kernel pin " + k.running
 	}
-	return fmt.Sprintf("kernel %s boots next, and %s, so do not reboot this %s; %s", k.next, lack, machine, ways)
+	return fmt.Sprintf("kernel %s boots next, and %s, so do not reboot this %s; %s", k.next, lack, machine, fixes)
 }
 
 func (d dkmsModule) removeCommand() string {
 	return "dkms remove " + d.name + "/" + d.version + " --all"
 }
 
-// failedBuild describes a kernel that is not set up, and that lacks a DKMS module, or returns "". dpkg repeats the build at each
+// describeFailedBuild describes a kernel that is not set up, and that lacks a DKMS module, or returns "". dpkg repeats the build at each
 // run, also if another kernel is pinned.
-func failedBuild(o output, k kernels) string {
+func describeFailedBuild(o output, k kernels) string {
 	for _, kernel := range k.installed {
 		missing := unbuiltModules(o, kernel)
 		if len(missing) == 0 || !strings.Contains(o.text("unfinished"), "-"+kernel) {

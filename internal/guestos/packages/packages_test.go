@@ -142,9 +142,9 @@ func TestKernelNeedsOneReboot(t *testing.T) {
 	}
 }
 
-func TestLacksIgnoresVersionsReleasedDuringTheUpdate(t *testing.T) {
+func TestMissingVersionsIgnoresReleasesDuringTheUpdate(t *testing.T) {
 	after := newReading(t, sections{"apt": "Inst a [1] (2 test [all])\nInst b [2] (3 test [all])"})
-	if got := after.Lacks(&homelabv1.Packages{Versions: []string{"a=2", "b=2"}}); !slices.Equal(got, []string{"a=2"}) {
+	if got := after.MissingVersions(&homelabv1.Packages{Versions: []string{"a=2", "b=2"}}); !slices.Equal(got, []string{"a=2"}) {
 		t.Errorf("Lacks = %q, want only a=2", got)
 	}
 }
@@ -179,7 +179,7 @@ func TestUpdateNeedsSpace(t *testing.T) {
 			"free-usr": df(c.usr), "free-boot": df(c.boot),
 		})
 
-		if got := r.Refusal(nil); !strings.HasPrefix(got, c.refusal) || (got == "") != (c.refusal == "") {
+		if got := r.WhyRefused(nil); !strings.HasPrefix(got, c.refusal) || (got == "") != (c.refusal == "") {
 			t.Errorf("refusal with %d and %d MiB = %q, want %q", c.usr, c.boot, got, c.refusal)
 		}
 		if r.Downloaded() {

@@ -82,10 +82,10 @@ func ParseReading(out []byte) (Reading, error) {
 	}
 
 	p.NotOffered = localOnlyPackages(o)
-	bootsAnother := NewKernel(p) != "" || (KernelWaits(p) && !k.pinned)
+	bootsAnother := NewKernel(p) != "" || (KernelNeedsReboot(p) && !k.pinned)
 	p.UnneededKernels = unneededKernels(o, k, bootsAnother)
 	p.BootObstacle = readModules(o, k).advice()
-	if why := interruptedDnf(o); why != "" {
+	if why := describeInterruptedDnf(o); why != "" {
 		p.Known = fact.No(why)
 		p.Unfinished = true
 		if k.differ() { // dnf makes the initramfs last
@@ -95,7 +95,7 @@ func ParseReading(out []byte) (Reading, error) {
 
 	return Reading{
 		Packages: p, BootID: o.value("boot"), space: readSpace(o, k),
-		FailedBuild: failedBuild(o, k), DpkgInterrupted: strings.Contains(o.text("unfinished"), "/var/lib/dpkg/updates/"),
+		FailedBuild: describeFailedBuild(o, k), DpkgInterrupted: strings.Contains(o.text("unfinished"), "/var/lib/dpkg/updates/"),
 	}, nil
 }
 
@@ -151,8 +151,8 @@ func (r Reading) Pending() bool {
 	return r.Packages.GetUpdates() > 0 || len(r.Packages.GetRemovals()) > 0 || r.Packages.GetUnfinished()
 }
 
-// Lacks returns the versions of an earlier reading that are still not installed.
-func (r Reading) Lacks(before *homelabv1.Packages) []string {
+// MissingVersions returns the versions of an earlier reading that are still not installed.
+func (r Reading) MissingVersions(before *homelabv1.Packages) []string {
 	return slices.DeleteFunc(slices.Clone(r.Packages.GetVersions()), func(v string) bool { return !slices.Contains(before.GetVersions(), v) })
 }
 
@@ -161,8 +161,8 @@ func (r Reading) Downloaded() bool {
 	return r.Packages.GetUpdates() == 0 || (r.space.known && r.space.download == 0)
 }
 
-// Refusal says why the update must not begin, or returns "". confirmed is what the plan has named.
-func (r Reading) Refusal(confirmed *homelabv1.Packages) string {
+// WhyRefused says why the update must not begin, or returns "". confirmed is what the plan has named.
+func (r Reading) WhyRefused(confirmed *homelabv1.Packages) string {
 	p := r.Packages
 	unnamed := slices.DeleteFunc(slices.Clone(p.GetRemovals()), func(name string) bool { return slices.Contains(confirmed.GetRemovals(), name) })
 
@@ -171,8 +171,8 @@ func (r Reading) Refusal(confirmed *homelabv1.Packages) string {
 		return p.GetKnown().GetReason()
 	case p.GetNewRelease() != "":
 		return fmt.Sprintf("the update would install a new major release (%s); make a backup and upgrade manually", p.GetNewRelease())
-	case RemovesProxmox(p) != "":
-		return RemovesProxmox(p) + "; check the host's repositories"
+	case DescribeProxmoxRemoval(p) != "":
+		return DescribeProxmoxRemoval(p) + "; check the host's repositories"
 	case len(unnamed) > 0:
 		return fmt.Sprintf("the update would remove %s, which the plan did not list; for a new plan, run the command again", human.Abbreviate(unnamed, 10))
 	case !r.Pending():

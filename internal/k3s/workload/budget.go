@@ -55,7 +55,7 @@ func (b *Budget) countsFinishedPods() bool {
 }
 
 // allowsUnreadyEviction reports whether a running pod that is not Ready may be evicted without counting as a disruption.
-func (b *Budget) releasesUnready() bool {
+func (b *Budget) allowsUnreadyEviction() bool {
 	met := b.Status.DesiredHealthy > 0 && b.Status.CurrentHealthy >= b.Status.DesiredHealthy
 	return met || b.Spec.UnhealthyPodEvictionPolicy == "AlwaysAllow"
 }
@@ -83,7 +83,7 @@ func (c *Cluster) blockingBudgets(p *Pod) []*Budget {
 	b := all[0]
 	reserved := slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.Isolated() && b.selectedBeforeIsolation(other) })
 	open := b.Status.DisruptionsAllowed > 0 && !b.isOutdated() && !reserved
-	if open || (!p.hasReadyCondition() && b.releasesUnready()) {
+	if open || (!p.hasReadyCondition() && b.allowsUnreadyEviction()) {
 		return nil
 	}
 	return all
@@ -91,12 +91,12 @@ func (c *Cluster) blockingBudgets(p *Pod) []*Budget {
 
 // canAllowDisruption reports whether the budgets that block an eviction will allow it when more pods are Ready. Pods that fit on no
 // Node never become Ready, and neither do pods on a Node that is down.
-func (c *Cluster) canOpen(keepers []*Budget) bool {
-	if len(keepers) != 1 {
+func (c *Cluster) canAllowDisruption(blocking []*Budget) bool {
+	if len(blocking) != 1 {
 		return false
 	}
 
-	b := keepers[0]
+	b := blocking[0]
 	stuck := filterPods(filterPods(c.Pods, b.selects), func(p *Pod) bool {
 		if p.isFinished() {
 			return b.countsFinishedPods()
@@ -108,7 +108,7 @@ func (c *Cluster) canOpen(keepers []*Budget) bool {
 
 // eventuallyBlockingBudgets is like blockingBudgets, but also returns a budget that would block permanently later, because it has
 // more stranded pods than allowed disruptions.
-func (c *Cluster) blockingOrClosingBudgets(p *Pod, stranded []*Pod) []*Budget {
+func (c *Cluster) eventuallyBlockingBudgets(p *Pod, stranded []*Pod) []*Budget {
 	all := c.budgetsOf(p)
 	stranded = filterPods(stranded, c.isServing)
 	if len(all) == 1 && slices.Contains(stranded, p) && len(filterPods(stranded, all[0].selects)) > all[0].Status.DisruptionsAllowed {

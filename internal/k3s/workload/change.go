@@ -38,8 +38,8 @@ type Change struct {
 
 func (c Change) String() string { return fmt.Sprintf(progressFormats[c.Verb], c.Name) }
 
-func changeTaint(node string, taint k3s.Setting) Change {
-	return Change{Taint, node, node, k3s.LabelScript("taint", node, []k3s.Setting{taint})}
+func changeTaint(node string, taint k3s.SettingChange) Change {
+	return Change{Taint, node, node, k3s.LabelScript("taint", node, []k3s.SettingChange{taint})}
 }
 
 // refreshChange makes Kubernetes compute the status of the budget, which it does not do when a pod loses a label (seen in 1.34).

@@ -118,13 +118,13 @@ func (c *Cluster) isServing(p *Pod) bool {
 	return p.isReady(c.Now) && c.node(p.Spec.NodeName).isReady()
 }
 
-func filterPods(pods []*Pod, keep func(*Pod) bool) (kept []*Pod) {
+func filterPods(pods []*Pod, keep func(*Pod) bool) (matching []*Pod) {
 	for _, p := range pods {
 		if keep(p) {
-			kept = append(kept, p)
+			matching = append(matching, p)
 		}
 	}
-	return kept
+	return matching
 }
 
 func podsOnNodes(pods []*Pod, nodes []string) []*Pod {

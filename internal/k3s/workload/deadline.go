@@ -30,5 +30,7 @@ func (d *Deadline) Extend(now time.Time) {
 	}
 }
 
-// Left returns how long the wait may still last, unless it is extended again.
-func (d *Deadline) Left(now time.Time) time.Duration { return min(d.at.Sub(now), d.latest.Sub(now)) }
+// Remaining returns how long the wait may still last, unless it is extended again.
+func (d *Deadline) Remaining(now time.Time) time.Duration {
+	return min(d.at.Sub(now), d.latest.Sub(now))
+}

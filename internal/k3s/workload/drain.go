@@ -12,20 +12,20 @@ import (
 type Drain struct {
 	Node   string
 	Outage *homelabv1.Outage
-	// First is the cluster after the cordon. A pod that comes later tolerates the cordon, and so would its replacement.
-	First *Cluster
-	// NoRoom are the workloads whose replacements have turned out not to fit.
-	NoRoom []ID
+	// AfterCordon is the cluster after the cordon. A pod that comes later tolerates the cordon, and so would its replacement.
+	AfterCordon *Cluster
+	// Unschedulable are the workloads whose replacements have turned out not to fit.
+	Unschedulable []ID
 }
 
 // PodsToEvictFirst returns the pods that must be gone before the last pods stop, and those of the last pods that a budget blocks.
-func (d *Drain) PodsAhead(c *Cluster) RemainingPods {
+func (d *Drain) PodsToEvictFirst(c *Cluster) RemainingPods {
 	pods := d.podsOn(c, d.Outage.GetNodes()...)
 	last := d.lastPods(c)
 	waitsForOthers := len(podsOnNodes(last, []string{d.Node})) > 0
 
 	pods = filterPods(pods, func(p *Pod) bool {
-		if slices.Contains(last, p) && (d.Outage.GetKeepsContainers() || len(c.blockingOrClosingBudgets(p, last)) == 0) {
+		if slices.Contains(last, p) && (d.Outage.GetKeepsContainers() || len(c.eventuallyBlockingBudgets(p, last)) == 0) {
 			return false
 		}
 		return p.Spec.NodeName == d.Node || (waitsForOthers && c.node(p.Spec.NodeName).isReady())
@@ -43,7 +43,7 @@ func (d *Drain) AllPods(c *Cluster) RemainingPods {
 }
 
 func (d *Drain) podsOn(c *Cluster, nodes ...string) []*Pod {
-	before := podsOnNodes(d.First.Pods, nodes)
+	before := podsOnNodes(d.AfterCordon.Pods, nodes)
 	return filterPods(podsOnNodes(c.Pods, nodes), func(p *Pod) bool {
 		return !p.isFinished() && !p.belongsToNode() && slices.ContainsFunc(before, p.is)
 	})
@@ -67,13 +67,13 @@ func (d *Drain) lastPods(c *Cluster) []*Pod {
 }
 
 func (d *Drain) isPinned(c *Cluster, p *Pod) bool {
-	if budgets := c.blockingBudgets(p); d.Outage.GetKeepsContainers() && len(budgets) > 0 && !c.canOpen(budgets) {
+	if budgets := c.blockingBudgets(p); d.Outage.GetKeepsContainers() && len(budgets) > 0 && !c.canAllowDisruption(budgets) {
 		return true
 	}
 
 	id, _ := p.workload()
 	bare := p.controller().Kind == "" && !p.isReleased()
-	return bare || slices.Contains(d.NoRoom, id) || !c.canMove(p, d.Outage.GetNodes())
+	return bare || slices.Contains(d.Unschedulable, id) || !c.canMove(p, d.Outage.GetNodes())
 }
 
 // needsStorage reports whether an application has a volume that other pods may serve.

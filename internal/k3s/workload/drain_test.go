@@ -37,17 +37,17 @@ func TestDrainEvictsPodsThatCannotMoveLast(t *testing.T) {
 		c := twoNodes(tc.node, "", tc.pods)
 		c.Nodes = append(c.Nodes, wt.Node("c", wt.Cordoned))
 		c.Budgets = tc.budgets
-		d := workload.Drain{Node: "a", First: c, Outage: &homelabv1.Outage{Nodes: []string{"a", "c"}, KeepsContainers: tc.onlyK3s}}
+		d := workload.Drain{Node: "a", AfterCordon: c, Outage: &homelabv1.Outage{Nodes: []string{"a", "c"}, KeepsContainers: tc.onlyK3s}}
 		check := func(what string, got []string, want string) {
 			if names := strings.ReplaceAll(strings.Join(got, " "), "home/", ""); names != want {
 				t.Errorf("%s: %s %q, want %q", name, what, names, want)
 			}
 		}
 
-		check("evicted ahead:", d.PodsAhead(c).Others, tc.ahead)
-		check("kept:", d.PodsAhead(c).Kept, tc.kept)
+		check("evicted ahead:", d.PodsToEvictFirst(c).Evictable, tc.ahead)
+		check("kept:", d.PodsToEvictFirst(c).Blocked, tc.kept)
 		if !tc.onlyK3s {
-			check("evicted in the end:", d.AllPods(c).Others, tc.then)
+			check("evicted in the end:", d.AllPods(c).Evictable, tc.then)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 	impact := &homelabv1.Impact{Outage: o}
 	var running []*Pod // throughout the outage
 	if o.GetKeepsContainers() {
-		running = (&Drain{Outage: o, First: c}).lastPods(c)
+		running = (&Drain{Outage: o, AfterCordon: c}).lastPods(c)
 	}
 
 	all := c.podsByWorkload()
@@ -95,7 +95,7 @@ func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*
 func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Pod) {
 	w := p.releasedFrom()
 	switch c.workloadState(w, all[IDOf(w)]).GetRecovery() {
-	case Back:
+	case Recovered:
 	case Failing:
 		if !slices.ContainsFunc(all[IDOf(w)], c.isServing) {
 			impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA})
@@ -123,7 +123,7 @@ func (c *Cluster) addLostMajority(impact *homelabv1.Impact, id ID, pods []*Pod) 
 	ready := filterPods(pods, c.isServing)
 	ending := podsOnNodes(ready, o.GetNodes())
 
-	together := max(len(c.strandedPods(ending, o)), min(len(ending), mostAtOnce(len(ready))))
+	together := max(len(c.strandedPods(ending, o)), min(len(ending), maxConcurrentEvictions(len(ready))))
 	needsOwnNode := len(ending[0].Spec.Affinity.PodAntiAffinity.Required) > 0
 	if needsOwnNode && !c.hasOtherNode(ending[0], slices.Concat(nodesOf(pods), o.GetNodes())) {
 		together = len(ending)
@@ -163,8 +163,8 @@ func (c *Cluster) budgetsWithoutDisruptions(pods []*Pod, o *homelabv1.Outage) (a
 	type place struct{ budget, node string }
 	byPlace := map[place]*homelabv1.ClosedBudget{}
 	for _, p := range pods {
-		mayOpen := o.GetDrained() && (c.canOpen(c.blockingBudgets(p)) || p.isManagedByOperator())
-		for _, b := range c.blockingOrClosingBudgets(p, stranded) {
+		mayOpen := o.GetDrained() && (c.canAllowDisruption(c.blockingBudgets(p)) || p.isManagedByOperator())
+		for _, b := range c.eventuallyBlockingBudgets(p, stranded) {
 			at := place{b.Metadata.path(), p.Spec.NodeName}
 			if byPlace[at] == nil {
 				byPlace[at] = &homelabv1.ClosedBudget{Name: at.budget, Node: at.node, MayOpen: mayOpen}

@@ -237,7 +237,7 @@ func TestBudgetOfAnOperatorGetsExtraTime(t *testing.T) {
 	for owner, want := range map[string]bool{ofOperator: true, "": false} {
 		c := twoNodes("", "", pods{wt.Pod("db-1", "a", owner)})
 		c.Budgets = budgets{wt.Budget("db", 1, 1, 1)}
-		if got := c.RemainingPods(c.Pods, nil).UnderWay; got != want {
+		if got := c.RemainingPods(c.Pods, nil).InProgress; got != want {
 			t.Errorf("owner %q: extra time is %t; want %t", owner, got, want)
 		}
 	}
@@ -248,7 +248,7 @@ func TestBudgetGetsNoExtraTimeForAFinishedPod(t *testing.T) {
 		c := twoNodes("", "", pods{wt.Pod("db-1", "a"), wt.Pod("db-2", "a", "{status: {phase: Succeeded}}")})
 		c.Budgets = budgets{wt.Budget("db", 1, 1, 2)}
 		c.Budgets[0].Spec.MinAvailable = []byte(minAvailable)
-		if got := c.RemainingPods(c.Pods[:1], nil).UnderWay; got != want {
+		if got := c.RemainingPods(c.Pods[:1], nil).InProgress; got != want {
 			t.Errorf("minAvailable %s: extra time is %t; want %t", minAvailable, got, want)
 		}
 	}

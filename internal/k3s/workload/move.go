@@ -80,8 +80,8 @@ func (c *Cluster) continueMove(plan *EvictionPlan, p *Pod, others []*Pod) {
 
 	// A drain does not wait for the replacement if enough other replicas serve.
 	replicas := int(w.GetReadyBefore())
-	spare := c.isDraining(p) && len(filterPods(others, c.isServing)) >= max(1, replicas-mostAtOnce(replicas))
-	replaced := state.GetRecovery() == Back
+	spare := c.isDraining(p) && len(filterPods(others, c.isServing)) >= max(1, replicas-maxConcurrentEvictions(replicas))
+	replaced := state.GetRecovery() == Recovered
 
 	switch {
 	case p.isFinished():
@@ -93,7 +93,7 @@ func (c *Cluster) continueMove(plan *EvictionPlan, p *Pod, others []*Pod) {
 	case replaced: // its budget sets the pace
 	case noRoom:
 		plan.Changes = append(plan.Changes, p.restoreChange())
-		plan.NoRoom = append(plan.NoRoom, state)
+		plan.Unschedulable = append(plan.Unschedulable, state)
 	default:
 		plan.Await = append(plan.Await, state)
 	}

@@ -14,15 +14,15 @@ type EvictionPlan struct {
 	Retire []*Pod
 	// Await are the workloads that keep their remaining replicas until a replacement pod is Ready.
 	Await []*homelabv1.WorkloadState
-	// NoRoom are the workloads that lose their last Ready pods, because no replacement can be created or scheduled.
-	NoRoom []*homelabv1.WorkloadState
+	// Unschedulable are the workloads that lose their last Ready pods, because no replacement can be created or scheduled.
+	Unschedulable []*homelabv1.WorkloadState
 }
 
-// Acts reports whether the plan changes a pod.
-func (p EvictionPlan) Acts() bool { return len(p.Changes)+len(p.Retire) > 0 }
+// ChangesPods reports whether the plan changes a pod.
+func (p EvictionPlan) ChangesPods() bool { return len(p.Changes)+len(p.Retire) > 0 }
 
 // Done reports whether the remaining pods may be stopped.
-func (p EvictionPlan) Done() bool { return !p.Acts() && len(p.Await) == 0 }
+func (p EvictionPlan) Done() bool { return !p.ChangesPods() && len(p.Await) == 0 }
 
 // PlanEvictions lets each workload keep a Ready pod where that is possible. All other pods stay meanwhile, because a replacement may
 // need them to start.
@@ -42,8 +42,8 @@ func (c *Cluster) PlanEvictions(moved []*homelabv1.Workload, o *homelabv1.Outage
 	return plan
 }
 
-// mostAtOnce returns how many replicas may leave together: one, or fewer than half.
-func mostAtOnce(replicas int) int { return max(1, (replicas-1)/2) }
+// maxConcurrentEvictions returns how many replicas may leave together: one, or fewer than half.
+func maxConcurrentEvictions(replicas int) int { return max(1, (replicas-1)/2) }
 
 // paceReplicas lets the replicas of a workload leave one after the other.
 func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods []*Pod, o *homelabv1.Outage) {
@@ -51,7 +51,7 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 	ending := podsOnNodes(ready, o.GetNodes())
 	surging := filterPods(ending, func(p *Pod) bool { return c.startsReplacementFirst(p, o) })
 	expected := c.expectedReady(w, pods)
-	spare := max(0, mostAtOnce(expected)-(expected-len(ready)))
+	spare := max(0, maxConcurrentEvictions(expected)-(expected-len(ready)))
 	state := c.workloadState(w, pods)
 	pending := state.GetRecovery() == Starting || state.GetRecovery() == Failing
 
@@ -63,13 +63,13 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 			plan.Changes = append(plan.Changes, p.releaseChange(len(ready)))
 		}
 	case len(ending) <= spare:
-	case state.GetRecovery() == Back:
-		ahead := filterPods(ending, func(p *Pod) bool { return c.mayGoAhead(p, o.GetNodes()) })
+	case state.GetRecovery() == Recovered:
+		ahead := filterPods(ending, func(p *Pod) bool { return c.mayEvictFirst(p, o.GetNodes()) })
 		for _, p := range ahead[:min(spare, len(ahead))] {
 			plan.Changes = append(plan.Changes, p.Evict())
 		}
 	case len(ending) == len(ready):
-		plan.NoRoom = append(plan.NoRoom, state)
+		plan.Unschedulable = append(plan.Unschedulable, state)
 	}
 }
 
@@ -78,9 +78,9 @@ func (c *Cluster) Evictable(nodes []string) []*Pod {
 	return filterPods(podsOnNodes(c.Pods, nodes), func(p *Pod) bool { return p.isLive() && !p.belongsToNode() })
 }
 
-// mayGoAhead reports whether a pod can be evicted now, and its replacement pod can run elsewhere. A PodDisruptionBudget
+// mayEvictFirst reports whether a pod can be evicted now, and its replacement pod can run elsewhere. A PodDisruptionBudget
 // that allows no disruptions sets its own pace.
-func (c *Cluster) mayGoAhead(p *Pod, away []string) bool {
+func (c *Cluster) mayEvictFirst(p *Pod, away []string) bool {
 	return c.canMove(p, away) && len(c.blockingBudgets(p)) == 0
 }
 
@@ -98,9 +98,9 @@ func (c *Cluster) HasStaleTaints() bool {
 	return c.anyOtherNode(nil, func(n *Node) bool { return n.isSchedulable() && slices.ContainsFunc(n.Spec.Taints, ofAbsence) })
 }
 
-// Returned reports whether a workload has a pod on the Nodes that was not there in an earlier state, although they were cordoned
+// HasNewPodDespiteCordon reports whether a workload has a pod on the Nodes that was not there in an earlier state, although they were cordoned
 // then. Such a workload names its Node or tolerates the cordon, so evicting its pods one by one would never end.
-func (c *Cluster) Returned(w *homelabv1.Workload, nodes []string, earlier *Cluster) bool {
+func (c *Cluster) HasNewPodDespiteCordon(w *homelabv1.Workload, nodes []string, earlier *Cluster) bool {
 	before := podsOnNodes(earlier.Pods, nodes)
 	return slices.ContainsFunc(podsOnNodes(c.Pods, nodes), func(p *Pod) bool {
 		id, _ := p.workload()

@@ -198,16 +198,16 @@ func (p *Pod) progressText() string {
 	return p.Status.Phase + ", not Ready"
 }
 
-// longestMessage is how much of a message of Kubernetes is shown, in characters.
-const longestMessage = 200
+// maxMessageLength is how much of a message of Kubernetes is shown, in characters.
+const maxMessageLength = 200
 
 func withMessage(reason, message string) string {
 	text := []rune(strings.Join(strings.Fields(message), " "))
 	switch {
 	case len(text) == 0:
 		return reason
-	case len(text) > longestMessage:
-		return reason + ": " + string(text[:longestMessage]) + "..."
+	case len(text) > maxMessageLength:
+		return reason + ": " + string(text[:maxMessageLength]) + "..."
 	}
 	return reason + ": " + string(text)
 }

@@ -12,7 +12,7 @@ import (
 
 // The stages of a recovery.
 const (
-	Back      = homelabv1.Recovery_RECOVERY_BACK
+	Recovered = homelabv1.Recovery_RECOVERY_BACK
 	Starting  = homelabv1.Recovery_RECOVERY_STARTING
 	Failing   = homelabv1.Recovery_RECOVERY_FAILING
 	NeedsNode = homelabv1.Recovery_RECOVERY_NEEDS_NODE
@@ -108,7 +108,7 @@ func (c *Cluster) workloadState(w *homelabv1.Workload, all []*Pod) *homelabv1.Wo
 	ready := filterPods(pods, c.isServing)
 	expected := c.expectedReady(w, all)
 	if len(ready) >= expected {
-		return &homelabv1.WorkloadState{Workload: w, Recovery: Back, OnlyNode: c.onlyNode(ready)}
+		return &homelabv1.WorkloadState{Workload: w, Recovery: Recovered, OnlyNode: c.onlyNode(ready)}
 	}
 
 	recovery, why := c.whyMissing(w, pods, expected-len(ready))
@@ -126,12 +126,12 @@ func (c *Cluster) onlyNode(replicas []*Pod) string {
 
 // whyMissing returns the recovery stage of a workload that lacks Ready pods, and the reason.
 func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (homelabv1.Recovery, string) {
-	var starting, homeless, failing, ending []*Pod
+	var starting, withoutNode, failing, ending []*Pod
 	for _, p := range pods {
 		switch {
 		case c.isServing(p):
 		case c.lacksNode(p):
-			homeless = append(homeless, p)
+			withoutNode = append(withoutNode, p)
 		case p.isTerminating():
 			ending = append(ending, p)
 		case p.failureReason() != "" && !c.deservesRestart(p):
@@ -143,16 +143,16 @@ func (c *Cluster) whyMissing(w *homelabv1.Workload, pods []*Pod, missing int) (h
 
 	nodeAway := slices.ContainsFunc(w.GetNodes(), func(name string) bool { return c.node(name) != nil && !c.node(name).isSchedulable() })
 	// A StatefulSet creates no further pod while one is Pending, so one unschedulable pod can hold back several.
-	onlyHomeless := len(homeless) >= missing || (len(homeless) > 0 && len(failing) == 0)
+	onlyLacksNodes := len(withoutNode) >= missing || (len(withoutNode) > 0 && len(failing) == 0)
 	switch {
-	case nodeAway && len(homeless) >= missing:
-		return NeedsNode, c.whyNotServing(homeless[0])
+	case nodeAway && len(withoutNode) >= missing:
+		return NeedsNode, c.whyNotServing(withoutNode[0])
 	case len(starting) > 0:
 		return Starting, c.whyNotServing(starting[0])
-	case nodeAway && onlyHomeless:
-		return NeedsNode, c.whyNotServing(homeless[0])
-	case len(failing)+len(homeless) > 0:
-		return Failing, c.whyNotServing(slices.Concat(failing, homeless)[0])
+	case nodeAway && onlyLacksNodes:
+		return NeedsNode, c.whyNotServing(withoutNode[0])
+	case len(failing)+len(withoutNode) > 0:
+		return Failing, c.whyNotServing(slices.Concat(failing, withoutNode)[0])
 	case len(ending) > 0:
 		return Starting, c.whyNotServing(ending[0])
 	case nodeAway && w.GetKind() == DaemonSet:
@@ -200,7 +200,7 @@ func (c *Cluster) whyNotServing(p *Pod) string {
 // Awaited returns the workloads for which waiting can help.
 func Awaited(states []*homelabv1.WorkloadState) []*homelabv1.WorkloadState {
 	return slices.DeleteFunc(slices.Clone(states), func(s *homelabv1.WorkloadState) bool {
-		return s.GetRecovery() == Back || s.GetRecovery() == NeedsNode
+		return s.GetRecovery() == Recovered || s.GetRecovery() == NeedsNode
 	})
 }
 

@@ -18,7 +18,7 @@ func restartedStatus(reason string, ago time.Duration) string {
 		reason, now.Add(-ago).Format(time.RFC3339))
 }
 
-func TestWorkloadIsBackWhenAsReadyAsBefore(t *testing.T) {
+func TestWorkloadRecoversWithItsEarlierReadyCount(t *testing.T) {
 	const (
 		two        = "spec: {replicas: 2}"
 		quota      = "{spec: {replicas: 2}, status: {conditions: [{type: ReplicaFailure, reason: FailedCreate, message: exceeded quota}]}}"
@@ -33,13 +33,13 @@ func TestWorkloadIsBackWhenAsReadyAsBefore(t *testing.T) {
 		want           homelabv1.Recovery
 		says           string
 	}{
-		{name: "its successor is Ready", a: "", owner: "", pods: next("a"), want: workload.Back, says: ""},
+		{name: "its successor is Ready", a: "", owner: "", pods: next("a"), want: workload.Recovered, says: ""},
 		{
 			name: "a third pod was broken before", a: "", owner: "",
-			pods: append(next("a"), wt.Pod("shop-3", "a", wt.Crashing)), want: workload.Back, says: "",
+			pods: append(next("a"), wt.Pod("shop-3", "a", wt.Crashing)), want: workload.Recovered, says: "",
 		},
-		{name: "scaled down", a: "", owner: "spec: {replicas: 1}", pods: pods{stays}, want: workload.Back, says: ""},
-		{name: "deleted", a: "", owner: "", pods: nil, want: workload.Back, says: ""},
+		{name: "scaled down", a: "", owner: "spec: {replicas: 1}", pods: pods{stays}, want: workload.Recovered, says: ""},
+		{name: "deleted", a: "", owner: "", pods: nil, want: workload.Recovered, says: ""},
 		{
 			name: "its successor starts", a: "", owner: "", pods: next("a", wt.Starting),
 			want: workload.Starting, says: "1 of 2 pods Ready; shop-2: Running, not Ready",
@@ -62,11 +62,11 @@ func TestWorkloadIsBackWhenAsReadyAsBefore(t *testing.T) {
 		},
 		{
 			name: "it has crashed once, long ago", a: "", owner: "",
-			pods: next("a", restartedStatus("Error", time.Minute)), want: workload.Back, says: "",
+			pods: next("a", restartedStatus("Error", time.Minute)), want: workload.Recovered, says: "",
 		},
 		{
 			name: "it has restarted with its Node", a: "", owner: "",
-			pods: next("a", restartedStatus("Unknown", time.Second)), want: workload.Back, says: "",
+			pods: next("a", restartedStatus("Unknown", time.Second)), want: workload.Recovered, says: "",
 		},
 		{
 			name: "no pod can be created", a: "", owner: quota, pods: pods{stays}, want: workload.Failing,
@@ -118,7 +118,7 @@ func TestUnreadableWorkloadDoesNotCountAsDeleted(t *testing.T) {
 	}
 }
 
-func TestDaemonSetIsBackWhenTheSameNodeHasAReadyPod(t *testing.T) {
+func TestDaemonSetRecoversWhenTheSameNodeHasAReadyPod(t *testing.T) {
 	const forA = `spec: {affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution:
   {nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: In, values: [a]}]}]}}}}`
 	daemon := func(node string, more ...string) *workload.Pod {
@@ -132,11 +132,11 @@ func TestDaemonSetIsBackWhenTheSameNodeHasAReadyPod(t *testing.T) {
 		desired int
 		want    homelabv1.Recovery
 	}{
-		"Ready, and broken elsewhere": {pods: pods{daemon("a"), daemon("b", wt.Crashing)}, want: workload.Back},
+		"Ready, and broken elsewhere": {pods: pods{daemon("a"), daemon("b", wt.Crashing)}, want: workload.Recovered},
 		"Ready only elsewhere":        {pods: pods{daemon("a", wt.Starting), daemon("b")}, want: workload.Starting},
 		"not scheduled yet":           {pods: pods{daemon("", wt.Unschedulable, forA), daemon("b")}, desired: 2, want: workload.Failing},
 		"not created yet":             {pods: pods{daemon("b")}, desired: 2, want: workload.Failing},
-		"no longer wanted there":      {pods: pods{daemon("b")}, desired: 1, want: workload.Back},
+		"no longer wanted there":      {pods: pods{daemon("b")}, desired: 1, want: workload.Recovered},
 		"its Node is off":             {a: wt.NotReady, pods: pods{daemon("b")}, desired: 2, want: workload.NeedsNode},
 	} {
 		c := twoNodes(tc.a, "", tc.pods)
@@ -151,7 +151,7 @@ func TestDaemonSetIsBackWhenTheSameNodeHasAReadyPod(t *testing.T) {
 
 func ago(d time.Duration) string { return strconv.Quote(now.Add(-d).Format(time.RFC3339)) }
 
-func TestCrashCountsOnlyAfterTheOtherWorkloadsAreBack(t *testing.T) {
+func TestCrashCountsOnlyAfterOtherWorkloadsRecover(t *testing.T) {
 	db := wt.Pod("db-1", "a", "status: {conditions: [{lastTransitionTime: "+ago(time.Minute)+"}]}")
 	for started, want := range map[time.Duration]homelabv1.Recovery{3 * time.Minute: workload.Starting, time.Second: workload.Failing} {
 		shop := wt.Pod("shop-1", "b", wt.Crashing, "status: {containerStatuses: [{lastState: {terminated: {startedAt: "+ago(started)+"}}}]}")

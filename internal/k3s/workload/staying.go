@@ -15,42 +15,42 @@ const killTime = 10 * time.Second
 // RemainingPods are the pods that a drain has not removed yet, each as NAMESPACE/NAME.
 type RemainingPods struct {
 	// Blocked are the pods whose eviction Budgets prevent. Terminating pods are already evicted. Evictable are all others.
-	Kept, Ending, Others []string
-	Budgets              []string
-	Evictions            []Change // of the Evictable pods
+	Blocked, Terminating, Evictable []string
+	Budgets                         []string
+	Evictions                       []Change // of the Evictable pods
 	// InProgress is true if one of the pods will leave: its budget can allow a disruption later, its operator may remove that budget,
 	// or the pod is within its grace period.
-	UnderWay bool
+	InProgress bool
 }
 
 // RemainingPods says why pods are still there. stranded are the pods that get no replacement.
 func (c *Cluster) RemainingPods(pods, stranded []*Pod) (s RemainingPods) {
 	for _, p := range pods {
 		var underWay bool
-		switch budgets := c.blockingOrClosingBudgets(p, stranded); {
+		switch budgets := c.eventuallyBlockingBudgets(p, stranded); {
 		case p.isTerminating():
-			s.Ending = append(s.Ending, p.Path())
+			s.Terminating = append(s.Terminating, p.Path())
 			underWay = c.Now.Before(p.Metadata.DeletionTimestamp.Add(killTime))
 		case len(budgets) > 0:
-			s.Kept = append(s.Kept, p.Path())
-			underWay = c.canOpen(c.blockingBudgets(p)) || p.isManagedByOperator()
+			s.Blocked = append(s.Blocked, p.Path())
+			underWay = c.canAllowDisruption(c.blockingBudgets(p)) || p.isManagedByOperator()
 			for _, b := range budgets {
 				s.Budgets = append(s.Budgets, b.Metadata.path())
 			}
 		default:
-			s.Others = append(s.Others, p.Path())
+			s.Evictable = append(s.Evictable, p.Path())
 			s.Evictions = append(s.Evictions, p.Evict())
 		}
-		s.UnderWay = s.UnderWay || (underWay && c.node(p.Spec.NodeName).isReady())
+		s.InProgress = s.InProgress || (underWay && c.node(p.Spec.NodeName).isReady())
 	}
 
 	s.Budgets = distinct(s.Budgets)
 	return s
 }
 
-// Within reports whether each pod has remained before, and for the same reason.
-func (p RemainingPods) Within(before RemainingPods) bool {
-	return isSubset(p.Kept, before.Kept) && isSubset(p.Ending, before.Ending) && isSubset(p.Others, before.Others)
+// IsSubsetOf reports whether each pod has remained before, and for the same reason.
+func (p RemainingPods) IsSubsetOf(before RemainingPods) bool {
+	return isSubset(p.Blocked, before.Blocked) && isSubset(p.Terminating, before.Terminating) && isSubset(p.Evictable, before.Evictable)
 }
 
 func isSubset(some, all []string) bool {
@@ -58,19 +58,19 @@ func isSubset(some, all []string) bool {
 }
 
 // Pods returns all remaining pods.
-func (p RemainingPods) Pods() []string { return slices.Concat(p.Kept, p.Ending, p.Others) }
+func (p RemainingPods) Pods() []string { return slices.Concat(p.Blocked, p.Terminating, p.Evictable) }
 
 // String says in one line which pods stay, and why.
 func (p RemainingPods) String() string {
 	var parts []string
-	if len(p.Kept) > 0 {
-		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", abbreviateNames(p.Budgets), abbreviateNames(p.Kept)))
+	if len(p.Blocked) > 0 {
+		parts = append(parts, fmt.Sprintf("PodDisruptionBudget %s prevents the eviction of %s", abbreviateNames(p.Budgets), abbreviateNames(p.Blocked)))
 	}
-	if len(p.Ending) > 0 {
-		parts = append(parts, "still terminating: "+abbreviateNames(p.Ending))
+	if len(p.Terminating) > 0 {
+		parts = append(parts, "still terminating: "+abbreviateNames(p.Terminating))
 	}
-	if len(p.Others) > 0 {
-		parts = append(parts, "not evicted: "+abbreviateNames(p.Others))
+	if len(p.Evictable) > 0 {
+		parts = append(parts, "not evicted: "+abbreviateNames(p.Evictable))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -84,7 +84,7 @@ func (p RemainingPods) Advice() string {
 	return fmt.Sprintf("\nto see the allowed disruptions: kubectl -n %s describe pdb %s", namespace, name)
 }
 
-// mostNames is how many objects one line names.
-const mostNames = 5
+// maxNames is how many objects one line names.
+const maxNames = 5
 
-func abbreviateNames(names []string) string { return human.Abbreviate(names, mostNames) }
+func abbreviateNames(names []string) string { return human.Abbreviate(names, maxNames) }

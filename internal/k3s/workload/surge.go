@@ -76,9 +76,9 @@ func (c *Cluster) TaintChanges(pending []string) (add, remove []Change) {
 
 		switch {
 		case needs && !has:
-			add = append(add, changeTaint(name, k3s.Setting{To: k3s.RollingTaint}))
+			add = append(add, changeTaint(name, k3s.SettingChange{To: k3s.RollingTaint}))
 		case has && !needs:
-			remove = append(remove, changeTaint(name, k3s.Setting{From: k3s.RollingTaint}))
+			remove = append(remove, changeTaint(name, k3s.SettingChange{From: k3s.RollingTaint}))
 		}
 	}
 	return add, remove
@@ -87,5 +87,5 @@ func (c *Cluster) TaintChanges(pending []string) (add, remove []Change) {
 // Findings returns the pods that need attention between runs.
 func (c *Cluster) Findings() *homelabv1.PodFindings {
 	_, untaint := c.TaintChanges(nil)
-	return &homelabv1.PodFindings{Released: podPaths(c.releasedPods()), CanSettle: c.PlanMoves().Acts() || len(untaint) > 0, Stuck: c.stuckPods()}
+	return &homelabv1.PodFindings{Released: podPaths(c.releasedPods()), CanSettle: c.PlanMoves().ChangesPods() || len(untaint) > 0, Stuck: c.stuckPods()}
 }

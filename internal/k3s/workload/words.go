@@ -26,11 +26,11 @@ func WaitingFor(states []*homelabv1.WorkloadState) string {
 }
 
 // DescribeOutcome describes the result of a finished wait. needNode is empty if all workloads have recovered.
-func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
+func DescribeOutcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	var returned, waiting []string
 	for _, s := range states {
 		path := IDOf(s.GetWorkload()).Path()
-		if s.GetRecovery() == Back {
+		if s.GetRecovery() == Recovered {
 			returned = append(returned, path)
 		} else {
 			waiting = append(waiting, path)
@@ -46,36 +46,36 @@ func Outcome(states []*homelabv1.WorkloadState) (back, needNode string) {
 	return "these workloads are Ready again: " + abbreviateNames(withK3sLast(returned)), needNode
 }
 
-// NotBack returns the message for workloads that have stopped a change, with its fixes. There must be at least one workload.
-func NotBack(states []*homelabv1.WorkloadState, waited time.Duration) string {
+// DescribeNotRecovered returns the message for workloads that have stopped a change, with its fixes. There must be at least one workload.
+func DescribeNotRecovered(states []*homelabv1.WorkloadState, waited time.Duration) string {
 	var lines, all []string
 	for i, s := range states {
 		id := IDOf(s.GetWorkload())
 		all = append(all, id.Path())
-		if i < mostNames {
+		if i < maxNames {
 			lines = append(lines, fmt.Sprintf("%s has not recovered after %s: %s", id, human.Span(waited), s.GetReason()))
 		}
 	}
 	lines = append(lines,
 		ToSeePods(IDOf(states[0].GetWorkload())).String(),
-		ToGoOnWithout(distinct(all)...).String(),
+		ToContinueWithout(distinct(all)...).String(),
 		"after that, or when the workload has recovered, run the same command again",
 	)
 	return strings.Join(lines, "\n")
 }
 
 // ToSeePods returns the next step that inspects a workload.
-func ToSeePods(id ID) remediation.Way {
+func ToSeePods(id ID) remediation.Fix {
 	return remediation.OnHost("", "to see its pods", "kubectl -n %s get pods -o wide", id.Namespace)
 }
 
 // ToContinueWithout returns the fix that lets changes continue although workloads have not recovered.
-func ToGoOnWithout(paths ...string) remediation.Way {
+func ToContinueWithout(paths ...string) remediation.Fix {
 	return remediation.Resume.To("to continue without waiting for it", paths...)
 }
 
-// shared are the workloads of k3s that all applications depend on, and what those lose without them.
-var shared = []struct{ path, name, loss string }{
+// systemWorkloads are the workloads of k3s that all applications depend on, and what those lose without them.
+var systemWorkloads = []struct{ path, name, loss string }{
 	{"kube-system/coredns", "CoreDNS", "DNS lookups in pods fail"},
 	{"kube-system/traefik", "Traefik", "Ingress traffic fails"},
 }
@@ -122,7 +122,7 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	add("these workloads lose the majority of their replicas, and may stop accepting writes", majorities)
 	add("these running Jobs are interrupted", jobs)
 
-	for _, s := range shared {
+	for _, s := range systemWorkloads {
 		text := "all applications are affected: while " + s.name + " is down, " + s.loss
 		if slices.Contains(single, s.path) {
 			text += " (to avoid this, see docs/reference/workloads.md)"
@@ -152,8 +152,8 @@ func WhyWait(impact *homelabv1.Impact) string {
 	return ""
 }
 
-// Surges names the workloads whose replacements start first, or returns "".
-func Surges(impacts []*homelabv1.Impact) string {
+// DescribeSurges names the workloads whose replacements start first, or returns "".
+func DescribeSurges(impacts []*homelabv1.Impact) string {
 	var all []string
 	for _, impact := range impacts {
 		all = append(all, impact.GetSurging()...)
@@ -164,8 +164,8 @@ func Surges(impacts []*homelabv1.Impact) string {
 	return "a replacement pod starts before the old pod stops: " + abbreviateNames(withK3sLast(all))
 }
 
-// Crowded returns the workloads whose replicas share one Node. Of several states of a workload, the last counts.
-func Crowded(states []*homelabv1.WorkloadState) (crowded []*homelabv1.WorkloadState) {
+// Colocated returns the workloads whose replicas share one Node. Of several states of a workload, the last counts.
+func Colocated(states []*homelabv1.WorkloadState) (crowded []*homelabv1.WorkloadState) {
 	for _, s := range states {
 		id := IDOf(s.GetWorkload())
 		crowded = slices.DeleteFunc(crowded, func(earlier *homelabv1.WorkloadState) bool { return IDOf(earlier.GetWorkload()) == id })
@@ -179,9 +179,9 @@ func Crowded(states []*homelabv1.WorkloadState) (crowded []*homelabv1.WorkloadSt
 // Remarks returns what a summary says about applications: the overrides, and the replicas that share a Node.
 func Remarks(sum *homelabv1.Summary) (remarks []string) {
 	for _, o := range sum.GetOverrides() {
-		remarks = append(remarks, Overridden(o))
+		remarks = append(remarks, DescribeOverride(o))
 	}
-	for _, s := range Crowded(sum.GetReplicated()) {
+	for _, s := range Colocated(sum.GetReplicated()) {
 		id := IDOf(s.GetWorkload())
 		spread := remediation.OnHost("", "to spread them", "kubectl -n %s rollout restart %s/%s", id.Namespace, strings.ToLower(id.Kind), id.Name)
 		remarks = append(remarks, fmt.Sprintf("all replicas of %s now run on %s\n%v", id.Path(), s.GetOnlyNode(), spread))
@@ -190,7 +190,7 @@ func Remarks(sum *homelabv1.Summary) (remarks []string) {
 }
 
 // ToSkip returns the fix that skips a long wait for workloads.
-func ToSkip(purpose string, states []*homelabv1.WorkloadState) remediation.Way {
+func ToSkip(purpose string, states []*homelabv1.WorkloadState) remediation.Fix {
 	return remediation.Resume.To(purpose, IDOf(states[0].GetWorkload()).Path())
 }
 
@@ -211,15 +211,15 @@ func withK3sLast(paths []string) []string {
 func BlockedByBudgets(budgets []*homelabv1.ClosedBudget) (s RemainingPods) {
 	for _, b := range budgets {
 		s.Budgets = append(s.Budgets, b.GetName())
-		s.Kept = append(s.Kept, b.GetPods()...)
+		s.Blocked = append(s.Blocked, b.GetPods()...)
 	}
 	s.Budgets = distinct(s.Budgets)
-	s.Kept = distinct(s.Kept)
+	s.Blocked = distinct(s.Blocked)
 	return s
 }
 
-// Overridden describes an override in one line.
-func Overridden(o *homelabv1.Override) string {
+// DescribeOverride describes an override in one line.
+func DescribeOverride(o *homelabv1.Override) string {
 	if len(o.GetBudgets()) == 0 {
 		return o.GetGuest() + ": continued although the node still had pods"
 	}

@@ -116,8 +116,8 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 		return err
 	}
 
-	told := resp.GetTrust()
-	if err := writeTrust(d, told); err != nil {
+	trust := resp.GetTrust()
+	if err := writeTrust(d, trust); err != nil {
 		return err
 	}
 	if write {
@@ -131,7 +131,7 @@ func (r Daemon) Enrol(ctx context.Context, q Request) error {
 	if err := durable.Write(d.Cert, resp.GetCertificate()); err != nil {
 		return err
 	}
-	if err := r.Finish(d, told); err != nil {
+	if err := r.Finish(d, trust); err != nil {
 		return err
 	}
 	fmt.Fprintf(q.Out, "enrolled as %s of fleet %s: %s\nto enable and start the service: systemctl enable --now %s\n",
@@ -145,11 +145,11 @@ func loadKey(file string, out io.Writer) (crypto.Signer, error) {
 	if !errors.Is(err, errdefs.ErrInvalid) {
 		return key, err
 	}
-	kept, err := durable.SetAside(file, filepath.Join(filepath.Dir(file), "damaged"))
+	existing, err := durable.SetAside(file, filepath.Join(filepath.Dir(file), "damaged"))
 	if err != nil {
 		return nil, err
 	}
-	fmt.Fprintf(out, "%s is damaged, and was moved to %s\n", file, kept)
+	fmt.Fprintf(out, "%s is damaged, and was moved to %s\n", file, existing)
 	return pki.LoadOrCreateKey(file)
 }
 
@@ -185,14 +185,14 @@ func (r Daemon) loadOrNewConfig(q Request, name string) (d config.Daemon, write 
 }
 
 // writeTrust writes the roots and the gossip keys.
-func writeTrust(d config.Daemon, told *trustv1.Trust) error {
-	if err := gossip.CheckKeys(told.GetGossipKeys()); err != nil {
+func writeTrust(d config.Daemon, trust *trustv1.Trust) error {
+	if err := gossip.CheckKeys(trust.GetGossipKeys()); err != nil {
 		return err
 	}
-	if err := durable.Write(d.CA, told.GetRoots()); err != nil {
+	if err := durable.Write(d.CA, trust.GetRoots()); err != nil {
 		return err
 	}
-	return gossip.WriteKeys(d.GossipKeys, told.GetGossipKeys())
+	return gossip.WriteKeys(d.GossipKeys, trust.GetGossipKeys())
 }
 
 // appendConfig appends the configuration to the file, below any comments in it.

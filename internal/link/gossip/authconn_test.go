@@ -14,19 +14,19 @@ import (
 
 func slogTo(w io.Writer) *slog.Logger { return slog.New(slog.NewTextHandler(w, nil)) }
 
-// lines is a log that tests read while others write it.
-type lines struct {
+// logBuffer is a log that tests read while others write it.
+type logBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(b)
@@ -45,7 +45,7 @@ func TestStreamWithoutTheKeyReadsAsEmpty(t *testing.T) {
 		"a huge state": "\x0a\xff\xff\xff\xff", "an empty one": "\x0a\x00\x00\x00\x00", "a label": "\xf4\x01x\x0a\x00\x00\x00\x00",
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := new(lines)
+			log := new(logBuffer)
 			ours, theirs := net.Pipe()
 			v := &authenticatedConn{Conn: ours, keys: ring, log: newLogBridge(slogTo(log))}
 			go func() {

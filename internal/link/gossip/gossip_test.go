@@ -275,12 +275,12 @@ func TestHostGoesOffAndComesBack(t *testing.T) {
 
 	off.kill(t)
 	start := time.Now()
-	silent := peerNamed(ctl.waitForPeers(t, "pve3 silent", peerIsDead("pve3")), "pve3")
-	if silent.LeftGracefully {
+	unreachable := peerNamed(ctl.waitForPeers(t, "pve3 silent", peerIsDead("pve3")), "pve3")
+	if unreachable.LeftGracefully {
 		t.Error("a killed peer counts as having left gracefully")
 	}
-	if silent.Since.Before(start) {
-		t.Errorf("unreachable since %s, want after the kill at %s", silent.Since, start)
+	if unreachable.Since.Before(start) {
+		t.Errorf("unreachable since %s, want after the kill at %s", unreachable.Since, start)
 	}
 
 	n.start(3, pki.RoleAgent, "pve3", func(c *Config) { c.Version = "v2" })
@@ -291,8 +291,8 @@ func TestHostGoesOffAndComesBack(t *testing.T) {
 	if !back.Started.After(first.Started) {
 		t.Errorf("Started = %s, want after %s", back.Started, first.Started)
 	}
-	if !back.Since.After(silent.Since) {
-		t.Errorf("Since = %s, want after %s", back.Since, silent.Since)
+	if !back.Since.After(unreachable.Since) {
+		t.Errorf("Since = %s, want after %s", back.Since, unreachable.Since)
 	}
 	if back.Conflict != "" {
 		t.Errorf("Conflict = %q, want none", back.Conflict)
@@ -349,7 +349,7 @@ func restartUnnoticed(t *testing.T) time.Duration {
 	return time.Since(began)
 }
 
-func TestBothSidesOfAPartitionMeetAgain(t *testing.T) {
+func TestPartitionedPeersReconnect(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
@@ -389,7 +389,7 @@ func TestDuplicatePeerNamesAreAConflict(t *testing.T) {
 	}
 }
 
-func TestConfigFaults(t *testing.T) {
+func TestInvalidConfigIsRefused(t *testing.T) {
 	good := Config{Name: "pve1", Role: pki.RoleAgent, Advertise: "127.0.0.1", RPCAddress: "127.0.0.1:1", Keys: [][]byte{NewKey()}}
 	if _, err := New(good); err != nil {
 		t.Fatal(err)
@@ -469,7 +469,7 @@ func TestKeysFile(t *testing.T) {
 	}
 }
 
-func TestKeysChangeWhileItRuns(t *testing.T) {
+func TestKeysChangeAtRuntime(t *testing.T) {
 	t.Parallel()
 	n := newNetwork(t)
 	one := n.start(1, pki.RoleController, "c1")

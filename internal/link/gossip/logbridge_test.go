@@ -9,7 +9,7 @@ import (
 
 func TestDecryptionFailuresAreLoggedOnceAMinutePerSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		out := new(lines)
+		out := new(logBuffer)
 		log := newLogBridge(slogTo(out))
 		for range 10 {
 			log.Printf("[ERR] memberlist: Decrypt packet failed: no installed keys could decrypt the message from=192.0.2.1:7946")

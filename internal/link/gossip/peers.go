@@ -14,9 +14,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// conflictFor is how long a name conflict is reported after it was last detected. An ongoing
+// conflictExpiry is how long a name conflict is reported after it was last detected. An ongoing
 // conflict is detected about once a minute.
-const conflictFor = 5 * time.Minute
+const conflictExpiry = 5 * time.Minute
 
 // maxPeers limits how many peers are remembered. A process with only a gossip key can invent any
 // number of names. A fleet has a few thousand peers at most.
@@ -83,7 +83,7 @@ func (p *peers) list() []Peer {
 		peer := m.Peer
 		// A peer announces its leave while it is still alive.
 		peer.LeftGracefully = peer.LeftGracefully && !peer.Alive
-		if p.now().Sub(m.conflictAt) > conflictFor {
+		if p.now().Sub(m.conflictAt) > conflictExpiry {
 			peer.Conflict = ""
 		}
 		all = append(all, peer)
@@ -148,16 +148,16 @@ func (p *peers) update(n *memberlist.Node, message string) {
 		return
 	}
 
-	var told meta
-	if err := json.Unmarshal(n.Meta, &told); err != nil {
+	var announced meta
+	if err := json.Unmarshal(n.Meta, &announced); err != nil {
 		// The peer has the key, so it belongs to the fleet, but its metadata has another format.
 		// Treat it as a peer without an address.
 		p.log.Warn("metadata of a peer cannot be read", "peer", n.Name, "error", err)
 	}
-	if a, err := netip.ParseAddrPort(told.RPC); err != nil || a.Port() == 0 || a.Addr().Zone() != "" {
-		told.RPC = "" // only valid addresses are ever dialed
+	if a, err := netip.ParseAddrPort(announced.RPC); err != nil || a.Port() == 0 || a.Addr().Zone() != "" {
+		announced.RPC = "" // only valid addresses are ever dialed
 	}
-	told.Version = versionText(told.Version)
+	announced.Version = versionText(announced.Version)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,13 +173,13 @@ func (p *peers) update(n *memberlist.Node, message string) {
 	if !m.Alive {
 		m.Alive = true
 		m.Since = p.now()
-	} else if m.Started.UnixMilli() != told.Started {
+	} else if m.Started.UnixMilli() != announced.Started {
 		m.restarted = true // the peer refuted our suspicion, but may not know us
 	}
-	m.Address = told.RPC
-	m.Version = told.Version
-	m.Started = time.UnixMilli(told.Started)
-	m.LeftGracefully = told.Leaving
+	m.Address = announced.RPC
+	m.Version = announced.Version
+	m.Started = time.UnixMilli(announced.Started)
+	m.LeftGracefully = announced.Leaving
 	m.gossip = gossipAddress(n)
 
 	p.notifyWatchers()
@@ -242,7 +242,7 @@ func (p *peers) NotifyConflict(existing, other *memberlist.Node) {
 		return
 	}
 
-	news := m.Conflict != second.String() || p.now().Sub(m.conflictAt) > conflictFor
+	news := m.Conflict != second.String() || p.now().Sub(m.conflictAt) > conflictExpiry
 	m.Conflict = second.String()
 	m.conflictAt = p.now()
 	if news {

@@ -18,8 +18,8 @@ const (
 	Online State = "online"
 	// AgentGone means that the host is up, but nothing listens on the port.
 	AgentGone State = "agent-gone"
-	// Silent means that the host did not answer.
-	Silent State = "silent"
+	// Unreachable means that the host did not answer.
+	Unreachable State = "silent"
 )
 
 // reachTimeout limits CheckReachable. A host on the same network answers in well under a
@@ -50,5 +50,5 @@ func StateOf(dialErr error) State {
 		strings.Contains(dialErr.Error(), "connection refused"):
 		return AgentGone
 	}
-	return Silent
+	return Unreachable
 }

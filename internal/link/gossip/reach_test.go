@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestClassify(t *testing.T) {
+func TestStateOf(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want State
@@ -19,10 +19,10 @@ func TestClassify(t *testing.T) {
 		{&net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}, AgentGone},
 		{errors.New(`connection error: desc = "transport: Error while dialing: dial tcp 10.0.0.7:7443: connect: connection refused"`), AgentGone},
 		{fmt.Errorf("observe: %w", syscall.ECONNRESET), AgentGone},
-		{os.ErrDeadlineExceeded, Silent},
-		{context.DeadlineExceeded, Silent},
-		{syscall.EHOSTUNREACH, Silent},
-		{errors.New("whatever"), Silent},
+		{os.ErrDeadlineExceeded, Unreachable},
+		{context.DeadlineExceeded, Unreachable},
+		{syscall.EHOSTUNREACH, Unreachable},
+		{errors.New("whatever"), Unreachable},
 	} {
 		if got := StateOf(c.err); got != c.want {
 			t.Errorf("%v: %s, want %s", c.err, got, c.want)
@@ -72,7 +72,7 @@ func TestCheckReachableTellsOpenClosedAndHungPortsApart(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = conn.Close() }()
-		if StateOf(CheckReachable(t.Context(), addr)) == Silent {
+		if StateOf(CheckReachable(t.Context(), addr)) == Unreachable {
 			return
 		}
 	}

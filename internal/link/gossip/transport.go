@@ -32,7 +32,7 @@ const (
 // process does not wait for dead hosts. It never answers unauthenticated streams.
 type transport struct {
 	ctx     context.Context // stored because memberlist's interface passes none; Shutdown cancels it
-	cut     context.CancelFunc
+	cancel  context.CancelFunc
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
 	keys    *memberlist.Keyring
@@ -60,7 +60,7 @@ func listen(ctx context.Context, at netip.AddrPort, keys *memberlist.Keyring, to
 		udp: udp, tcp: tcp, keys: keys, log: to,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 	}
-	t.ctx, t.cut = context.WithCancel(ctx)
+	t.ctx, t.cancel = context.WithCancel(ctx)
 	t.readers.Go(t.receivePackets)
 	t.readers.Go(t.acceptStreams)
 	return t, nil
@@ -163,7 +163,7 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 // Shutdown implements memberlist.Transport. No packet or stream arrives after it returns. It is
 // safe to call twice.
 func (t *transport) Shutdown() error {
-	t.cut()
+	t.cancel()
 	// Both fail on a second Shutdown.
 	_ = t.tcp.Close()
 	_ = t.udp.Close()

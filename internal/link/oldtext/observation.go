@@ -18,8 +18,8 @@ type Observation struct {
 // StoppedOnPurpose is the Reason after hlctl has stopped a guest.
 const StoppedOnPurpose = "stopped on purpose"
 
-// Stored returns the text of the entry.
-func (o Observation) Stored() string {
+// StoredText returns the text of the entry.
+func (o Observation) StoredText() string {
 	state := o.Health
 	if o.Signal != "" {
 		state += " (" + o.Signal + ")"

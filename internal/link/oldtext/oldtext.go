@@ -69,8 +69,8 @@ func Quorum(s *homelabv1.Step) string {
 	return ""
 }
 
-// WhyPodsStayed returns why a drain has left pods on the Node, and whether it has.
-func WhyPodsStayed(result *agentv1.StepResult) (why string, stayed bool) {
+// WhyPodsRemain returns why a drain has left pods on the Node, and whether it has.
+func WhyPodsRemain(result *agentv1.StepResult) (why string, stayed bool) {
 	if why = result.GetLearned().GetWhyPodsStayed(); why != "" {
 		return why, true
 	}
@@ -93,18 +93,18 @@ func PlannedSteps(e *homelabv1.Event) int {
 // WaitReason returns why a run waits.
 func WaitReason(e *homelabv1.Event) string { return strings.TrimPrefix(e.GetText(), "waiting: ") }
 
-// ParkedReason returns why the repair of a guest is suspended.
-func ParkedReason(g *controllerv1.GuestStatus) string {
+// RepairSuspendedReason returns why the repair of a guest is suspended.
+func RepairSuspendedReason(g *controllerv1.GuestStatus) string {
 	return strings.TrimPrefix(g.GetParked(), "parked: ")
 }
 
 // RepairSuspendedCause is like RepairSuspendedReason, but omits the advice.
-func ParkedCause(g *controllerv1.GuestStatus) string {
+func RepairSuspendedCause(g *controllerv1.GuestStatus) string {
 	if text, old := strings.CutPrefix(g.GetParked(), "parked: "); old {
 		cause, _, _ := strings.Cut(text, ";")
 		return cause
 	}
-	return remediation.Without(g.GetParked(), remediation.ForParked(g.GetName())...)
+	return remediation.Without(g.GetParked(), remediation.ForRepairSuspended(g.GetName())...)
 }
 
 var symptom = regexp.MustCompile(`^(stopped|paused by|paused|SSH refuses the connection|another machine answers at its address|cloud-init failed|not a member of the cluster|k3s does not run|Node \S+ is not Ready)[: ]*`)

@@ -14,7 +14,7 @@ func TestOldTextsAndValuesGiveTheSameFacts(t *testing.T) {
 		{Text: "Node a takes no new pods, but was not drained completely: not evicted: home/web"},
 		{Text: "reworded", Learned: &agentv1.Learned{WhyPodsStayed: "not evicted: home/web"}},
 	} {
-		if why, stayed := WhyPodsStayed(result); !stayed || why != "not evicted: home/web" {
+		if why, stayed := WhyPodsRemain(result); !stayed || why != "not evicted: home/web" {
 			t.Errorf("WhyPodsStayed(%v) = %q, %v, want the pod home/web", result, why, stayed)
 		}
 	}
@@ -32,10 +32,10 @@ func TestOldTextsAndValuesGiveTheSameFacts(t *testing.T) {
 		}
 	}
 
-	const silent = homelabv1.Cause_CAUSE_HOST_SILENT
-	for _, n := range []*homelabv1.Note{{Text: "host silent since 13:58"}, {Text: "reworded", Cause: silent}} {
-		if got := NoteCause(n); got != silent {
-			t.Errorf("NoteCause(%v) = %v, want %v", n, got, silent)
+	const unreachable = homelabv1.Cause_CAUSE_HOST_SILENT
+	for _, n := range []*homelabv1.Note{{Text: "host silent since 13:58"}, {Text: "reworded", Cause: unreachable}} {
+		if got := NoteCause(n); got != unreachable {
+			t.Errorf("NoteCause(%v) = %v, want %v", n, got, unreachable)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestObservationsKeepTheirStoredForm(t *testing.T) {
 		if got := ParseObservation(stored); got != want {
 			t.Errorf("ParseObservation(%q) = %+v, want %+v", stored, got, want)
 		}
-		if got := want.Stored(); got != stored {
+		if got := want.StoredText(); got != stored {
 			t.Errorf("%+v is stored as %q, want %q", want, got, stored)
 		}
 	}

@@ -88,10 +88,10 @@ func IssuingName(controller, fleet string) string {
 	return "homelab issuing CA of " + controller + " of fleet " + fleet
 }
 
-// NewIssuing creates an issuing CA for the named controller, signed by this root. It expires no
+// NewIssuingCA creates an issuing CA for the named controller, signed by this root. It expires no
 // later than the root. NewIssuingCA returns ErrRefused if ca is not a root, or is an old root that
 // may not sign CAs.
-func (ca *CA) NewIssuing(name string, lifetime time.Duration, now time.Time) (*CA, error) {
+func (ca *CA) NewIssuingCA(name string, lifetime time.Duration, now time.Time) (*CA, error) {
 	if err := (Identity{Fleet: ca.Fleet(), Role: RoleController, Name: name}).Check(); err != nil {
 		return nil, err
 	}

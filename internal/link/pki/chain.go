@@ -73,8 +73,8 @@ func RootHash(cert *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// ChainsTo returns an error if leaf does not chain to one of the roots. It accepts an expired leaf.
-func ChainsTo(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
+// CheckChainsToRoot returns an error if leaf does not chain to one of the roots. It accepts an expired leaf.
+func CheckChainsToRoot(leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
 	at := now
 	if at.After(leaf.NotAfter) {
 		at = leaf.NotAfter

@@ -20,9 +20,9 @@ import (
 // a newer CRL replaces them.
 const crlLifetime = 20 * 365 * 24 * time.Hour
 
-// MaxRevocations limits the size of a revocation list, in bytes. About ten thousand certificates
+// MaxRevocationsBytes limits the size of a revocation list, in bytes. About ten thousand certificates
 // fit.
-const MaxRevocations = 1 << 20
+const MaxRevocationsBytes = 1 << 20
 
 // Revocations lists a fleet's revoked certificates by serial number. It is encoded as a PEM CRL
 // (RFC 5280), followed by the signing CA's certificates: one per root during a rotation. Any CA of
@@ -46,10 +46,10 @@ func NormalizeSerial(typed string) string {
 	return strings.TrimLeft(strings.ToLower(strings.ReplaceAll(typed, ":", "")), "0")
 }
 
-// Retirement returns the entry of a revocation list that retires an issuing CA. The controller that has the CA's key
+// RetirementEntry returns the entry of a revocation list that retires an issuing CA. The controller that has the CA's key
 // is locked out, whatever certificate it signs for itself. The CA's certificates of agents and people stay valid,
 // which they would not if the CA were revoked. Versions that do not know such entries ignore them.
-func Retirement(ca *x509.Certificate) string {
+func RetirementEntry(ca *x509.Certificate) string {
 	sum := sha256.Sum256(append([]byte("retired\x00"), ca.RawSubjectPublicKeyInfo...))
 	return new(big.Int).SetBytes(sum[:16]).Text(16)
 }
@@ -118,8 +118,8 @@ func (ca *CA) SignRevocations(number int64, revoked map[string]time.Time, now ti
 // ParseRevocations parses a revocation list without verifying it. Credentials.SetRevocations
 // verifies lists that come from peers.
 func ParseRevocations(data []byte) (*Revocations, error) {
-	if len(data) > MaxRevocations {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "list of revoked certificates: %d bytes, %d is the limit", len(data), MaxRevocations)
+	if len(data) > MaxRevocationsBytes {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "list of revoked certificates: %d bytes, %d is the limit", len(data), MaxRevocationsBytes)
 	}
 
 	r := &Revocations{text: bytes.Clone(data), revoked: make(map[string]time.Time)}
@@ -184,7 +184,7 @@ func (r *Revocations) verifyBy(signer *x509.Certificate, roots *x509.CertPool, f
 		switch {
 		case len(ca.Subject.Organization) != 1 || ca.Subject.Organization[0] != fleet:
 			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is not a CA of fleet %s", ca.Subject.CommonName, fleet)
-		case r.Has(Serial(ca)) || inForce.Has(Serial(ca)) || inForce.Has(Retirement(ca)):
+		case r.Has(Serial(ca)) || inForce.Has(Serial(ca)) || inForce.Has(RetirementEntry(ca)):
 			return errdefs.Errorf(errdefs.ErrDenied, "list of revoked certificates: signed by %q, which is revoked", ca.Subject.CommonName)
 		}
 	}
@@ -229,15 +229,15 @@ func (e *RevokedError) Error() string {
 	return fmt.Sprintf("certificate of %s (%s) was revoked", e.ID, e.serial)
 }
 
-// ChainError returns an error when a certificate in a verified chain is revoked.
-func (r *Revocations) ChainError(chain []*x509.Certificate) error {
+// CheckNotRevoked returns an error when a certificate in a verified chain is revoked.
+func (r *Revocations) CheckNotRevoked(chain []*x509.Certificate) error {
 	if r == nil {
 		return nil
 	}
 
 	for i, cert := range chain {
 		serial := Serial(cert)
-		if !r.Has(serial) && !r.Has(Retirement(cert)) {
+		if !r.Has(serial) && !r.Has(RetirementEntry(cert)) {
 			continue
 		}
 		id, _ := IdentityOf(chain[0]) // the caller has verified the chain

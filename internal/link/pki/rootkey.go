@@ -30,8 +30,8 @@ func LoadRootKey(file string, passphrase []byte) (RootKey, error) {
 	return RootKey{key}, nil
 }
 
-// RootAmong returns the root that has this key, or nil.
-func (k RootKey) RootAmong(certs []*x509.Certificate) *CA {
+// FindRoot returns the root that has this key, or nil.
+func (k RootKey) FindRoot(certs []*x509.Certificate) *CA {
 	for _, cert := range certs {
 		public, ok := cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 		if ok && public.Equal(k.key.Public()) && IsRoot(cert) && len(cert.Subject.Organization) == 1 {
@@ -41,9 +41,9 @@ func (k RootKey) RootAmong(certs []*x509.Certificate) *CA {
 	return nil
 }
 
-// RootAbove returns a substitute for the root that signed one of the certificates, or nil if this key signed none.
+// SubstituteRoot returns a substitute for the root that signed one of the certificates, or nil if this key signed none.
 // The substitute has the root's name and key, so peers accept what it signs.
-func (k RootKey) RootAbove(certs []*x509.Certificate, lifetime time.Duration, now time.Time) *CA {
+func (k RootKey) SubstituteRoot(certs []*x509.Certificate, lifetime time.Duration, now time.Time) *CA {
 	for _, cert := range certs {
 		if len(cert.Issuer.Organization) != 1 {
 			continue

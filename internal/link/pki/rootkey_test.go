@@ -21,15 +21,15 @@ func chainOf(ca *CA, role string) []*x509.Certificate {
 func TestRetiredCAKeepsAgentsAndLosesController(t *testing.T) {
 	now := time.Now()
 	root := must(NewCA("home", time.Hour, now))
-	old := must(root.NewIssuing("pve1", time.Hour, now))
-	successor := must(root.NewIssuing("pve1", time.Hour, now))
-	list := must(successor.SignRevocations(1, map[string]time.Time{Retirement(old.Certificate()): now}, now))
+	old := must(root.NewIssuingCA("pve1", time.Hour, now))
+	replacement := must(root.NewIssuingCA("pve1", time.Hour, now))
+	list := must(replacement.SignRevocations(1, map[string]time.Time{RetirementEntry(old.Certificate()): now}, now))
 	for role, refused := range map[string]bool{RoleController: true, RoleAgent: false, RoleAdmin: false} {
-		if err := list.ChainError(chainOf(old, role)); (err != nil) != refused {
+		if err := list.CheckNotRevoked(chainOf(old, role)); (err != nil) != refused {
 			t.Errorf("%s of the old CA: %v", role, err)
 		}
 	}
-	if err := list.ChainError(chainOf(successor, RoleController)); err != nil {
+	if err := list.CheckNotRevoked(chainOf(replacement, RoleController)); err != nil {
 		t.Error(err)
 	}
 	if must(old.SignRevocations(2, nil, now)).Verify(Pool([]*x509.Certificate{root.Certificate()}), "home", list) == nil {
@@ -41,20 +41,20 @@ func TestRootKeyAloneSignsForItsFleet(t *testing.T) {
 	now := time.Now()
 	root := must(NewCA("home", time.Hour, now))
 	other := must(NewCA("home", time.Hour, now))
-	shown := chainOf(must(root.NewIssuing("pve1", time.Hour, now)), RoleAgent)
+	shown := chainOf(must(root.NewIssuingCA("pve1", time.Hour, now)), RoleAgent)
 
-	if other.Key().RootAbove(shown, time.Hour, now) != nil {
-		t.Error("RootAbove accepts the key of another root")
+	if other.Key().SubstituteRoot(shown, time.Hour, now) != nil {
+		t.Error("SubstituteRoot accepts the key of another root")
 	}
-	if other.Key().RootAmong([]*x509.Certificate{root.Certificate()}) != nil {
-		t.Error("RootAmong accepts the key of another root")
+	if other.Key().FindRoot([]*x509.Certificate{root.Certificate()}) != nil {
+		t.Error("FindRoot accepts the key of another root")
 	}
 
-	substitute := root.Key().RootAbove(shown, time.Hour, now)
-	if err := ChainsTo(shown[0], shown[1:], Pool([]*x509.Certificate{substitute.Certificate()}), now); err != nil {
+	substitute := root.Key().SubstituteRoot(shown, time.Hour, now)
+	if err := CheckChainsToRoot(shown[0], shown[1:], Pool([]*x509.Certificate{substitute.Certificate()}), now); err != nil {
 		t.Errorf("the substitute does not trust the agent: %v", err)
 	}
-	if err := ChainsTo(chainOf(substitute, RoleAdmin)[0], nil, Pool([]*x509.Certificate{root.Certificate()}), now); err != nil {
+	if err := CheckChainsToRoot(chainOf(substitute, RoleAdmin)[0], nil, Pool([]*x509.Certificate{root.Certificate()}), now); err != nil {
 		t.Errorf("the fleet does not trust the substitute: %v", err)
 	}
 }

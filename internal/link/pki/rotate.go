@@ -131,8 +131,8 @@ func (ca *CA) Endorse(next *x509.Certificate) ([]byte, error) {
 	return ca.key.Sign(rand.Reader, sum[:], crypto.SHA256)
 }
 
-// Endorsed reports whether voucher is the old root's signature of the next root.
-func Endorsed(old, next *x509.Certificate, voucher []byte) bool {
+// IsEndorsed reports whether voucher is the old root's signature of the next root.
+func IsEndorsed(old, next *x509.Certificate, voucher []byte) bool {
 	key, ok := old.PublicKey.(*ecdsa.PublicKey)
 	sum := sha256.Sum256(endorsementText(next))
 	return ok && ecdsa.VerifyASN1(key, sum[:], voucher)

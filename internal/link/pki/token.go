@@ -21,8 +21,8 @@ const (
 	tokenPrefix = "hl1_"
 	secretBytes = 20
 	sumBytes    = 4
-	// maxToken limits the length of a token, in bytes.
-	maxToken = 1024
+	// maxTokenBytes limits the length of a token, in bytes.
+	maxTokenBytes = 1024
 )
 
 // Token lets one process enrol, once. It contains the identity to issue, and the hash of the root
@@ -100,7 +100,7 @@ func ParseToken(text string) (Token, error) {
 
 	text = strings.TrimSpace(text)
 	word, ok := strings.CutPrefix(text, tokenPrefix)
-	if !ok || len(text) > maxToken {
+	if !ok || len(text) > maxTokenBytes {
 		return bad("it does not begin with " + tokenPrefix)
 	}
 	data, err := base64.RawURLEncoding.Strict().DecodeString(word)

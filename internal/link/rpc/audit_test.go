@@ -51,12 +51,12 @@ func (k *auditRecorder) auditor() *rpc.Auditor {
 // auditTestMethods marks the methods of the test service as audited.
 func auditTestMethods(t *testing.T) {
 	t.Helper()
-	for _, m := range []string{echo, flow} {
+	for _, m := range []string{echoMethod, streamMethod} {
 		rpc.Rules[m] = rpc.Rule{Audited: true}
 	}
 	t.Cleanup(func() {
-		delete(rpc.Rules, echo)
-		delete(rpc.Rules, flow)
+		delete(rpc.Rules, echoMethod)
+		delete(rpc.Rules, streamMethod)
 	})
 }
 
@@ -101,12 +101,12 @@ func TestCallIsAuditedFromStartToEnd(t *testing.T) {
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me")})
 
 	for _, in := range []string{"yes", "no", "bang"} {
-		_, _ = call(t, conn, echo, in)
+		_, _ = call(t, conn, echoMethod, in)
 	}
-	if _, err := call(t, conn, look, "a look is not audited"); err != nil {
+	if _, err := call(t, conn, readMethod, "a look is not audited"); err != nil {
 		t.Error(err)
 	}
-	s, err := openFlow(t.Context(), conn, "flow")
+	s, err := openStream(t.Context(), conn, "flow")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,11 +136,11 @@ func TestCallFailsIfItCannotBeAudited(t *testing.T) {
 	}, k)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me")})
 
-	if _, err := call(t, conn, echo, "x"); !errors.Is(err, errdefs.ErrUnavailable) {
+	if _, err := call(t, conn, echoMethod, "x"); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("call = %v, want ErrUnavailable", err)
 	}
 
-	s, err := openFlow(t.Context(), conn, "x")
+	s, err := openStream(t.Context(), conn, "x")
 	if err == nil {
 		_, err = receive(s)
 	}
@@ -158,14 +158,14 @@ func TestDeniedCallsAreAuditedOnceAMinute(t *testing.T) {
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleViewer, "v")})
 
 	for range 20 {
-		_, err := call(t, conn, echo, "x")
+		_, err := call(t, conn, echoMethod, "x")
 		wantDenied(t, err, "viewer@v may not call Echo:")
 	}
 	<-k.more
 
 	// Another caller's denial is reported at once, after all denials of the first caller.
 	other := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAgent, "pve2")})
-	_, err := call(t, other, echo, "x")
+	_, err := call(t, other, echoMethod, "x")
 	wantDenied(t, err, "")
 	<-k.more
 

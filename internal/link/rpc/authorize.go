@@ -43,7 +43,7 @@ func (a Allow) check(method string, id pki.Identity) error {
 
 	advice := remediation.Manual("use a certificate of that role")
 	if id.Role == pki.RoleViewer && slices.Contains(may, pki.RoleAdmin) {
-		advice = remediation.AddPerson.To("an admin can give you that role", id.Name, "--role", "admin")
+		advice = remediation.AddUser.To("an admin can give you that role", id.Name, "--role", "admin")
 	}
 	return errdefs.Errorf(errdefs.ErrDenied, "%s may not call %s: only %s may; %s", id, shortName(method), strings.Join(may, ", "), advice)
 }

@@ -219,9 +219,9 @@ func (p *pinger) run() {
 
 		ctx, cancel := context.WithTimeout(context.Background(), p.timeout)
 		// Any answer proves that the peer is alive, even an error.
-		silent := p.ping(ctx) != nil && ctx.Err() != nil
+		unreachable := p.ping(ctx) != nil && ctx.Err() != nil
 		cancel()
-		if silent {
+		if unreachable {
 			p.onTimeout()
 		}
 	}

@@ -286,7 +286,7 @@ func DialEnrol(address string, token *pki.Token, creds *Credentials) (*grpc.Clie
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(c), grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: connectTimeout}),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(), grpc.WithChainUnaryInterceptor(unary),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pki.MaxRevocations+(1<<20))))
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pki.MaxRevocationsBytes+(1<<20))))
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "dial %s: %w", address, err)
 	}

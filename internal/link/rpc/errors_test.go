@@ -31,7 +31,7 @@ func TestKindAndTextSurviveTheWire(t *testing.T) {
 
 	for _, k := range kinds {
 		fail = fmt.Errorf("create k3s-2: %w", errdefs.Errorf(k, "qm: %d%% ünüsual\nsecond line", 7))
-		_, err := call(t, conn, echo, "")
+		_, err := call(t, conn, echoMethod, "")
 		if !errors.Is(err, k) || errdefs.KindOf(err) != k {
 			t.Errorf("%s came back as %q", k, errdefs.KindOf(err))
 		}
@@ -98,7 +98,7 @@ func TestStatusRoundTrip(t *testing.T) {
 	}
 }
 
-func TestFromStatusLeavesOthersAlone(t *testing.T) {
+func TestFromStatusKeepsErrorsWithoutStatus(t *testing.T) {
 	for _, err := range []error{nil, io.EOF, errors.New("plain"), errdefs.Errorf(errdefs.ErrBusy, "x")} {
 		if got := rpc.FromStatus(err); !errors.Is(got, err) || (err != nil && got.Error() != err.Error()) {
 			t.Errorf("%v became %v", err, got)

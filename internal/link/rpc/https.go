@@ -7,10 +7,10 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// HTTPS returns a TLS configuration for an HTTPS server with our certificate. A client certificate
+// HTTPSConfig returns a TLS configuration for an HTTPS server with our certificate. A client certificate
 // is optional, but must be valid if presented; CallerOf returns its identity. Changed certificate
 // files take effect without a restart.
-func (c *Credentials) HTTPS() *tls.Config {
+func (c *Credentials) HTTPSConfig() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		l := c.current()
 		cfg := c.config(l)

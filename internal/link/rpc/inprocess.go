@@ -23,20 +23,20 @@ type InProcessServer struct {
 	listener *bufconn.Listener
 }
 
-// insideInfo holds the caller's identity for an in-process connection.
-type insideInfo struct{ id pki.Identity }
+// inProcessInfo holds the caller's identity for an in-process connection.
+type inProcessInfo struct{ id pki.Identity }
 
 // AuthType implements credentials.AuthInfo.
-func (insideInfo) AuthType() string { return "inside" }
+func (inProcessInfo) AuthType() string { return "inside" }
 
 // inProcessCreds reads the identity that InProcessServer.Client writes at the start of a connection. It can
 // trust that identity, because only InProcessServer.Client can reach the server.
-type insideCreds struct {
+type inProcessCreds struct {
 	credentials.TransportCredentials
 }
 
 // ServerHandshake implements credentials.TransportCredentials.
-func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (inProcessCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	size := make([]byte, 1)
 	if _, err := io.ReadFull(conn, size); err != nil {
 		return nil, nil, err
@@ -50,13 +50,13 @@ func (insideCreds) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInf
 		return nil, nil, errdefs.Errorf(errdefs.ErrDenied, "%q is not an identity", text)
 	}
 	id := pki.Identity{Fleet: parts[0], Role: parts[1], Name: parts[2]}
-	return conn, insideInfo{id}, id.Check()
+	return conn, inProcessInfo{id}, id.Check()
 }
 
 // NewInProcessServer registers the services and serves them until Close. It ignores cfg.Address and
 // cfg.Grace.
 func NewInProcessServer(cfg ServerConfig, register ...func(grpc.ServiceRegistrar)) *InProcessServer {
-	s := &InProcessServer{grpc: newServer(cfg, insideCreds{insecure.NewCredentials()}), listener: bufconn.Listen(writeBufferBytes)}
+	s := &InProcessServer{grpc: newServer(cfg, inProcessCreds{insecure.NewCredentials()}), listener: bufconn.Listen(writeBufferBytes)}
 	for _, r := range register {
 		r(s.grpc)
 	}

@@ -30,7 +30,7 @@ func PeerIdentity(ctx context.Context) (pki.Identity, error) {
 	if !ok {
 		return pki.Identity{}, errdefs.Errorf(errdefs.ErrDenied, "the caller is unknown: this is not a remote call")
 	}
-	if inside, ok := p.AuthInfo.(insideInfo); ok {
+	if inside, ok := p.AuthInfo.(inProcessInfo); ok {
 		return inside.id, nil
 	}
 
@@ -53,12 +53,12 @@ func CertificateOf(p *peer.Peer) *x509.Certificate {
 	return nil
 }
 
-// PresentedBy returns the certificates that a peer presented, leaf first.
-func PresentedBy(p *peer.Peer) []*x509.Certificate { return presentedCerts(p.AuthInfo) }
+// PeerCertificates returns the certificates that a peer presented, leaf first.
+func PeerCertificates(p *peer.Peer) []*x509.Certificate { return presentedCerts(p.AuthInfo) }
 
-// PresentedAt returns the certificates that the server at an address presents. They are not verified, and nothing is
+// FetchServerCertificates returns the certificates that the server at an address presents. They are not verified, and nothing is
 // sent to the server.
-func PresentedAt(ctx context.Context, address string) ([]*x509.Certificate, error) {
+func FetchServerCertificates(ctx context.Context, address string) ([]*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{"h2"}, InsecureSkipVerify: true}} // the caller verifies them

@@ -23,7 +23,7 @@ import (
 // newIssuingCA makes an issuing CA of the fleet's root.
 func (f *fleet) newIssuingCA(name string) *pki.CA {
 	f.t.Helper()
-	ca, err := f.ca.NewIssuing(name, time.Hour, time.Now())
+	ca, err := f.ca.NewIssuingCA(name, time.Hour, time.Now())
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestCertificatesOfAllControllersAreOfOneFleet(t *testing.T) {
 		f.credsIssuedBy(two, pki.RoleController, "c2"),
 		f.creds(pki.RoleAdmin, "me"), // signed by the root itself, as before there were issuing CAs
 	} {
-		if got, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: creds}), echo, "hello"); got != "hello" || err != nil {
+		if got, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: creds}), echoMethod, "hello"); got != "hello" || err != nil {
 			t.Errorf("call as %s = %q, %v, want hello", creds.Identity(), got, err)
 		}
 	}
@@ -68,7 +68,7 @@ func TestIssuingCAOfAnotherRootIsNotTrusted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
+	_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, "")
 	wantDenied(t, err, "refuses the certificate", "unknown certificate authority")
 }
 
@@ -83,7 +83,7 @@ func TestBundleContainsTheOldRootAndTheNew(t *testing.T) {
 	}
 	addr := serve(t, f.credsIssuedBy(f.newIssuingCA("c1"), pki.RoleAgent, "pve1"), echoHandlers(), quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: next.credsIssuedBy(next.newIssuingCA("c1"), pki.RoleAdmin, "me")})
-	if _, err := call(t, conn, echo, ""); err != nil {
+	if _, err := call(t, conn, echoMethod, ""); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -91,11 +91,11 @@ func TestBundleContainsTheOldRootAndTheNew(t *testing.T) {
 func TestIssuingCASignsNoFurtherCA(t *testing.T) {
 	f := newFleet(t, "home")
 	one := f.newIssuingCA("c1")
-	if _, err := one.NewIssuing("c2", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrRefused) {
-		t.Errorf("NewIssuing by an issuing CA = %v, want ErrRefused", err)
+	if _, err := one.NewIssuingCA("c2", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrRefused) {
+		t.Errorf("NewIssuingCA by an issuing CA = %v, want ErrRefused", err)
 	}
-	if _, err := f.ca.NewIssuing("../c2", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrInvalid) {
-		t.Errorf("NewIssuing with a bad name = %v, want ErrInvalid", err)
+	if _, err := f.ca.NewIssuingCA("../c2", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrInvalid) {
+		t.Errorf("NewIssuingCA with a bad name = %v, want ErrInvalid", err)
 	}
 }
 
@@ -180,7 +180,7 @@ func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(ca, leaf(), pki.RoleAdmin, "me")}), echo, "")
+		_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(ca, leaf(), pki.RoleAdmin, "me")}), echoMethod, "")
 		wantDenied(t, err, "refuses the certificate")
 	})
 
@@ -189,12 +189,12 @@ func TestValidChainsThatBreakFleetRulesAreRefused(t *testing.T) {
 		template.IsCA = true
 		template.BasicConstraintsValid = true
 		template.MaxPathLenZero = true
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(f.ca, template, pki.RoleAdmin, "me")}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: f.forge(f.ca, template, pki.RoleAdmin, "me")}), echoMethod, "")
 		wantDenied(t, err, "refuses the certificate")
 	})
 }
 
-func TestTheRootsKeyMayHaveAPassphrase(t *testing.T) {
+func TestRootKeyMayHaveAPassphrase(t *testing.T) {
 	f := newFleet(t, "home")
 	cert := f.path("sealed.pem")
 	key := f.path("sealed-key.pem")
@@ -223,7 +223,7 @@ func TestTheRootsKeyMayHaveAPassphrase(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ca.NewIssuing("c1", time.Hour, time.Now()); err != nil {
+	if _, err := ca.NewIssuingCA("c1", time.Hour, time.Now()); err != nil {
 		t.Error(err)
 	}
 }
@@ -240,8 +240,8 @@ func TestOldRootKeepsWorkingWithOneLevel(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := ca.NewIssuing("c1", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrRefused) {
-		t.Errorf("NewIssuing by an old root = %v, want ErrRefused", err)
+	if _, err := ca.NewIssuingCA("c1", time.Hour, time.Now()); !errors.Is(err, errdefs.ErrRefused) {
+		t.Errorf("NewIssuingCA by an old root = %v, want ErrRefused", err)
 	}
 	if _, err := ca.Issue(pki.Identity{Role: pki.RoleAgent, Name: "pve1"}, time.Hour, time.Now()); err != nil {
 		t.Error(err)

@@ -102,7 +102,7 @@ func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 	r.list = list
 	var cut []*peerConn
 	for p := range r.open {
-		if list.ChainError(p.chain) != nil {
+		if list.CheckNotRevoked(p.chain) != nil {
 			cut = append(cut, p)
 			delete(r.open, p)
 		}
@@ -110,7 +110,7 @@ func (c *Credentials) SetRevocations(data []byte) (changed bool, err error) {
 	r.mu.Unlock()
 
 	for _, p := range cut {
-		why := list.ChainError(p.chain)
+		why := list.CheckNotRevoked(p.chain)
 		c.logger().Warn("connection cut", "address", p.raw.RemoteAddr().String(), "error", why)
 		if p.onClose != nil {
 			p.onClose(why)
@@ -129,7 +129,7 @@ func (c *Credentials) VerifyRevocations(list *pki.Revocations) error {
 
 // checkRevoked returns an error when a certificate in the chain is revoked.
 func (c *Credentials) checkRevoked(chain []*x509.Certificate) error {
-	return c.Revocations().ChainError(chain)
+	return c.Revocations().CheckNotRevoked(chain)
 }
 
 // trackConn registers a connection, so that a later revocation can close it. It also checks the current
@@ -140,7 +140,7 @@ func (c *Credentials) trackConn(conn, raw net.Conn, info credentials.AuthInfo, c
 	p := &peerConn{Conn: conn, raw: raw, chain: chain, presented: presentedCerts(info), of: r, onClose: cut}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.list.ChainError(chain); err != nil {
+	if err := r.list.CheckNotRevoked(chain); err != nil {
 		return nil, err
 	}
 	if r.open == nil {

@@ -70,14 +70,14 @@ func TestServerDisconnectsRevokedCaller(t *testing.T) {
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(ca, pki.RoleController, "bad")})
 	other := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(ca, pki.RoleController, "good")})
 
-	s, err := openFlow(t.Context(), conn, "")
+	s, err := openStream(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := receive(s); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := call(t, other, echo, ""); err != nil {
+	if _, err := call(t, other, echoMethod, ""); err != nil {
 		t.Fatal(err)
 	}
 
@@ -87,16 +87,16 @@ func TestServerDisconnectsRevokedCaller(t *testing.T) {
 		t.Error("the stream goes on")
 	}
 
-	_, err = call(t, conn, echo, "")
+	_, err = call(t, conn, echoMethod, "")
 	for range 20 { // the first call may still use the closed connection
 		if !errors.Is(err, errdefs.ErrUnavailable) {
 			break
 		}
-		_, err = call(t, conn, echo, "")
+		_, err = call(t, conn, echoMethod, "")
 	}
 	wantDenied(t, err, "refuses the certificate")
 
-	if _, err := call(t, other, echo, ""); err != nil {
+	if _, err := call(t, other, echoMethod, ""); err != nil {
 		t.Errorf("others are cut off too: %v", err)
 	}
 }
@@ -107,7 +107,7 @@ func TestClientRejectsRevokedServer(t *testing.T) {
 	addr := serve(t, f.credsIssuedBy(ca, pki.RoleAgent, "pve1"), streamingHandlers(make(chan struct{}, 1)), quiet)
 	client := f.credsIssuedBy(ca, pki.RoleController, "c1")
 	conn := dial(t, rpc.Target{Address: addr, Credentials: client})
-	s, err := openFlow(t.Context(), conn, "")
+	s, err := openStream(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,18 +118,18 @@ func TestClientRejectsRevokedServer(t *testing.T) {
 	if _, err := receive(s); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("the stream: %v", err)
 	}
-	_, err = call(t, conn, echo, "")
+	_, err = call(t, conn, echoMethod, "")
 	wantDenied(t, err, "certificate of agent@pve1 (", "was revoked", "hlctl token create pve1 --replace")
 }
 
 func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 	f := newFleet(t, "home")
 	lost := f.newIssuingCA("c1")
-	kept := f.newIssuingCA("c2")
-	server := f.credsIssuedBy(kept, pki.RoleAgent, "pve1")
+	trusted := f.newIssuingCA("c2")
+	server := f.credsIssuedBy(trusted, pki.RoleAgent, "pve1")
 	addr := serve(t, server, echoHandlers(), quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.credsIssuedBy(lost, pki.RoleController, "c1")})
-	if _, err := call(t, conn, echo, ""); err != nil {
+	if _, err := call(t, conn, echoMethod, ""); err != nil {
 		t.Fatal(err)
 	}
 
@@ -137,14 +137,14 @@ func TestRevokingAnIssuingCARevokesItsCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	cert, _ := readPair(t, f.path("lost.pem"), f.path("lost-key.pem"))
-	revoke(t, server, signRevocations(t, kept, 1, pki.Serial(cert)))
+	revoke(t, server, signRevocations(t, trusted, 1, pki.Serial(cert)))
 
-	_, err := call(t, conn, echo, "")
+	_, err := call(t, conn, echoMethod, "")
 	for range 20 { // the first call may still use the closed connection
 		if !errors.Is(err, errdefs.ErrUnavailable) {
 			break
 		}
-		_, err = call(t, conn, echo, "")
+		_, err = call(t, conn, echoMethod, "")
 	}
 	wantDenied(t, err, "refuses the certificate")
 
@@ -232,7 +232,7 @@ func TestRevocationListAppliesBeforeFirstCall(t *testing.T) {
 	if err := again.LoadRevocations(f.path("revocations.pem")); err != nil {
 		t.Fatal(err)
 	}
-	_, err := call(t, dial(t, rpc.Target{Address: serve(t, again, echoHandlers(), quiet), Credentials: bad}), echo, "")
+	_, err := call(t, dial(t, rpc.Target{Address: serve(t, again, echoHandlers(), quiet), Credentials: bad}), echoMethod, "")
 	wantDenied(t, err, "refuses the certificate")
 
 	// An unreadable list must not count as an empty list.

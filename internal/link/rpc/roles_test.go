@@ -63,7 +63,7 @@ func TestViewerGetsNoSecretsOrGuestOutput(t *testing.T) {
 	}
 }
 
-func TestPeopleReachAgentsOnlyThroughAController(t *testing.T) {
+func TestUsersReachAgentsOnlyThroughAController(t *testing.T) {
 	for m, rule := range rpc.Rules {
 		for _, role := range rule.Roles {
 			people := role == pki.RoleAdmin || role == pki.RoleViewer

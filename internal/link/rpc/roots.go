@@ -44,7 +44,7 @@ func (c *Credentials) SetRoots(data []byte) (changed bool, err error) {
 		return false, errdefs.Errorf(errdefs.ErrRefused, "the new CA bundle has no root in common with %s", c.ca)
 	}
 
-	if err := pki.ChainsTo(l.pair.Leaf, pki.ParseCertificates(l.pair.Certificate[1:]), pki.Pool(roots), c.Now()); err != nil {
+	if err := pki.CheckChainsToRoot(l.pair.Leaf, pki.ParseCertificates(l.pair.Certificate[1:]), pki.Pool(roots), c.Now()); err != nil {
 		return false, errdefs.Errorf(errdefs.ErrRefused, "the certificate %s does not chain to any root in the new CA bundle: %w", c.cert, err)
 	}
 	return true, c.putRoots(data, roots)
@@ -52,7 +52,7 @@ func (c *Credentials) SetRoots(data []byte) (changed bool, err error) {
 
 // checkBundle parses a new root bundle and checks its number. roots is nil if the bundle equals the
 // current one.
-func (c *Credentials) checkBundle(data []byte, l *loaded) (old []byte, roots []*x509.Certificate, err error) {
+func (c *Credentials) checkBundle(data []byte, l *loadedFiles) (old []byte, roots []*x509.Certificate, err error) {
 	if old, err = c.Roots(); err != nil {
 		return nil, nil, err
 	}
@@ -169,7 +169,7 @@ func (c *Credentials) closeUntrusted(roots *x509.CertPool) {
 	var cut []*peerConn
 	for p := range c.revocation.open {
 		above := slices.Concat(p.presented[1:], intermediates)
-		if pki.ChainsTo(p.presented[0], above, roots, c.Now()) != nil {
+		if pki.CheckChainsToRoot(p.presented[0], above, roots, c.Now()) != nil {
 			cut = append(cut, p)
 			delete(c.revocation.open, p)
 		}

@@ -84,7 +84,7 @@ func TestTrustBetweenTheStagesOfARootRotation(t *testing.T) {
 		for j, client := range stages {
 			// A peer that has not renewed cannot connect on this port with a peer that has dropped the old root.
 			want := max(i, j) < 3 || min(i, j) >= 2
-			_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: of(j, pki.RoleController)}), echo, "")
+			_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: of(j, pki.RoleController)}), echoMethod, "")
 			if want && err != nil {
 				t.Errorf("server %s, client %s: %v, want success", server.name, client.name, err)
 			}
@@ -288,16 +288,16 @@ func TestRootEndorsesNextRootAndFleetKeyEndorsesBoth(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if !pki.Endorsed(f.ca.Certificate(), next.Certificate(), voucher) {
+	if !pki.IsEndorsed(f.ca.Certificate(), next.Certificate(), voucher) {
 		t.Error("the word of the old root does not count")
 	}
-	if pki.Endorsed(f.ca.Certificate(), f.ca.Certificate(), voucher) {
+	if pki.IsEndorsed(f.ca.Certificate(), f.ca.Certificate(), voucher) {
 		t.Error("the voucher counts for another root")
 	}
-	if pki.Endorsed(next.Certificate(), next.Certificate(), voucher) {
+	if pki.IsEndorsed(next.Certificate(), next.Certificate(), voucher) {
 		t.Error("the voucher counts as that of another root")
 	}
-	if pki.Endorsed(f.ca.Certificate(), next.Certificate(), nil) {
+	if pki.IsEndorsed(f.ca.Certificate(), next.Certificate(), nil) {
 		t.Error("a root is endorsed without a voucher")
 	}
 
@@ -323,7 +323,7 @@ func TestRootEndorsesNextRootAndFleetKeyEndorsesBoth(t *testing.T) {
 
 // A host that was off can renew after any number of rotations, with any pauses between them, before and after its
 // certificate expires. It is refused if it is revoked or too late. A caller with the key of a former root is always refused.
-func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
+func TestOfflineHostRenewsAfterAnyRootRotations(t *testing.T) {
 	folder := t.TempDir()
 	n := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -344,7 +344,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 		var former []*pki.CA
 		var issuing [2]*pki.CA // of two controllers; the first is asked
 		for i := range issuing {
-			if issuing[i], err = root.NewIssuing(fmt.Sprintf("c%d", i), 3650*days, now); err != nil {
+			if issuing[i], err = root.NewIssuingCA(fmt.Sprintf("c%d", i), 3650*days, now); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -426,7 +426,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 			ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 			defer cancel()
 			out := new(text)
-			err = conn.Invoke(ctx, echo, wrapperspb.String(""), out)
+			err = conn.Invoke(ctx, echoMethod, wrapperspb.String(""), out)
 			return out.GetValue(), rpc.FromStatus(err)
 		}
 
@@ -449,7 +449,7 @@ func TestAHostThatWasOffComesBackWhateverHappenedMeanwhile(t *testing.T) {
 
 		// The attacker has a former root's key, and can sign anything with it. The attacker's client trusts any server.
 		thief := former[rapid.IntRange(0, len(former)-1).Draw(t, "stolen")]
-		forged, err := thief.NewIssuing("c0", 3650*days, now)
+		forged, err := thief.NewIssuingCA("c0", 3650*days, now)
 		if err != nil {
 			t.Fatal(err)
 		}

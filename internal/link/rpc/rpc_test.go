@@ -22,10 +22,10 @@ import (
 // The service of these tests, written by hand so that internal/link/rpc depends on
 // no proto of ours.
 const (
-	echo   = "/test.Test/Echo"
-	look   = "/test.Test/Look"
-	secret = "/test.Test/Secret"
-	flow   = "/test.Test/Flow"
+	echoMethod   = "/test.Test/Echo"
+	readMethod   = "/test.Test/Look"
+	secretMethod = "/test.Test/Secret"
+	streamMethod = "/test.Test/Flow"
 )
 
 type text = wrapperspb.StringValue
@@ -152,9 +152,9 @@ func (f *fleet) expiredCreds(role, name string) *rpc.Credentials {
 var quiet = slog.New(slog.DiscardHandler)
 
 var everyone = rpc.Allow{
-	echo: {pki.RoleAdmin, pki.RoleController},
-	look: {pki.RoleAdmin, pki.RoleController, pki.RoleViewer},
-	flow: {pki.RoleAdmin, pki.RoleController},
+	echoMethod:   {pki.RoleAdmin, pki.RoleController},
+	readMethod:   {pki.RoleAdmin, pki.RoleController, pki.RoleViewer},
+	streamMethod: {pki.RoleAdmin, pki.RoleController},
 }
 
 // serve runs a server until the test ends and returns its address.
@@ -213,8 +213,8 @@ func call(t *testing.T, conn *grpc.ClientConn, method, in string) (string, error
 }
 
 // openStream calls streamMethod.
-func openFlow(ctx context.Context, conn *grpc.ClientConn, in string) (grpc.ClientStream, error) {
-	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, flow)
+func openStream(ctx context.Context, conn *grpc.ClientConn, in string) (grpc.ClientStream, error) {
+	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, streamMethod)
 	if err != nil {
 		return nil, err
 	}
@@ -252,21 +252,21 @@ func (b *buffer) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// muffle is a TCP relay whose far side can be made to stop responding without
+// blackholeRelay is a TCP relay whose far side can be made to stop responding without
 // closing anything, as a host that lost power does.
-type muffle struct {
+type blackholeRelay struct {
 	net.Listener
-	to     string
-	silent chan struct{}
+	to          string
+	unreachable chan struct{}
 }
 
-func newMuffle(t *testing.T, to string) *muffle {
+func newBlackholeRelay(t *testing.T, to string) *blackholeRelay {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &muffle{Listener: l, to: to, silent: make(chan struct{})}
+	m := &blackholeRelay{Listener: l, to: to, unreachable: make(chan struct{})}
 	var all sync.WaitGroup
 	ctx, cancel := context.WithCancel(t.Context())
 	all.Go(func() {
@@ -282,7 +282,7 @@ func newMuffle(t *testing.T, to string) *muffle {
 	return m
 }
 
-func (m *muffle) relay(ctx context.Context, near net.Conn) {
+func (m *blackholeRelay) relay(ctx context.Context, near net.Conn) {
 	far, err := new(net.Dialer).DialContext(ctx, "tcp", m.to)
 	if err != nil {
 		_ = near.Close()
@@ -300,7 +300,7 @@ func (m *muffle) relay(ctx context.Context, near net.Conn) {
 				break
 			}
 			select {
-			case <-m.silent:
+			case <-m.unreachable:
 				continue // dropped
 			default:
 			}
@@ -317,4 +317,4 @@ func (m *muffle) relay(ctx context.Context, near net.Conn) {
 	both.Wait()
 }
 
-func (m *muffle) hush() { close(m.silent) }
+func (m *blackholeRelay) dropTraffic() { close(m.unreachable) }

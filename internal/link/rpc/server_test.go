@@ -39,24 +39,24 @@ func TestRoleTableDecidesWhoMayCall(t *testing.T) {
 		role, method string
 		may          bool
 	}{
-		{pki.RoleAdmin, echo, true},
-		{pki.RoleAdmin, look, true},
-		{pki.RoleAdmin, flow, true},
-		{pki.RoleViewer, echo, false},
-		{pki.RoleViewer, look, true},
-		{pki.RoleViewer, flow, false},
-		{pki.RoleAgent, echo, false},
-		{pki.RoleAgent, look, false},
-		{pki.RoleController, flow, true},
-		{pki.RoleAdmin, secret, false}, // served, but not in the role table
+		{pki.RoleAdmin, echoMethod, true},
+		{pki.RoleAdmin, readMethod, true},
+		{pki.RoleAdmin, streamMethod, true},
+		{pki.RoleViewer, echoMethod, false},
+		{pki.RoleViewer, readMethod, true},
+		{pki.RoleViewer, streamMethod, false},
+		{pki.RoleAgent, echoMethod, false},
+		{pki.RoleAgent, readMethod, false},
+		{pki.RoleController, streamMethod, true},
+		{pki.RoleAdmin, secretMethod, false}, // served, but not in the role table
 	} {
 		t.Run(c.role+c.method, func(t *testing.T) {
 			conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(c.role, "x")})
 			var got string
 			var err error
-			if c.method == flow {
+			if c.method == streamMethod {
 				var s grpc.ClientStream
-				if s, err = openFlow(t.Context(), conn, ""); err == nil {
+				if s, err = openStream(t.Context(), conn, ""); err == nil {
 					got, err = receive(s)
 				}
 			} else {
@@ -105,7 +105,7 @@ func TestCallLogContainsOnlyNames(t *testing.T) {
 	h := handlers{
 		unary: func(_ context.Context, method, in string) (string, error) {
 			switch method {
-			case echo:
+			case echoMethod:
 				panic("bad token " + in)
 			default:
 				return in, errdefs.Errorf(errdefs.ErrRefused, "token %s is wrong", in)
@@ -123,7 +123,7 @@ func TestCallLogContainsOnlyNames(t *testing.T) {
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, served.logger())
 	conn := dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: f.creds(pki.RoleAdmin, "me"), Log: called.logger()})
 
-	_, err := call(t, conn, echo, token)
+	_, err := call(t, conn, echoMethod, token)
 	if err == nil {
 		t.Fatal("a call that panics returned no error")
 	}
@@ -136,11 +136,11 @@ func TestCallLogContainsOnlyNames(t *testing.T) {
 	if got := err.Error(); strings.Contains(got, token) {
 		t.Errorf("error = %q, want no %q in it", got, token)
 	}
-	if _, err := call(t, conn, look, token); !errors.Is(err, errdefs.ErrRefused) {
+	if _, err := call(t, conn, readMethod, token); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("call = %v, want ErrRefused", err)
 	}
 
-	s, err := openFlow(t.Context(), conn, token)
+	s, err := openStream(t.Context(), conn, token)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,22 +182,22 @@ func TestRetriesApplyOnlyToReads(t *testing.T) {
 		return "here", nil
 	}}
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)
-	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{look}})
+	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{readMethod}})
 
-	wantAnswer(t, conn, look, "", "here")
+	wantAnswer(t, conn, readMethod, "", "here")
 	if got := calls.Load(); got != 3 {
 		t.Errorf("attempts of a read = %v, want 3", got)
 	}
 
 	calls.Store(0)
-	_, err := call(t, conn, echo, "")
+	_, err := call(t, conn, echoMethod, "")
 	expect.Error(t, err, errdefs.ErrUnavailable)
 	if got := calls.Load(); got != 1 {
 		t.Errorf("attempts of a mutation = %v, want 1", got)
 	}
 
 	calls.Store(-100)
-	_, err = call(t, conn, look, "")
+	_, err = call(t, conn, readMethod, "")
 	expect.Error(t, err, errdefs.ErrUnavailable)
 	if got := calls.Load() + 100; got != 4 {
 		t.Errorf("attempts of a read that keeps failing = %v, want 4", got)
@@ -206,7 +206,7 @@ func TestRetriesApplyOnlyToReads(t *testing.T) {
 
 func TestRefusedConnectionIsUnavailable(t *testing.T) {
 	f := newFleet(t, "home")
-	_, err := call(t, dial(t, rpc.Target{Address: loopbacktest.Address(t), Credentials: f.creds(pki.RoleAdmin, "me")}), echo, "")
+	_, err := call(t, dial(t, rpc.Target{Address: loopbacktest.Address(t), Credentials: f.creds(pki.RoleAdmin, "me")}), echoMethod, "")
 	expect.Error(t, err, errdefs.ErrUnavailable, "connection refused")
 }
 
@@ -215,15 +215,15 @@ func TestReadReachesPeerThatJustCameBack(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
 	address := loopbacktest.Address(t)
-	conn := dial(t, rpc.Target{Address: address, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{look}})
+	conn := dial(t, rpc.Target{Address: address, Credentials: f.creds(pki.RoleAdmin, "me"), ReadMethods: []string{readMethod}})
 	for range 3 {
-		if _, err := call(t, conn, look, ""); !errors.Is(err, errdefs.ErrUnavailable) {
+		if _, err := call(t, conn, readMethod, ""); !errors.Is(err, errdefs.ErrUnavailable) {
 			t.Fatal(err)
 		}
 	}
 
 	serveAt(t, address, f.creds(pki.RoleAgent, "pve1"), handlers{unary: func(context.Context, string, string) (string, error) { return "here", nil }}, quiet)
-	wantAnswer(t, conn, look, "", "here")
+	wantAnswer(t, conn, readMethod, "", "here")
 }
 
 func TestStreamEndsIfPeerIsUnreachable(t *testing.T) {
@@ -236,23 +236,23 @@ func TestStreamEndsIfPeerIsUnreachable(t *testing.T) {
 		<-ctx.Done()
 		return ctx.Err()
 	}}
-	relay := newMuffle(t, serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet))
+	relay := newBlackholeRelay(t, serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet))
 	conn := dial(t, rpc.Target{
 		Address: relay.Addr().String(), Name: "pve1", Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second,
 	})
 
-	s, err := openFlow(t.Context(), conn, "")
+	s, err := openStream(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	wantMessage(t, s, "first")
 
-	relay.hush()
+	relay.dropTraffic()
 	_, err = receive(s)
 	expect.Error(t, err, errdefs.ErrUnavailable, "agent pve1 at "+relay.Addr().String()+" has not responded for 2s")
 }
 
-func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {
+func TestIdleStreamOfLivePeerStaysOpen(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "home")
 	h := handlers{stream: func(_ context.Context, send func(string) error) error {
@@ -262,7 +262,7 @@ func TestAQuietStreamOfALivingPeerGoesOn(t *testing.T) {
 	addr := serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet)
 	conn := dial(t, rpc.Target{Address: addr, Credentials: f.creds(pki.RoleAdmin, "me"), KeepaliveTimeout: 2 * time.Second})
 
-	s, err := openFlow(t.Context(), conn, "")
+	s, err := openStream(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -294,7 +294,7 @@ func TestShutdownCancelsOpenStreams(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- srv.Run(ctx) }()
 
-	s, err := openFlow(t.Context(), dial(t, rpc.Target{Address: srv.Addr().String(), Credentials: f.creds(pki.RoleAdmin, "me")}), "")
+	s, err := openStream(t.Context(), dial(t, rpc.Target{Address: srv.Addr().String(), Credentials: f.creds(pki.RoleAdmin, "me")}), "")
 	if err != nil {
 		t.Fatal(err)
 	}

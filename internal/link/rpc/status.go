@@ -48,9 +48,9 @@ func ToStatus(err error) error {
 	if errdefs.IsUnknown(err) {
 		s, _ = s.WithDetails(&homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN}) // fails only for codes.OK
 	}
-	for _, way := range remediation.Messages(remediation.In(err)) {
-		SanitizeText(way)
-		if detailed, err := s.WithDetails(way); err == nil {
+	for _, fix := range remediation.ToProtos(remediation.FixesIn(err)) {
+		SanitizeText(fix)
+		if detailed, err := s.WithDetails(fix); err == nil {
 			s = detailed
 		}
 	}
@@ -83,16 +83,16 @@ func FromStatus(err error) error {
 	}
 
 	err = errorOf(s, err)
-	var ways []*homelabv1.WayOut
+	var fixes []*homelabv1.WayOut
 	for _, detail := range s.Details() {
 		switch detail := detail.(type) {
 		case *homelabv1.WayOut:
-			ways = append(ways, detail)
+			fixes = append(fixes, detail)
 		case *homelabv1.Fact:
 			err = errdefs.Unknownf("%w", err)
 		}
 	}
-	return remediation.Worded(err, remediation.Of(ways))
+	return remediation.WithFixes(err, remediation.FromProtos(fixes))
 }
 
 // errorOf converts s, which is the status of err.

@@ -14,16 +14,16 @@ import (
 
 // Responses contain the output of guests and programs. protobuf refuses a whole response for one invalid byte, and a
 // terminal obeys control characters.
-func TestTextThatIsNotPlainIsStillSent(t *testing.T) {
+func TestInvalidTextIsSanitizedAndSent(t *testing.T) {
 	f := newFleet(t, "home")
 	h := echoHandlers()
 	h.unary = func(context.Context, string, string) (string, error) { return "caf\xe9\r\n\ttea", nil }
 	h.stream = func(_ context.Context, send func(string) error) error { return send("caf\x1b[2J") }
 	conn := dial(t, rpc.Target{Address: serve(t, f.creds(pki.RoleAgent, "pve1"), h, quiet), Credentials: f.creds(pki.RoleAdmin, "x")})
 
-	wantAnswer(t, conn, echo, "", "caf\uFFFD\n\ttea")
+	wantAnswer(t, conn, echoMethod, "", "caf\uFFFD\n\ttea")
 
-	s, err := openFlow(t.Context(), conn, "")
+	s, err := openStream(t.Context(), conn, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,12 +42,12 @@ type Credentials struct {
 
 	mu            sync.Mutex
 	seen          [3]fileStamp
-	loaded        *loaded
+	loaded        *loadedFiles
 	intermediates []*x509.Certificate // see SetIntermediates
 }
 
-// loaded is a snapshot of the CA, certificate and key files.
-type loaded struct {
+// loadedFiles is a snapshot of the CA, certificate and key files.
+type loadedFiles struct {
 	pool  *x509.CertPool
 	roots [][]byte // the pool's certificates, DER
 	pair  tls.Certificate
@@ -108,7 +108,7 @@ func (c *Credentials) fileStamps() (m [3]fileStamp, err error) {
 	return m, nil
 }
 
-func (c *Credentials) readFiles() (*loaded, error) {
+func (c *Credentials) readFiles() (*loadedFiles, error) {
 	caPEM, err := textfile.ReadRaw(c.ca)
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %w", err)
@@ -139,12 +139,12 @@ func (c *Credentials) readFiles() (*loaded, error) {
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials: %s is not the certificate of a fleet: %w", c.cert, err)
 	}
-	return &loaded{pool: pool, roots: roots, pair: pair, id: id}, nil
+	return &loadedFiles{pool: pool, roots: roots, pair: pair, id: id}, nil
 }
 
 // current returns the files' content, and reloads them if they changed. If they are unusable, for
 // example half written, it returns the last good content.
-func (c *Credentials) current() *loaded {
+func (c *Credentials) current() *loadedFiles {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	marks, err := c.fileStamps()
@@ -152,7 +152,7 @@ func (c *Credentials) current() *loaded {
 		return c.loaded
 	}
 
-	var l *loaded
+	var l *loadedFiles
 	if err == nil {
 		l, err = c.readFiles()
 	}
@@ -174,7 +174,7 @@ func (c *Credentials) renewHint() string {
 	return "replace the certificate; to inspect it: openssl x509 -noout -text -in " + c.cert
 }
 
-func (c *Credentials) config(l *loaded) *tls.Config {
+func (c *Credentials) config(l *loadedFiles) *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{l.pair},
@@ -195,7 +195,7 @@ func (c *Credentials) serverConfig() *tls.Config {
 
 // clientConfig verifies the role of the server instead of its host name, and then its fleet and
 // name.
-func (c *Credentials) clientConfig(l *loaded, role, name string) *tls.Config {
+func (c *Credentials) clientConfig(l *loadedFiles, role, name string) *tls.Config {
 	cfg := c.config(l)
 	cfg.RootCAs = l.pool
 	cfg.ServerName = pki.ServerName(role)
@@ -408,7 +408,7 @@ func (s *clientCreds) ClientHandshake(
 
 // checkOwnCertificate returns an error if our certificate is expired or not yet valid. The peer
 // would refuse it anyway, but with a less helpful error.
-func (c *Credentials) checkOwnCertificate(l *loaded) error {
+func (c *Credentials) checkOwnCertificate(l *loadedFiles) error {
 	leaf := l.pair.Leaf
 	now := c.Now()
 	switch {
@@ -436,7 +436,7 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 	if s.name != "" {
 		want += "@" + s.name
 	}
-	look := "to inspect the certificate: openssl s_client -connect " + at + " -showcerts"
+	inspectHint := "to inspect the certificate: openssl s_client -connect " + at + " -showcerts"
 
 	switch {
 	case errors.As(err, &authority):
@@ -448,7 +448,7 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 			at, s.c.ca, s.c.ca, replaced)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		denied := errdefs.Errorf(errdefs.ErrDenied, "%s has a certificate that is not valid now (%s to %s); renew the certificate of %s, or correct the clock; %s",
-			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, look)
+			at, invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), want, inspectHint)
 		if !invalid.Cert.IsCA && s.c.Now().After(invalid.Cert.NotAfter) {
 			return expiredPeerError{denied, invalid.Cert.NotAfter}
 		}
@@ -459,18 +459,18 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s is not trusted: %w; %v",
 			at, revoked, remediation.CreateToken.To("to issue a new certificate", revoked.ID.Name, "--replace"))
 	case errors.As(err, &wrong):
-		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, wrong.id, look)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, wrong.id, inspectHint)
 	case errors.As(err, &host):
 		who := "something else"
 		if id, err := pki.IdentityOf(host.Certificate); err == nil {
 			who = id.String()
 		}
-		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, who, look)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, who, inspectHint)
 	}
 
 	var verify *tls.CertificateVerificationError
 	if errors.As(err, &verify) {
-		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s, but its certificate is not accepted: %w; %s", at, want, verify.Err, look)
+		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s, but its certificate is not accepted: %w; %s", at, want, verify.Err, inspectHint)
 	}
 	return nil
 }

@@ -41,13 +41,13 @@ func TestConnectionAuthorization(t *testing.T) {
 
 	t.Run("one of the fleet may", func(t *testing.T) {
 		conn := dial(t, rpc.Target{Address: addr, Name: "pve1", Credentials: admin})
-		wantAnswer(t, conn, echo, "hello", "hello")
+		wantAnswer(t, conn, echoMethod, "hello", "hello")
 	})
 
 	t.Run("our certificate expired", func(t *testing.T) {
 		creds := f.expiredCreds(pki.RoleAdmin, "late")
 		creds.RenewCommand = "hlctl trust"
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, "")
 		wantDenied(t, err, "admin-late.pem of admin@late expired on", "to get a new certificate: hlctl trust")
 	})
 
@@ -59,7 +59,7 @@ func TestConnectionAuthorization(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 20 { // the server refuses after our handshake, so repeat to rule out lucky timing
-			_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, "")
+			_, err = call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, "")
 			wantDenied(t, err, "agent at "+addr+" refuses the certificate", "unknown certificate authority", "openssl x509")
 			if !rpc.IsOtherRoot(err) {
 				t.Fatalf("not marked as another root: %v", err)
@@ -68,7 +68,7 @@ func TestConnectionAuthorization(t *testing.T) {
 	})
 
 	t.Run("the server is of another CA", func(t *testing.T) {
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: other.creds(pki.RoleAdmin, "me")}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: other.creds(pki.RoleAdmin, "me")}), echoMethod, "")
 		wantDenied(t, err, "has a certificate that the CA in "+other.path("ca.pem")+" did not issue", "openssl x509")
 		if !rpc.IsOtherRoot(err) {
 			t.Errorf("not marked as another root: %v", err)
@@ -76,18 +76,18 @@ func TestConnectionAuthorization(t *testing.T) {
 	})
 
 	t.Run("the server has another role", func(t *testing.T) {
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleController, Credentials: admin}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleController, Credentials: admin}), echoMethod, "")
 		wantDenied(t, err, "should be controller but is agent@pve1", "openssl s_client")
 	})
 
 	t.Run("the server has another name", func(t *testing.T) {
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve2", Credentials: admin}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "pve2", Credentials: admin}), echoMethod, "")
 		wantDenied(t, err, "should be agent@pve2 but is agent@pve1", "openssl s_client")
 	})
 
 	t.Run("the server's certificate expired", func(t *testing.T) {
 		addr := serve(t, f.expiredCreds(pki.RoleAgent, "old"), echoHandlers(), quiet)
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "old", Credentials: admin}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Name: "old", Credentials: admin}), echoMethod, "")
 		wantDenied(t, err, "has a certificate that is not valid now", "renew the certificate of agent@old", "openssl s_client")
 		if rpc.IsOtherRoot(err) {
 			t.Errorf("marked as another root: %v", err)
@@ -96,13 +96,13 @@ func TestConnectionAuthorization(t *testing.T) {
 
 	t.Run("a person's certificate does not make a server", func(t *testing.T) {
 		addr := serve(t, f.creds(pki.RoleAdmin, "posing"), echoHandlers(), quiet)
-		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleAdmin, Credentials: admin}), echo, "")
+		_, err := call(t, dial(t, rpc.Target{Address: addr, Role: pki.RoleAdmin, Credentials: admin}), echoMethod, "")
 		wantDenied(t, err, "its certificate is not accepted")
 	})
 }
 
 // The test sends what our own gRPC client would not: no certificate, an expired certificate, and an older TLS version.
-func TestServerRefusesByItself(t *testing.T) {
+func TestServerRefusesInvalidTLSClients(t *testing.T) {
 	f := newFleet(t, "home")
 	log := new(buffer)
 	creds := f.creds(pki.RoleAgent, "pve1")
@@ -156,19 +156,19 @@ func TestNewFilesAreUsedWithoutRestart(t *testing.T) {
 	f := newFleet(t, "home")
 	addr := serve(t, f.expiredCreds(pki.RoleAgent, "pve1"), echoHandlers(), quiet)
 	creds := f.expiredCreds(pki.RoleAdmin, "me")
-	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, ""); !errors.Is(err, errdefs.ErrDenied) {
+	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, ""); !errors.Is(err, errdefs.ErrDenied) {
 		t.Fatal(err)
 	}
 	f.issue(pki.RoleAdmin, "me", time.Now())
 	f.issue(pki.RoleAgent, "pve1", time.Now())
-	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, ""); err != nil {
+	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, ""); err != nil {
 		t.Fatal(err)
 	}
 	// After a file breaks, the last good credentials stay in use.
 	if err := os.WriteFile(f.path("admin-me.pem"), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echo, ""); err != nil {
+	if _, err := call(t, dial(t, rpc.Target{Address: addr, Credentials: creds}), echoMethod, ""); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := creds.Identity(), (pki.Identity{Fleet: "home", Role: pki.RoleAdmin, Name: "me"}); got != want {
@@ -216,7 +216,7 @@ func TestFilesAreForTheirOwnerOnly(t *testing.T) {
 	}
 }
 
-func TestCAIssuesOnlySoundNamesOfItsFleet(t *testing.T) {
+func TestCAIssuesOnlyValidNamesOfItsFleet(t *testing.T) {
 	f := newFleet(t, "home")
 	for _, id := range []pki.Identity{
 		{Fleet: "other", Role: pki.RoleAdmin, Name: "me"},

@@ -47,7 +47,7 @@ func isViewer(ctx context.Context) bool {
 // viewerLine returns what a viewer gets of a text: its first line, without a verify command or a part such as password=VALUE.
 func viewerLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
-	line = verifytext.Line(line)
+	line = verifytext.RedactLine(line)
 	if strings.Contains(line, "=") {
 		return redact.Value("", line)
 	}
@@ -77,16 +77,16 @@ func errorForViewer(err error) error {
 		return err
 	}
 
-	kept := remediation.Text{Words: first}
-	for _, way := range remediation.In(err) {
-		if strings.Contains(first, way.String()) {
-			kept.Ways = append(kept.Ways, way)
+	visible := remediation.Text{Words: first}
+	for _, fix := range remediation.FixesIn(err) {
+		if strings.Contains(first, fix.String()) {
+			visible.Fixes = append(visible.Fixes, fix)
 		}
 	}
 	if kind := errdefs.KindOf(err); kind != "" {
-		return errdefs.Errorf(kind, "%v", kept)
+		return errdefs.Errorf(kind, "%v", visible)
 	}
-	return remediation.Errorf("%v", kept)
+	return remediation.Errorf("%v", visible)
 }
 
 type viewerStream struct{ grpc.ServerStream }

@@ -14,16 +14,16 @@ import (
 )
 
 func TestErrorKeepsFixAcrossCalls(t *testing.T) {
-	way := remediation.Start.To("first", "a").Then(remediation.Apply)
+	fix := remediation.Start.To("first", "a").Then(remediation.Apply)
 	for _, cause := range []error{errdefs.ErrRefused, context.DeadlineExceeded, errors.New("no kind"), io.ErrUnexpectedEOF} {
-		sent := remediation.Errorf("%w; %v", cause, way)
+		sent := remediation.Errorf("%w; %v", cause, fix)
 		wire := ToStatus(FromStatus(ToStatus(sent)))
 		if old := status.Convert(wire).Message(); old != sent.Error() {
 			t.Errorf("an older client reads %q", old)
 		}
 
 		got := FromStatus(wire)
-		if diff := cmp.Diff([]remediation.Way{way}, remediation.In(got)); diff != "" {
+		if diff := cmp.Diff([]remediation.Fix{fix}, remediation.FixesIn(got)); diff != "" {
 			t.Errorf("next steps of %v (-want +got):\n%s", got, diff)
 		}
 		if got, want := errdefs.KindOf(got), errdefs.KindOf(sent); got != want {
@@ -34,7 +34,7 @@ func TestErrorKeepsFixAcrossCalls(t *testing.T) {
 
 func TestViewerGetsOnlyFixesOfFirstLine(t *testing.T) {
 	err := errorForViewer(errdefs.Errorf(errdefs.ErrRefused, "no; %v\n%v", remediation.Status.See(), remediation.InGuest("a", "then", "ls private")))
-	if diff := cmp.Diff([]remediation.Way{remediation.Status.See()}, remediation.In(err)); diff != "" {
+	if diff := cmp.Diff([]remediation.Fix{remediation.Status.See()}, remediation.FixesIn(err)); diff != "" {
 		t.Errorf("next steps (-want +got):\n%s", diff)
 	}
 }

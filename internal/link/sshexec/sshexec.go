@@ -31,9 +31,9 @@ type Command struct {
 	Line           string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	// OnSilence is called repeatedly while the machine does not answer, with the time so far. Its error closes the
+	// OnUnreachable is called repeatedly while the machine does not answer, with the time so far. Its error closes the
 	// connection, and becomes the result of Run. By default, the connection is closed after keepaliveTimeout.
-	OnSilence func(time.Duration) error
+	OnUnreachable func(time.Duration) error
 }
 
 // ErrorTexts holds the prefixes that Run puts before the cause in its errors.
@@ -50,34 +50,34 @@ type ErrorTexts struct {
 // shell. An error is ErrUnavailable, and means that the result is unknown. When ctx ends, Run
 // closes the session, and closes the connection too if the remote side does not respond. Processes
 // that the command started may keep running.
-func Run(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (exit int, err error) {
-	if c.OnSilence == nil {
-		c.OnSilence = func(silence time.Duration) error {
+func Run(ctx context.Context, client *ssh.Client, c Command, texts ErrorTexts) (exit int, err error) {
+	if c.OnUnreachable == nil {
+		c.OnUnreachable = func(silence time.Duration) error {
 			if silence < keepaliveTimeout {
 				return nil
 			}
-			return noAnswerError(say.Disconnected, errUnresponsive)
+			return noAnswerError(texts.Disconnected, errUnresponsive)
 		}
 	}
 
 	watch, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	go keepalive(watch, client, c.OnSilence, end)
+	go keepalive(watch, client, c.OnUnreachable, end)
 
-	exit, err = runSession(watch, client, c, say)
+	exit, err = runSession(watch, client, c, texts)
 	if err != nil && ctx.Err() == nil && watch.Err() != nil {
 		return 0, context.Cause(watch)
 	}
 	return exit, err
 }
 
-func runSession(ctx context.Context, client *ssh.Client, c Command, say ErrorTexts) (exit int, err error) {
+func runSession(ctx context.Context, client *ssh.Client, c Command, texts ErrorTexts) (exit int, err error) {
 	session, err := openSession(ctx, client)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return 0, noAnswerError(say.StartTimeout, ctx.Err())
+		return 0, noAnswerError(texts.StartTimeout, ctx.Err())
 	case err != nil:
-		return 0, noAnswerError(say.StartFailed, err)
+		return 0, noAnswerError(texts.StartFailed, err)
 	}
 	defer func() { _ = session.Close() }()
 	session.Stdin, session.Stdout, session.Stderr = c.Stdin, c.Stdout, c.Stderr
@@ -109,9 +109,9 @@ func runSession(ctx context.Context, client *ssh.Client, c Command, say ErrorTex
 	case errors.As(err, &status):
 		return status.ExitStatus(), nil // 128 plus the signal number for a killed command
 	case ctx.Err() != nil:
-		return 0, noAnswerError(say.Timeout, ctx.Err())
+		return 0, noAnswerError(texts.Timeout, ctx.Err())
 	}
-	return 0, noAnswerError(say.Disconnected, err)
+	return 0, noAnswerError(texts.Disconnected, err)
 }
 
 // openSession opens a session, and gives up when ctx ends, because a hung machine never answers. It
@@ -154,7 +154,7 @@ func Cause(err error) error {
 }
 
 // keepalive pings sshd until ctx ends, because a machine that hangs or has lost its power does not close its connections.
-func keepalive(ctx context.Context, client *ssh.Client, onSilence func(time.Duration) error, giveUp func(error)) {
+func keepalive(ctx context.Context, client *ssh.Client, onUnreachable func(time.Duration) error, giveUp func(error)) {
 	for sleep.For(ctx, keepaliveInterval) {
 		sent := time.Now()
 		unanswered, answered := context.WithCancel(ctx)
@@ -164,7 +164,7 @@ func keepalive(ctx context.Context, client *ssh.Client, onSilence func(time.Dura
 		}()
 
 		for sleep.For(unanswered, keepaliveTimeout/3) {
-			if err := onSilence(time.Since(sent)); err != nil {
+			if err := onUnreachable(time.Since(sent)); err != nil {
 				giveUp(err)
 				_ = client.Close()
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 )
 
-var say = ErrorTexts{StartTimeout: "slow", StartFailed: "not begun", Timeout: "late", Disconnected: "lost"}
+var errorTexts = ErrorTexts{StartTimeout: "slow", StartFailed: "not begun", Timeout: "late", Disconnected: "lost"}
 
 // connect returns a client of s over a pipe, which a synctest bubble can wait for. Once
 // off is set, the server sends nothing more, as after a power cut.
@@ -41,17 +41,17 @@ func connect(t *testing.T, s *sshtest.Server) (client *ssh.Client, off *atomic.B
 	return client, off
 }
 
-// buffered is a pipe on which both ends may write at once, as SSH does at first.
-type buffered struct {
+// bufferedConn is a pipe on which both ends may write at once, as SSH does at first.
+type bufferedConn struct {
 	net.Conn
-	out   chan []byte
-	over  chan struct{}
-	close func() // once
+	out    chan []byte
+	closed chan struct{}
+	close  func() // once
 }
 
 func newBufferedConn(c net.Conn, off *atomic.Bool) net.Conn {
-	b := buffered{Conn: c, out: make(chan []byte, 1000), over: make(chan struct{})}
-	b.close = sync.OnceFunc(func() { close(b.over) })
+	b := bufferedConn{Conn: c, out: make(chan []byte, 1000), closed: make(chan struct{})}
+	b.close = sync.OnceFunc(func() { close(b.closed) })
 	go func() {
 		for {
 			select {
@@ -59,7 +59,7 @@ func newBufferedConn(c net.Conn, off *atomic.Bool) net.Conn {
 				if !off.Load() {
 					_, _ = c.Write(p)
 				}
-			case <-b.over:
+			case <-b.closed:
 				return
 			}
 		}
@@ -67,12 +67,12 @@ func newBufferedConn(c net.Conn, off *atomic.Bool) net.Conn {
 	return b
 }
 
-func (b buffered) Write(p []byte) (int, error) {
+func (b bufferedConn) Write(p []byte) (int, error) {
 	b.out <- bytes.Clone(p)
 	return len(p), nil
 }
 
-func (b buffered) Close() error {
+func (b bufferedConn) Close() error {
 	b.close()
 	return b.Conn.Close()
 }
@@ -87,7 +87,7 @@ func TestCommandHasInputOutputAndExitCode(t *testing.T) {
 
 	var out, errs Output
 	client, _ := connect(t, s)
-	code, err := Run(t.Context(), client, Command{Line: "a 'b'", Stdin: strings.NewReader("in"), Stdout: &out, Stderr: &errs}, say)
+	code, err := Run(t.Context(), client, Command{Line: "a 'b'", Stdin: strings.NewReader("in"), Stdout: &out, Stderr: &errs}, errorTexts)
 	if err != nil {
 		t.Fatalf("Run: %v", err)
 	}
@@ -109,7 +109,7 @@ func TestSignalBecomesShellExitCode(t *testing.T) {
 		s := sshtest.Start(t)
 		s.Signal = name
 		client, _ := connect(t, s)
-		code, err := Run(t.Context(), client, Command{Line: "x"}, say)
+		code, err := Run(t.Context(), client, Command{Line: "x"}, errorTexts)
 		if err != nil {
 			t.Fatalf("%s: Run: %v", name, err)
 		}
@@ -149,7 +149,7 @@ func TestRunReturnsWithinItsTimeouts(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tc.limit)
 				defer cancel()
 				began := time.Now()
-				_, err := Run(ctx, client, Command{Line: "x", Stdout: begun}, say)
+				_, err := Run(ctx, client, Command{Line: "x", Stdout: begun}, errorTexts)
 
 				if !errors.Is(err, errdefs.ErrUnavailable) || !strings.HasPrefix(err.Error(), tc.word+": ") {
 					t.Errorf("Run = %v, want ErrUnavailable with the prefix %q", err, tc.word)
@@ -172,7 +172,7 @@ type writer func()
 
 func (w writer) Write(p []byte) (int, error) { w(); return len(p), nil }
 
-func TestOutputKeepsTheFirstBytesAndTakesAll(t *testing.T) {
+func TestOutputTruncatesWithoutWriteError(t *testing.T) {
 	var o Output
 	for range 5 {
 		if n, err := o.Write(bytes.Repeat([]byte("x"), 1<<20)); n != 1<<20 || err != nil {
@@ -185,17 +185,17 @@ func TestOutputKeepsTheFirstBytesAndTakesAll(t *testing.T) {
 }
 
 // hungConn is a dead connection that never reports its end, even after Close.
-type deaf struct{ ssh.Conn }
+type hungConn struct{ ssh.Conn }
 
-func (deaf) OpenChannel(string, []byte) (ssh.Channel, <-chan *ssh.Request, error) { select {} }
-func (deaf) Close() error                                                         { return net.ErrClosed }
+func (hungConn) OpenChannel(string, []byte) (ssh.Channel, <-chan *ssh.Request, error) { select {} }
+func (hungConn) Close() error                                                         { return net.ErrClosed }
 
 func TestUnansweredSessionTimesOut(t *testing.T) {
-	client := &ssh.Client{Conn: deaf{}}
+	client := &ssh.Client{Conn: hungConn{}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Run(ctx, client, Command{Line: "true"}, say); !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), say.StartTimeout) {
-		t.Errorf("Run = %v, want ErrUnavailable with %q", err, say.StartTimeout)
+	if _, err := Run(ctx, client, Command{Line: "true"}, errorTexts); !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), errorTexts.StartTimeout) {
+		t.Errorf("Run = %v, want ErrUnavailable with %q", err, errorTexts.StartTimeout)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestCommandMaySucceedWithoutReadingInput(t *testing.T) {
 		}
 		client, _ := connect(t, s)
 		input := bytes.NewReader(make([]byte, 8<<20)) // more than SSH buffers
-		if exit, err := Run(t.Context(), client, Command{Line: "true", Stdin: input}, say); exit != 0 || err != nil {
+		if exit, err := Run(t.Context(), client, Command{Line: "true", Stdin: input}, errorTexts); exit != 0 || err != nil {
 			t.Errorf("Run = %d, %v, want success", exit, err)
 		}
 	})

@@ -28,7 +28,7 @@ func Key(s *homelabv1.Step) string {
 }
 
 var (
-	place = regexp.MustCompile(`\b(guests\.\S+|k3s)\.verify(\[\d+\])?: `)
+	specKeyPattern = regexp.MustCompile(`\b(guests\.\S+|k3s)\.verify(\[\d+\])?: `)
 	// step matches what precedes the reason of a failed step.
 	step = regexp.MustCompile(`\bverify (the cluster for )?\S+( through \S+)? on \S+: `)
 	// repeated matches what an agent appends to a reason while it repeats the commands, and afterwards.
@@ -37,31 +37,31 @@ var (
 )
 
 // NamesSpecKey reports whether the first line of a text names commands by their key in the Spec. Such a line quotes no command.
-func NamesPlace(text string) bool {
+func NamesSpecKey(text string) bool {
 	first, _, _ := strings.Cut(text, "\n")
-	return place.MatchString(first)
+	return specKeyPattern.MatchString(first)
 }
 
-// Reason returns the stored reason of a failed verify step without a command.
-func Reason(line string) string {
-	if NamesPlace(line) {
+// RedactReason returns the stored reason of a failed verify step without a command.
+func RedactReason(line string) string {
+	if NamesSpecKey(line) {
 		return line
 	}
 	return Failed
 }
 
 // RedactReasonOfAnyStep is like RedactReason, for a record that does not say which step has failed.
-func ReasonOfAnyStep(line string) string {
+func RedactReasonOfAnyStep(line string) string {
 	if exited.MatchString(line) {
-		return Reason(line)
+		return RedactReason(line)
 	}
-	return Line(line)
+	return RedactLine(line)
 }
 
-// Line returns the first line of any message without a command.
-func Line(line string) string {
+// RedactLine returns the first line of any message without a command.
+func RedactLine(line string) string {
 	mayQuote := strings.Contains(line, "verify") || strings.Contains(line, "tried again")
-	if !mayQuote || NamesPlace(line) {
+	if !mayQuote || NamesSpecKey(line) {
 		return line
 	}
 	at := step.FindStringIndex(line)

@@ -13,7 +13,7 @@ import (
 const backupOverdue = 27 * time.Hour
 
 // BackupDestinations has the word for each kind of destination, in ids and in JSON.
-var BackupPlaces = map[controllerv1.BackupPlaceKind]string{
+var BackupDestinations = map[controllerv1.BackupPlaceKind]string{
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_CONTROLLER: "controller",
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_HOSTS:      "hosts",
 	controllerv1.BackupPlaceKind_BACKUP_PLACE_KIND_FOLDER:     "folder",
@@ -27,7 +27,7 @@ func (j *judge) judgeBackup(b *controllerv1.BackupStatus) {
 		return
 	}
 
-	word := BackupPlaces[b.GetKind()]
+	word := BackupDestinations[b.GetKind()]
 	where := "on the " + word
 	if b.GetPlace() != "" {
 		where = "in " + b.GetPlace()
@@ -75,7 +75,7 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 }
 
 // remarkOnCluster returns a problem of the severity Info about the cluster of a Spec.
-func remarkOnCluster(status *controllerv1.StatusResponse, kind Kind, title string, fix remediation.Way) Problem {
+func remarkOnCluster(status *controllerv1.StatusResponse, kind Kind, title string, fix remediation.Fix) Problem {
 	p := Problem{
 		Kind: kind, Subject: Subject{Type: Cluster, Name: Label(status)}, Severity: Info, Spec: NameAmongSeveral(status), Label: Label(status), Fix: fix, Title: title,
 	}

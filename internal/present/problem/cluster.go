@@ -38,7 +38,7 @@ func (j *judge) judgeCluster() {
 		for _, p := range j.all[first:] {
 			if !j.wasKnownBefore(p) && p.Cause == "" {
 				p.Fix = hlctlFix("to follow the run", "runs follow")
-				p.Else = remediation.Way{}
+				p.Else = remediation.Fix{}
 				p.markIntended()
 			}
 		}
@@ -69,7 +69,7 @@ func (j *judge) judgeEtcd(c *controllerv1.ClusterStatus) *Problem {
 	var p *Problem
 	switch {
 	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmCorrupt):
-		p = j.add(EtcdCorrupt, wholeCluster, remediation.RestoreSome("to restore the cluster"), "etcd is corrupt")
+		p = j.add(EtcdCorrupt, wholeCluster, remediation.RestoreSnapshot("to restore the cluster"), "etcd is corrupt")
 		p.Detail = "the etcd members have inconsistent data (alarm CORRUPT)"
 	case slices.Contains(c.GetEtcdAlarms(), k3s.AlarmNoSpace):
 		p = j.addAdvised(EtcdFull, wholeCluster, "etcd is full")
@@ -85,9 +85,9 @@ func (j *judge) judgeEtcd(c *controllerv1.ClusterStatus) *Problem {
 }
 
 // kubectlFix returns a fix that runs kubectl in a server, so that it needs no kubeconfig.
-func (j *judge) kubectlFix(purpose, args string) remediation.Way {
+func (j *judge) kubectlFix(purpose, args string) remediation.Fix {
 	for _, g := range j.status.GetGuests() {
-		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && Answers(j.hosts[g.GetHost()]) {
+		if g.GetRole() == homelabv1.Role_ROLE_SERVER && fact.IsYes(g.GetLook().GetK3S().GetNodes().GetKnown()) && IsReachable(j.hosts[g.GetHost()]) {
 			return remediation.InGuest(g.GetName(), purpose, "sudo k3s kubectl "+args)
 		}
 	}
@@ -99,7 +99,7 @@ func (j *judge) judgeVIP(c *controllerv1.ClusterStatus) {
 	if !fact.IsNo(c.GetVipAnswers()) || !fact.IsYes(c.GetApi()) || !slices.ContainsFunc(j.status.GetGuests(), (*controllerv1.GuestStatus).GetVoter) {
 		return
 	}
-	p := j.addAdvised(VIPSilent, wholeCluster, "The virtual IP %s does not respond", c.GetVip())
+	p := j.addAdvised(VIPUnreachable, wholeCluster, "The virtual IP %s does not respond", c.GetVip())
 	p.Detail = "kubectl cannot reach the cluster at this address"
 	p.Else = j.kubectlFix("to check that kube-vip is running", "get pods -A")
 	j.blame(p, j.find(j.label, EtcdFull)) // kube-vip cannot renew its lease
@@ -122,7 +122,7 @@ func (j *judge) judgeCordons(c *controllerv1.ClusterStatus) {
 		if g.GetOwnCordon() {
 			p.Detail = "a run drained the node, but did not finish"
 			p.Fix = seePlan
-			j.takeAdvice(p)
+			j.applyAdvice(p)
 		}
 		if drain := j.find(g.GetHost(), HostDrained, HostBack); drain != nil {
 			p.Detail = ""
@@ -138,7 +138,7 @@ func (j *judge) addFindings(c *controllerv1.ClusterStatus, outage *Problem) {
 			continue
 		}
 
-		text := evidence(f.GetText(), remediation.Of(f.GetWaysOut())...)
+		text := evidence(f.GetText(), remediation.FromProtos(f.GetWaysOut())...)
 		named := Subject{Type: Cluster, Name: f.GetName()}
 		switch f.GetKind() {
 		case "restore":
@@ -161,7 +161,7 @@ func (j *judge) addFindings(c *controllerv1.ClusterStatus, outage *Problem) {
 				p.Fix = hlctlFix("to see what apply would do with the node", "plan")
 			}
 		case "ghost-member":
-			j.add(GhostMember, named, hlctlFix("to list the etcd members", "k3s members"), "%s", text)
+			j.add(GhostEtcdMember, named, hlctlFix("to list the etcd members", "k3s members"), "%s", text)
 		case "version", "address", "config", "certificate":
 			j.addSettingsFinding(f, text)
 		}
@@ -180,7 +180,7 @@ func (j *judge) addSettingsFinding(f *controllerv1.ClusterFinding, text string) 
 		about = guestSubject(g)
 		title = g.GetName() + " differs from the Spec"
 	}
-	j.add(MemberDiffers, about, hlctlFix("to see the required changes", "plan"), "%s", title).Detail = text
+	j.add(NodeDiffers, about, hlctlFix("to see the required changes", "plan"), "%s", title).Detail = text
 }
 
 // judgePlacement adds the problem of a host whose loss costs the quorum.
@@ -198,7 +198,7 @@ func (j *judge) judgePlacement() {
 		}
 	}
 
-	host, servers := k3s.CrowdedHost(hostOf)
+	host, servers := k3s.HostWithServerMajority(hostOf)
 	allAreGuests := int(j.status.GetCluster().GetVoterGuests()) == len(hostOf) && len(j.status.GetCluster().GetUnmanagedServers()) == 0
 	// With one host there is no choice, and with two servers every placement is as bad.
 	if host == "" || usable < 2 || len(hostOf) < 3 || !allAreGuests {

@@ -34,7 +34,7 @@ func (j *judge) judgeEtcdDiskSpeed(g *controllerv1.GuestStatus) *Problem {
 }
 
 // fasterStorageFix returns the fix for a slow disk. disk is nil if the VM's disks are unknown.
-func fasterStorageFix(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Way {
+func fasterStorageFix(g *controllerv1.GuestStatus, disk *homelabv1.Disk) remediation.Fix {
 	if disk.GetSlot() == "" {
 		return remediation.OnHost(g.GetHost(), "move the VM's disk to an SSD. To find the disk", "qm config %d", g.GetVmid())
 	}

@@ -15,9 +15,9 @@ import (
 var startController = hostCommandFix("the controller's host", "to start it", "systemctl restart hl-controller")
 
 // OfUnreachableController returns the list for a client that gets no status. reason says why, and since is the time of the last answer.
-func Unanswered(reason string, since time.Time) List {
+func OfUnreachableController(reason string, since time.Time) List {
 	return List{{
-		Kind: ControllerSilent, Subject: Subject{Type: Controller}, Severity: Critical, Since: since,
+		Kind: ControllerUnreachable, Subject: Subject{Type: Controller}, Severity: Critical, Since: since,
 		Title: "The controller does not respond", Detail: evidence(reason),
 		Fix: startController,
 	}}
@@ -57,7 +57,7 @@ func (j *judge) judgeFleet() {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.GetSilentControllers())) {
-		p := j.add(ControllerSilent, Subject{Type: Controller, Name: name}, startController, "Controller %s is unreachable", name)
+		p := j.add(ControllerUnreachable, Subject{Type: Controller, Name: name}, startController, "Controller %s is unreachable", name)
 		p.Severity = Warning
 		p.Since = timeOf(s.GetSilentControllers()[name])
 		p.Detail = "another controller has taken over"
@@ -94,7 +94,7 @@ func (j *judge) judgeSelftest(s *controllerv1.SelftestStatus) {
 func (j *judge) judgeVersions() {
 	var others []string
 	for _, h := range j.status.GetHosts() {
-		if v := j.status.GetVersion(); v != "" && Answers(h) && h.GetVersion() != "" && !version.Same(h.GetVersion(), v) {
+		if v := j.status.GetVersion(); v != "" && IsReachable(h) && h.GetVersion() != "" && !version.Same(h.GetVersion(), v) {
 			others = append(others, h.GetName()+" has "+h.GetVersion())
 		}
 	}
@@ -102,7 +102,7 @@ func (j *judge) judgeVersions() {
 		return
 	}
 	p := j.add(VersionsDiffer, Subject{Type: Fleet}, hlctlFix("to upgrade them", "hosts upgrade"), "Not all host agents have the controller's version %s", j.status.GetVersion())
-	p.Detail = human.Abbreviate(others, mostNames)
+	p.Detail = human.Abbreviate(others, maxNames)
 	j.blame(p, j.find("", Paused)) // an upgrade of the hosts pauses all changes
 }
 
@@ -116,7 +116,7 @@ func (j *judge) judgeCertificate(c *controllerv1.CertificateStatus) {
 	}
 	when := verb + " on " + ends.In(j.now.Location()).Format(time.DateOnly)
 
-	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: subject}, remediation.Way{}, "The certificate of %s %s", subject, when)
+	p := j.add(CertificateExpires, Subject{Type: Certificate, Name: subject}, remediation.Fix{}, "The certificate of %s %s", subject, when)
 	if !ends.After(j.now) {
 		p.Severity = Critical
 	}
@@ -129,7 +129,7 @@ func (j *judge) judgeCertificate(c *controllerv1.CertificateStatus) {
 		p.Fix = hostCommandFix("the controller's host", "to see why it was not renewed", "journalctl -u hl-controller -n 50")
 	case "agent":
 		p.Fix = hostCommandFix(c.GetName(), "to see why it was not renewed", "journalctl -u hl-agent -n 50")
-		if !Answers(j.hosts[c.GetName()]) {
+		if !IsReachable(j.hosts[c.GetName()]) {
 			p.Detail = "it will be renewed when the host is reachable again"
 			p.Fix = hlctlFix("if the host was removed permanently", "trust revoke", subject)
 		}

@@ -80,7 +80,7 @@ func (j *judge) addCannotStart(g *controllerv1.GuestStatus) {
 		return
 	}
 
-	fix := remediation.Of(note.GetWaysOut())[0]
+	fix := remediation.FromProtos(note.GetWaysOut())[0]
 	fix.Because = "" // the detail says it
 	p := j.add(CannotStart, guestSubject(g), fix, "Proxmox could not start %s again", g.GetName())
 	p.Detail = human.FirstLine(note.GetText())
@@ -105,7 +105,7 @@ func (j *judge) judgeUndeclaredNode(g *controllerv1.GuestStatus) *Problem {
 		return nil
 	}
 	title := human.FirstLine(note.GetText())
-	fix := remediation.Of(note.GetWaysOut())[0]
+	fix := remediation.FromProtos(note.GetWaysOut())[0]
 	fix.Because = "" // the title says it
 	return j.add(UndeclaredNode, guestSubject(g), fix.Then(remediation.Apply), "%s", title)
 }
@@ -136,9 +136,9 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 	}
 
 	unwell := g.GetHealth() == controllerv1.Health_HEALTH_UNWELL
-	checkedMember := g.GetLook() != nil && g.GetNodeName() != ""
+	probedNode := g.GetLook() != nil && g.GetNodeName() != ""
 	switch {
-	case g.GetBusy() && Answers(j.hosts[g.GetHost()]):
+	case g.GetBusy() && IsReachable(j.hosts[g.GetHost()]):
 		return j.addBusyGuest(g)
 	case g.GetHealth() == controllerv1.Health_HEALTH_BOOTING:
 		return add(GuestStarting, "%s is starting")
@@ -148,8 +148,8 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 		return p
 	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
 		return describeAbsentGuest(add(GuestAbsent, "%s has no VM"), g)
-	case !unwell && checkedMember && isClusterUncreated(j.status.GetCluster()):
-		p := add(NotMember, "%s is not a working node of the cluster")
+	case !unwell && probedNode && isClusterUncreated(j.status.GetCluster()):
+		p := add(NotK3sNode, "%s is not a working node of the cluster")
 		p.Detail = "there is no cluster yet"
 		return p
 	case !unwell:
@@ -159,11 +159,11 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 		}
 		return p
 	case g.GetParked() != "":
-		p := add(GuestParked, "Repair of %s is suspended")
-		ways := remediation.ForParked(name)
-		p.Detail = oldtext.ParkedCause(g)
-		p.Fix = ways[0]
-		p.Else = ways[1]
+		p := add(RepairSuspended, "Repair of %s is suspended")
+		fixes := remediation.ForRepairSuspended(name)
+		p.Detail = oldtext.RepairSuspendedCause(g)
+		p.Fix = fixes[0]
+		p.Else = fixes[1]
 		return p
 	}
 	s := symptomOf(g)
@@ -183,12 +183,12 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
 		p.Detail = ""
-		p.Else = remediation.Way{}
+		p.Else = remediation.Fix{}
 		p.markIntended()
-	case g.GetRemoved() && s.kind == NotMember:
+	case g.GetRemoved() && s.kind == NotK3sNode:
 		p.Title = name + " was removed from the cluster"
 		p.Detail = "the Spec still lists it as a node"
-		p.Else = remediation.Way{}
+		p.Else = remediation.Fix{}
 		p.markIntended()
 	}
 	return p
@@ -244,7 +244,7 @@ var symptoms = map[string]symptom{
 	"wrong-machine":      {WrongMachine, "Another machine has the address of %s"},
 	"wrong-address":      {WrongAddress, "%s has a wrong address"},
 	"cloud-init-failed":  {CloudInitFailed, "cloud-init failed in %s"},
-	"membership":         {NotMember, "%s is not a working node of the cluster"},
+	"membership":         {NotK3sNode, "%s is not a working node of the cluster"},
 	"old-cluster-data":   {OldClusterData, "%s has outdated cluster data"},
 	"other-cluster-data": {OldClusterData, "%s has data from another cluster"},
 	"k3s-not-running":    {K3sDown, "k3s is not running in %s"},
@@ -302,13 +302,13 @@ func (j *judge) judgeRisks(g *controllerv1.GuestStatus) {
 	switch api := k.GetNodes().GetKnown(); {
 	case g.GetLateOnce():
 	case g.GetPartlySilent() != "" && g.GetLook().GetInstallsGuestAgent():
-		j.addAdvised(PartlySilent, guestSubject(g), "%s has no QEMU guest agent", name).Detail = evidence(g.GetPartlySilent())
+		j.addAdvised(PartlyUnreachable, guestSubject(g), "%s has no QEMU guest agent", name).Detail = evidence(g.GetPartlySilent())
 	case g.GetPartlySilent() != "":
-		p := j.addAdvised(PartlySilent, guestSubject(g), "%s is partly unresponsive", name)
+		p := j.addAdvised(PartlyUnreachable, guestSubject(g), "%s is partly unresponsive", name)
 		p.Detail = evidence(g.GetPartlySilent())
 		j.blame(p, j.downBridge(g))
 	case g.GetVoter() && api != nil && !fact.IsYes(api):
-		j.addAdvised(PartlySilent, guestSubject(g), "%s is partly unresponsive", name).Detail = "the Kubernetes API does not respond on this server, but does on another"
+		j.addAdvised(PartlyUnreachable, guestSubject(g), "%s is partly unresponsive", name).Detail = "the Kubernetes API does not respond on this server, but does on another"
 	}
 
 	provided := k.GetProvided()

@@ -14,8 +14,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Answers reports whether a host's agent was reached, so that its observation is current.
-func Answers(h *homelabv1.HostStatus) bool {
+// IsReachable reports whether a host's agent was reached, so that its observation is current.
+func IsReachable(h *homelabv1.HostStatus) bool {
 	return h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE || h.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED
 }
 
@@ -33,11 +33,11 @@ func (j *judge) judgeHosts() {
 
 	for _, h := range j.status.GetHosts() {
 		j.judgeHostUpdateOutcome(h)
-		if !Answers(h) {
+		if !IsReachable(h) {
 			continue
 		}
 		if p := j.find(h.GetName(), PVENoQuorum); p != nil {
-			j.blame(p, j.whyNoPVEQuorum(h))
+			j.blame(p, j.causeOfNoPVEQuorum(h))
 		}
 		j.judgeHostSettings(h)
 		j.judgeHostUpdateNeeds(h)
@@ -80,7 +80,7 @@ func (j *judge) judgeHostState(h *homelabv1.HostStatus) *Problem {
 func (j *judge) addOfflineHost(h *homelabv1.HostStatus) *Problem {
 	name := h.GetName()
 	obs := h.GetObservation()
-	add := func(kind Kind, fix remediation.Way, title, reason string) *Problem {
+	add := func(kind Kind, fix remediation.Fix, title, reason string) *Problem {
 		p := j.add(kind, hostSubject(h), fix, title, name)
 		p.Detail = evidence(reason, remediation.CheckAgent, remediation.ListAgents, remediation.InstallAgent)
 		return p
@@ -106,12 +106,12 @@ func (j *judge) addOfflineHost(h *homelabv1.HostStatus) *Problem {
 	case h.GetOtherRoot():
 		return add(AgentOtherRoot, replace, "The host agent on %s has a different root certificate", "the root certificate was probably replaced while the host was unreachable")
 	case state == homelabv1.HostState_HOST_STATE_SILENT && h.GetWebAnswers():
-		return add(HostSilent, hostCommandFix(name, "to print the required firewall rule", "hl-agent ports"), "%s is unreachable", "the Proxmox web interface responds, so a firewall may be blocking the host agent's port")
+		return add(HostUnreachable, hostCommandFix(name, "to print the required firewall rule", "hl-agent ports"), "%s is unreachable", "the Proxmox web interface responds, so a firewall may be blocking the host agent's port")
 	case state == homelabv1.HostState_HOST_STATE_SILENT:
-		return add(HostSilent, hlctlFix("check the host's power and network, then run", "hosts"), "%s is unreachable", h.GetReason())
+		return add(HostUnreachable, hlctlFix("check the host's power and network, then run", "hosts"), "%s is unreachable", h.GetReason())
 	case state == homelabv1.HostState_HOST_STATE_AGENT_GONE:
 		return add(AgentGone, hostCommandFix(name, "to start it", "systemctl restart hl-agent"), "The host agent on %s is not running", h.GetReason())
-	case !Answers(h):
+	case !IsReachable(h):
 		return add(HostUnknown, install, "%s has never connected", h.GetReason())
 	case !fact.IsYes(obs.GetPveCluster()):
 		return add(PVEClusterDown, hostCommandFix(name, "to start it", "systemctl restart pve-cluster"), "Proxmox is not working on %s", obs.GetPveCluster().GetReason())
@@ -123,12 +123,12 @@ func (j *judge) addOfflineHost(h *homelabv1.HostStatus) *Problem {
 	return add(PVENoQuorum, hostCommandFix(name, "power on more hosts. To see which are missing", "pvecm status"), "Proxmox has no quorum on %s", "VMs cannot be started on this host")
 }
 
-// whyNoPVEQuorum returns the problem of a node that a host's Proxmox cluster misses, or nil.
-func (j *judge) whyNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
+// causeOfNoPVEQuorum returns the problem of a node that a host's Proxmox cluster misses, or nil.
+func (j *judge) causeOfNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
 	for _, n := range h.GetObservation().GetPveNodes() {
 		for _, other := range j.status.GetHosts() {
 			p := j.ofHost[other.GetName()]
-			isOff := p != nil && (p.Kind == HostSilent || p.Kind == HostOverdue)
+			isOff := p != nil && (p.Kind == HostUnreachable || p.Kind == HostOverdue)
 			if !n.GetOnline() && isOff && cmp.Or(other.GetObservation().GetNodeName(), other.GetName()) == n.GetName() {
 				return p
 			}

@@ -64,7 +64,7 @@ type judge struct {
 }
 
 // add adds a problem with the usual severity of its kind. Of two problems with one id, only the first is listed.
-func (j *judge) add(kind Kind, about Subject, fix remediation.Way, title string, args ...any) *Problem {
+func (j *judge) add(kind Kind, about Subject, fix remediation.Fix, title string, args ...any) *Problem {
 	if about.Type == Cluster || about.Type == Fleet {
 		about.Name = Labelled(j.label, about.Name)
 	}
@@ -79,27 +79,27 @@ func (j *judge) add(kind Kind, about Subject, fix remediation.Way, title string,
 // addAdvised is like add, for a problem whose fixes the planner chooses.
 func (j *judge) addAdvised(kind Kind, about Subject, title string, args ...any) *Problem {
 	p := j.add(kind, about, seePlan, title, args...)
-	j.takeAdvice(p)
+	j.applyAdvice(p)
 	return p
 }
 
-// takeAdvice gives a problem the planner's fixes, and reports whether there are any.
-func (j *judge) takeAdvice(p *Problem) bool {
-	ways := j.advice(p)
-	if len(ways) > 0 {
-		p.Fix = ways[0]
-		p.Else = append(ways, remediation.Way{})[1]
+// applyAdvice gives a problem the planner's fixes, and reports whether there are any.
+func (j *judge) applyAdvice(p *Problem) bool {
+	fixes := j.advice(p)
+	if len(fixes) > 0 {
+		p.Fix = fixes[0]
+		p.Else = append(fixes, remediation.Fix{})[1]
 	}
-	return len(ways) > 0
+	return len(fixes) > 0
 }
 
 // bestAdvice returns the planner's first fix for a problem, or the zero Fix.
-func (j *judge) bestAdvice(p *Problem) remediation.Way {
-	return append(j.advice(p), remediation.Way{})[0]
+func (j *judge) bestAdvice(p *Problem) remediation.Fix {
+	return append(j.advice(p), remediation.Fix{})[0]
 }
 
-func (j *judge) advice(p *Problem) []remediation.Way {
-	return remediation.Of(j.status.GetAdvice()[string(p.ID())].GetWaysOut())
+func (j *judge) advice(p *Problem) []remediation.Fix {
+	return remediation.FromProtos(j.status.GetAdvice()[string(p.ID())].GetWaysOut())
 }
 
 // find returns the first problem of one of the kinds about a subject, or nil.
@@ -181,13 +181,13 @@ func timeOf(t *timestamppb.Timestamp) time.Time {
 }
 
 // evidence returns the first line of a reason, without the fixes that it is known to contain.
-func evidence(reason string, worded ...remediation.Way) string {
+func evidence(reason string, worded ...remediation.Fix) string {
 	line := human.FirstLine(reason)
 	return strings.TrimSuffix(remediation.Without(line, worded...), ".")
 }
 
-// mostNames is how many names a line lists.
-const mostNames = 4
+// maxNames is how many names a line lists.
+const maxNames = 4
 
 // countWithNoun returns a number with its noun: 1 guest, 2 guests.
 func countWithNoun(n int, noun string) string {

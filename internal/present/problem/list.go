@@ -39,13 +39,13 @@ func (l List) About(concerns func(Problem) bool) List {
 
 // AboutCluster returns the problems of the cluster and of its nodes among the guests, with their causes.
 func (l List) AboutCluster(guests []*controllerv1.GuestStatus) List {
-	member := map[string]bool{}
+	isNode := map[string]bool{}
 	for _, g := range guests {
-		member[g.GetName()] = g.GetNodeName() != ""
+		isNode[g.GetName()] = g.GetNodeName() != ""
 	}
 	return l.About(func(p Problem) bool {
-		ofMember := p.Subject.Type == Guest && member[p.Subject.Name]
-		return p.Subject.Type == Cluster || ofMember
+		ofNode := p.Subject.Type == Guest && isNode[p.Subject.Name]
+		return p.Subject.Type == Cluster || ofNode
 	})
 }
 
@@ -127,9 +127,9 @@ func (e *Entry) dropLaterFixes() {
 		part := e.Subject.Type == Cluster && p.Cause == e.ID() && p.Severity == Critical && p.Subject.Type != Cluster
 		repeats := p.Fix.Line() == e.Fix.Line() && p.Fix.Host == e.Fix.Host
 		included := p.Fix.Command == remediation.Start && slices.Contains(e.Fix.Names(), p.Subject.Name)
-		p.Else = (remediation.Way{})
+		p.Else = (remediation.Fix{})
 		if !part || repeats || included {
-			p.Fix = remediation.Way{}
+			p.Fix = remediation.Fix{}
 		}
 	}
 }
@@ -167,7 +167,7 @@ func mergeAcrossGuests[T any](items []T, problemOf func(*T) *Problem) []T {
 		}
 
 		all := problemOf(&merged[first[g]])
-		all.Title = human.Abbreviate(names[g], mostNames) + plurals[p.Kind]
+		all.Title = human.Abbreviate(names[g], maxNames) + plurals[p.Kind]
 		all.Subject = Subject{Type: Guest}
 		if all.Detail != p.Detail {
 			all.Detail = ""

@@ -12,7 +12,7 @@ import (
 )
 
 // maxMissedWindows is how many windows may skip a guest before that is a problem.
-const mostMissedWindows = 2
+const maxMissedWindows = 2
 
 // judgeOverdueReboot adds the problem of a host that is not back from its reboot in time.
 func (j *judge) judgeOverdueReboot(h *homelabv1.HostStatus) *Problem {
@@ -22,7 +22,7 @@ func (j *judge) judgeOverdueReboot(h *homelabv1.HostStatus) *Problem {
 		p.Since = due
 	}
 	p.Detail = "the host is unreachable; a new kernel may have renamed its network interface"
-	if Answers(h) {
+	if IsReachable(h) {
 		p.Title = "The reboot of " + name + " did not happen"
 		p.Detail = "the host did not shut down, and its guests are stopped"
 		p.Fix = hlctlFix("to try again", remediation.RebootHost, name)
@@ -63,8 +63,8 @@ func (j *judge) judgeUpdates() {
 		m := g.GetMaintenance()
 		cause := cmp.Or(j.ofGuest[name], j.find(name, VerifyFailed))
 		j.judgeUpdateOutcome(guestSubject(g), m, g.GetLook().GetPackages(), cause)
-		if n := m.GetMissedWindows(); n > mostMissedWindows {
-			p := j.add(UpdateLeftOut, guestSubject(g), hlctlFix("fix the cause, then run", remediation.Update, name), "%s was not updated in the last %d maintenance windows", name, n)
+		if n := m.GetMissedWindows(); n > maxMissedWindows {
+			p := j.add(UpdateSkipped, guestSubject(g), hlctlFix("fix the cause, then run", remediation.Update, name), "%s was not updated in the last %d maintenance windows", name, n)
 			p.Detail = evidence(m.GetLeftOut())
 			j.blame(p, cause)
 		}
@@ -77,7 +77,7 @@ func (j *judge) judgeHostUpdateOutcome(h *homelabv1.HostStatus) {
 		return
 	}
 	switch m := h.GetMaintenance(); {
-	case Answers(h):
+	case IsReachable(h):
 		j.judgeUpdateOutcome(hostSubject(h), m, h.GetObservation().GetPackages(), nil)
 	case m.GetHeld() != "":
 		j.judgeUpdateOutcome(hostSubject(h), m, nil, j.ofHost[h.GetName()])

@@ -26,7 +26,7 @@ const (
 )
 
 // headings begin a table at a kind.
-var headings = map[Kind]string{ControllerSilent: "The fleet", HostSilent: "Hosts and storages", GuestStopped: "Guests", ClusterDown: "The cluster"}
+var headings = map[Kind]string{ControllerUnreachable: "The fleet", HostUnreachable: "Hosts and storages", GuestStopped: "Guests", ClusterDown: "The cluster"}
 
 func kindTables() string {
 	var b strings.Builder
@@ -34,7 +34,7 @@ func kindTables() string {
 		if h := headings[k.Kind]; h != "" {
 			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | meaning | what to do |\n|---|---|---|---|\n", h)
 		}
-		fmt.Fprintf(&b, "| `%s` | %s%s | %s | %s |\n", k.Kind, k.Severity, unusualDelay(k.Severity, k.Delay), k.Meaning, k.WayOut)
+		fmt.Fprintf(&b, "| `%s` | %s%s | %s | %s |\n", k.Kind, k.Severity, unusualDelay(k.Severity, k.Delay), k.Meaning, k.Fix)
 	}
 	return b.String() + "\n"
 }
@@ -44,7 +44,7 @@ func unusualDelay(severity Severity, delay time.Duration) string {
 	switch {
 	case severity == Info, severity == Critical && delay == 0, severity == Warning && delay == 30*time.Minute:
 		return ""
-	case delay == WithItsRun:
+	case delay == NotifiedWithRun:
 		return " (with its run)"
 	case delay == 0:
 		return " (at once)"

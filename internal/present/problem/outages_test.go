@@ -12,7 +12,7 @@ import (
 // outageStates are the states in which a host, a guest or a controller is missing.
 var outageStates = []state{
 	{
-		name: "a dead host has its guest and the quorum below it", cause: func(f *fleet) { f.HostOff(2) },
+		name: "a dead host has its guest and the quorum below it", cause: func(f *fleet) { f.PowerOffHosts(2) },
 		headline: "pve2 is unreachable",
 		want: []string{
 			"host-silent:pve2 critical: hlctl hosts", "  guest-unknown:k3s-2 warning", "    quorum-at-risk warning",
@@ -28,7 +28,7 @@ var outageStates = []state{
 	},
 	{
 		name:  "a firewall hides an agent",
-		cause: func(f *fleet) { f.HostOff(5); f.Host(5).WebAnswers = true }, headline: "",
+		cause: func(f *fleet) { f.PowerOffHosts(5); f.Host(5).WebAnswers = true }, headline: "",
 		want: []string{
 			"host-silent:pve5 critical: hl-agent ports", "  guest-unknown:k3s-5 warning",
 		},
@@ -36,7 +36,7 @@ var outageStates = []state{
 	{
 		name: "an agent missed a new root",
 		cause: func(f *fleet) {
-			f.HostOff(5)
+			f.PowerOffHosts(5)
 			h := f.Host(5)
 			h.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
 			h.Address = "192.0.2.15:8400"
@@ -50,7 +50,7 @@ var outageStates = []state{
 	{
 		name: "the certificate of an agent has expired",
 		cause: func(f *fleet) {
-			f.HostOff(5)
+			f.PowerOffHosts(5)
 			h := f.Host(5)
 			h.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
 			h.Address = "192.0.2.15:8400"
@@ -78,7 +78,7 @@ var outageStates = []state{
 	},
 	{
 		name:     "a repair does not excuse the outage",
-		cause:    func(f *fleet) { f.Crash(1, 2); f.Seen(); f.Run(1, 2, 3, 4, 5) },
+		cause:    func(f *fleet) { f.Crash(1, 2); f.MarkProblemsSeen(); f.Run(1, 2, 3, 4, 5) },
 		headline: "Kubernetes is down",
 		want: []string{
 			"cluster-down critical: hlctl runs follow", "  guest-busy:k3s-1 critical", "  guest-busy:k3s-2 critical",
@@ -105,7 +105,7 @@ var outageStates = []state{
 	},
 	{
 		name:     "two hosts of servers are off, and etcd says so",
-		cause:    func(f *fleet) { f.HostOff(1, 2); f.Status.Cluster.Etcd = fact.Nof("no leader") },
+		cause:    func(f *fleet) { f.PowerOffHosts(1, 2); f.Status.Cluster.Etcd = fact.Nof("no leader") },
 		headline: "Kubernetes is down",
 		want: []string{
 			"cluster-down critical: hlctl hosts", "  host-silent:pve1 critical", "    guest-unknown:k3s-1 warning", "  host-silent:pve2 critical", "    guest-unknown:k3s-2 warning",
@@ -113,7 +113,7 @@ var outageStates = []state{
 		},
 	},
 	{
-		name: "no server can be seen, which proves nothing", cause: func(f *fleet) { f.HostOff(1, 2, 3) },
+		name: "no server can be seen, which proves nothing", cause: func(f *fleet) { f.PowerOffHosts(1, 2, 3) },
 		headline: "3 problems",
 		want: []string{
 			"host-silent:pve1 critical: hlctl hosts", "  cluster-unknown warning", "    guest-unknown:k3s-4 warning", "    guest-unknown:k3s-5 warning", "  guest-unknown:k3s-1 warning",
@@ -137,7 +137,7 @@ var outageStates = []state{
 	{
 		name: "the first apply ended before it created the cluster",
 		cause: func(f *fleet) {
-			f.Silence()
+			f.MakeClusterUnreachable()
 			f.Status.Cluster.Findings = nil
 			f.Status.Guests = f.Status.GetGuests()[:1]
 		},
@@ -185,8 +185,11 @@ var outageStates = []state{
 		headline: "Nothing is broken", want: []string{"quorum-at-risk info: hlctl apply"},
 	},
 	{
-		name:     "a person took a member out of the cluster",
-		cause:    func(f *fleet) { f.Signal(4, "membership", "not a member of the cluster"); f.Guest(4).Removed = true },
+		name: "a person took a member out of the cluster",
+		cause: func(f *fleet) {
+			f.MakeUnhealthy(4, "membership", "not a member of the cluster")
+			f.Guest(4).Removed = true
+		},
 		headline: "",
 		want: []string{
 			"not-member:k3s-4 info intended: hlctl plan",
@@ -202,7 +205,7 @@ var outageStates = []state{
 	},
 	{
 		name:     "a disabled host",
-		cause:    func(f *fleet) { f.HostOff(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED },
+		cause:    func(f *fleet) { f.PowerOffHosts(5); f.Host(5).State = homelabv1.HostState_HOST_STATE_DISABLED },
 		headline: "Everything is healthy", want: nil,
 	},
 	{

@@ -68,5 +68,5 @@ func (j *judge) judgeTaints(g *controllerv1.GuestStatus, n *homelabv1.Node) {
 func (j *judge) addStuckPods(g *controllerv1.GuestStatus, stuck *homelabv1.StuckPods) {
 	release := j.kubectlFix("to release the volumes, only if "+g.GetHost()+" is really powered off", "taint node "+stuck.GetNode()+" "+outOfService+"=nodeshutdown:NoExecute")
 	p := j.add(PodsStuck, guestSubject(g), release, "Pods with volumes are stuck on %s", stuck.GetNode())
-	p.Detail = human.Abbreviate(stuck.GetPods(), mostNames) + ". Releasing the volumes while the node still runs can corrupt their data"
+	p.Detail = human.Abbreviate(stuck.GetPods(), maxNames) + ". Releasing the volumes while the node still runs can corrupt their data"
 }

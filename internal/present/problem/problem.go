@@ -73,7 +73,7 @@ type Problem struct {
 	// so no log from inside a guest leaves the controller with them.
 	Title, Detail string
 	// Fix is the recommended fix. Else is an alternative fix, or zero.
-	Fix, Else remediation.Way
+	Fix, Else remediation.Fix
 }
 
 // ID returns the problem's id.
@@ -92,14 +92,14 @@ func (p Problem) Text() string {
 	return p.Title + ": " + p.Detail
 }
 
-// Ways returns the fixes.
-func (p Problem) Ways() []remediation.Way {
-	return slices.DeleteFunc([]remediation.Way{p.Fix, p.Else}, func(w remediation.Way) bool { return !w.Exists() })
+// Fixes returns the fixes.
+func (p Problem) Fixes() []remediation.Fix {
+	return slices.DeleteFunc([]remediation.Fix{p.Fix, p.Else}, func(w remediation.Fix) bool { return !w.Exists() })
 }
 
 // Advice returns the text of each fix.
 func (p Problem) Advice() (texts []string) {
-	for _, w := range p.Ways() {
+	for _, w := range p.Fixes() {
 		texts = append(texts, w.Explained().String())
 	}
 	return texts
@@ -112,12 +112,12 @@ func (p *Problem) markIntended() {
 }
 
 // hlctlFix returns a fix that runs no plan.
-func hlctlFix(purpose string, command remediation.Command, args ...string) remediation.Way {
+func hlctlFix(purpose string, command remediation.Command, args ...string) remediation.Fix {
 	return command.To(purpose, args...)
 }
 
 // hostCommandFix returns a fix that is typed on a host.
-func hostCommandFix(host, purpose, line string) remediation.Way {
+func hostCommandFix(host, purpose, line string) remediation.Fix {
 	return remediation.OnHost(host, purpose, "%s", line)
 }
 

@@ -73,7 +73,7 @@ var otherStates = []state{
 		name: "a bridge is down",
 		cause: func(f *fleet) {
 			f.Host(4).GetObservation().GetBridges()[0].Up = fact.Nof("")
-			f.Signal(4, "node-not-ready", "Node k3s-4 is not Ready")
+			f.MakeUnhealthy(4, "node-not-ready", "Node k3s-4 is not Ready")
 		},
 		headline: "",
 		want:     []string{"bridge-down:pve4/vmbr0 critical: ifup vmbr0", "  k3s-down:k3s-4 critical"},
@@ -91,7 +91,7 @@ var otherStates = []state{
 	{
 		name: "Proxmox has no quorum without a host that is off",
 		cause: func(f *fleet) {
-			f.HostOff(5)
+			f.PowerOffHosts(5)
 			degradeHost(f, 4, func(o *homelabv1.Observation) {
 				o.Quorate = fact.Nof("")
 				o.PveNodes = []*homelabv1.PveNode{{Name: "pve5"}}
@@ -111,7 +111,7 @@ var otherStates = []state{
 		name: "k3s dies on a slow data disk",
 		cause: func(f *fleet) {
 			f.SlowEtcd(2)
-			f.Signal(2, "k3s-not-running", "k3s is not running: k3s exited 5 times")
+			f.MakeUnhealthy(2, "k3s-not-running", "k3s is not running: k3s exited 5 times")
 			f.Guest(2).Look.Mounts = []*homelabv1.Mount{{Slot: "scsi1", Path: "/var/lib/rancher", Mounted: true}, {Slot: "scsi2", Path: "/var/lib/rancher/k3s/serve", Mounted: true}}
 			f.Guest(2).Hardware = &homelabv1.Hardware{DataDisks: []*homelabv1.Disk{{Slot: "scsi1", Storage: "tank"}, {Slot: "scsi2", Storage: "ssd"}}}
 		},
@@ -163,7 +163,7 @@ var otherStates = []state{
 		name: "a run has not excused an older problem",
 		cause: func(f *fleet) {
 			addFinding(f, "ghost-node", "", "old", "Node old belongs to no guest of the Spec")
-			f.Seen()
+			f.MarkProblemsSeen()
 			f.Run(1)
 			addFinding(f, "ghost-node", "", "new", "Node new belongs to no guest of the Spec")
 		},
@@ -181,7 +181,7 @@ var otherStates = []state{
 	},
 	{
 		name:     "a run hides no guest that it does not work on",
-		cause:    func(f *fleet) { f.Signal(2, "membership", "its etcd member is not healthy"); f.Run(1) },
+		cause:    func(f *fleet) { f.MakeUnhealthy(2, "membership", "its etcd member is not healthy"); f.Run(1) },
 		headline: "",
 		want: []string{
 			"not-member:k3s-2 critical: hlctl plan",
@@ -189,7 +189,7 @@ var otherStates = []state{
 	},
 	{
 		name:     "a run hides no silent API",
-		cause:    func(f *fleet) { f.Silence(); f.Run(); f.Status.Guests = f.Status.GetGuests()[:3] },
+		cause:    func(f *fleet) { f.MakeClusterUnreachable(); f.Run(); f.Status.Guests = f.Status.GetGuests()[:3] },
 		headline: "Kubernetes does not respond",
 		want: []string{
 			"cluster-silent critical: hlctl k3s logs", "  guest-unknown:k3s-1 warning", "  guest-unknown:k3s-2 warning", "  guest-unknown:k3s-3 warning",
@@ -226,7 +226,7 @@ var otherStates = []state{
 	{
 		name: "pods are stuck on a host that is off",
 		cause: func(f *fleet) {
-			f.HostOff(5)
+			f.PowerOffHosts(5)
 			f.Status.SpecState = &controllerv1.SpecState{Pods: &homelabv1.PodFindings{Stuck: []*homelabv1.StuckPods{{Node: "k3s-4"}, {Node: "k3s-5", Pods: []string{"home/db-0"}}}}}
 		},
 		headline: "",
@@ -387,11 +387,11 @@ func TestListIsCompleteForAnyCombination(t *testing.T) {
 		earlier := map[problem.ID]problem.Problem{}
 		for _, p := range list {
 			cause, listed := earlier[p.Cause]
-			hasWay := p.Fix.FirstCommand().Exists() || p.Kind == problem.VolumeUnclaimed // only a person knows where its files belong
+			hasFix := p.Fix.FirstCommand().Exists() || p.Kind == problem.VolumeUnclaimed // only a person knows where its files belong
 			switch _, twice := earlier[p.ID()]; {
 			case twice, p.Cause != "" && !listed:
 				t.Fatalf("%s is listed twice, or before its cause", p.ID())
-			case !hasWay || p.Fix.Purpose == "" || strings.Contains(p.Text(), "\n") || strings.Contains(p.Text(), "%!"):
+			case !hasFix || p.Fix.Purpose == "" || strings.Contains(p.Text(), "\n") || strings.Contains(p.Text(), "%!"):
 				t.Fatalf("problem = %+v, want one well-formed line, and a fix with a purpose", p)
 			case p.Intended && p.Severity != problem.Info, listed && p.Severity > cause.Severity:
 				t.Fatalf("%s is too severe: %s", p.ID(), strings.Join(outline(list), "\n"))

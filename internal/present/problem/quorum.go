@@ -15,14 +15,14 @@ import (
 
 var (
 	wholeCluster = Subject{Type: Cluster}
-	lastResort   = remediation.RestoreSome("if too many servers are beyond repair")
+	lastResort   = remediation.RestoreSnapshot("if too many servers are beyond repair")
 )
 
 // voters holds why the guests that count in the quorum do not vote. The controller counts them.
 type voters struct {
-	faults  []*Problem // the unintended reasons
-	excuses []*Problem // the intended reasons, and boots
-	standby []string   // stopped because the Spec says so
+	faults   []*Problem // the unintended reasons
+	expected []*Problem // the intended reasons, and boots
+	standby  []string   // stopped because the Spec says so
 }
 
 func (j *judge) voters() (v voters) {
@@ -35,21 +35,21 @@ func (j *judge) voters() (v voters) {
 
 		p := j.ofGuest[g.GetName()]
 		host := j.ofHost[g.GetHost()]
-		if !Answers(j.hosts[g.GetHost()]) {
+		if !IsReachable(j.hosts[g.GetHost()]) {
 			p = cmp.Or(p, host)
 		}
 
 		rests := p == nil && (g.GetPower() == homelabv1.Power_POWER_STOPPED || g.GetPower() == homelabv1.Power_POWER_PAUSED)
 		switch {
 		case rests && host != nil && host.Kind == HostDrained:
-			v.excuses = append(v.excuses, host)
+			v.expected = append(v.expected, host)
 		case rests && j.isStranded(g):
 			v.faults = append(v.faults, host)
 		case rests && g.GetHealth() == controllerv1.Health_HEALTH_STANDBY:
 			v.standby = append(v.standby, g.GetName())
 		case p == nil, p.Kind == GuestUnknown && p.Cause == "":
 		case p.Severity == Info:
-			v.excuses = append(v.excuses, p)
+			v.expected = append(v.expected, p)
 		default:
 			v.faults = append(v.faults, p)
 		}
@@ -58,11 +58,11 @@ func (j *judge) voters() (v voters) {
 }
 
 // areExplained reports whether all failing voters are stopped on purpose, or starting.
-func (v voters) areExplained() bool { return len(v.faults) == 0 && len(v.excuses)+len(v.standby) > 0 }
+func (v voters) areExplained() bool { return len(v.faults) == 0 && len(v.expected)+len(v.standby) > 0 }
 
 // isBeingRepaired reports whether a run works on a voter.
 func (v voters) isBeingRepaired() bool {
-	return slices.ContainsFunc(slices.Concat(v.faults, v.excuses), func(p *Problem) bool { return p.Kind == GuestBusy })
+	return slices.ContainsFunc(slices.Concat(v.faults, v.expected), func(p *Problem) bool { return p.Kind == GuestBusy })
 }
 
 // isClusterUnresponsive reports whether the cluster exists, and its API or its etcd does not answer.
@@ -78,18 +78,18 @@ func isClusterUncreated(c *controllerv1.ClusterStatus) bool {
 
 // judgeOutage adds the problem of a cluster that does not work, or that cannot be checked. It returns nil if it works.
 func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
-	silent := isClusterUnresponsive(c)
+	unreachable := isClusterUnresponsive(c)
 	needed := c.GetVoterGuestsNeeded()
 	api := fact.IsYes(c.GetApi())
 	n := c.GetVoterCount()
 	// The power of VMs is known before etcd is asked again.
 	tooFewRun := n != nil && c.GetVoters() == n.GetAll() && n.GetAll()-n.GetOff() < needed
-	tooFewWork := n != nil && silent && !api && n.GetAll()-n.GetOff()-n.GetFailed() < needed
+	tooFewWork := n != nil && unreachable && !api && n.GetAll()-n.GetOff()-n.GetFailed() < needed
 
 	var p *Problem
 	switch {
 	case len(c.GetFailedConversion().GetWaysOut()) > 0:
-		p = j.add(ConversionFailed, wholeCluster, remediation.Of(c.GetFailedConversion().GetWaysOut())[0], "The conversion from SQLite to etcd did not finish")
+		p = j.add(ConversionFailed, wholeCluster, remediation.FromProtos(c.GetFailedConversion().GetWaysOut())[0], "The conversion from SQLite to etcd did not finish")
 		p.Detail = "Kubernetes objects may be missing; they are still in " + k3s.SQLite
 	case c.GetLost() != "":
 		p = j.addAdvised(ClusterLost, wholeCluster, "Kubernetes is down permanently")
@@ -99,26 +99,26 @@ func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
 		p.Detail = c.GetSplit()
 	case tooFewRun, tooFewWork, fact.IsNo(c.GetEtcd()), c.GetVoters() > 0 && c.GetMayFail() < 0:
 		p = j.addNoQuorum(c, v)
-	case !silent:
+	case !unreachable:
 		return nil
 	case !api && len(c.GetUnmanagedServers()) > 0 && n.GetUnseen() > 0:
 		p = j.add(ClusterUnknown, wholeCluster, hlctlFix("to see why", "k3s logs"), "The state of Kubernetes is unknown")
 		p.Detail = fmt.Sprintf("no server of the Spec responds, and %d of the %d servers are outside the Spec (%s)",
-			len(c.GetUnmanagedServers()), n.GetAll(), human.Abbreviate(c.GetUnmanagedServers(), mostNames))
-		j.takeAdvice(p)
+			len(c.GetUnmanagedServers()), n.GetAll(), human.Abbreviate(c.GetUnmanagedServers(), maxNames))
+		j.applyAdvice(p)
 		return p
 	case !api && n.GetUnseen() > 0 && countWorkingVoters(n) == 0:
 		p = j.add(ClusterUnknown, wholeCluster, hlctlFix("to see the hosts", "hosts"), "The state of Kubernetes is unknown")
 		p.Detail = "none of its servers can be checked"
-		if reasons := slices.Concat(v.faults, v.excuses); len(reasons) > 0 {
+		if reasons := slices.Concat(v.faults, v.expected); len(reasons) > 0 {
 			j.blame(p, j.rootCause(reasons[0]))
 		}
 		return p
 	case api:
-		p = j.add(ClusterSilent, wholeCluster, hlctlFix("to see why", "k3s logs"), "etcd does not respond")
+		p = j.add(ClusterUnreachable, wholeCluster, hlctlFix("to see why", "k3s logs"), "etcd does not respond")
 		p.Detail = evidence(c.GetEtcd().GetReason())
 	default:
-		p = j.add(ClusterSilent, wholeCluster, hlctlFix("to see why", "k3s logs"), "Kubernetes does not respond")
+		p = j.add(ClusterUnreachable, wholeCluster, hlctlFix("to see why", "k3s logs"), "Kubernetes does not respond")
 		p.Detail = evidence(c.GetApi().GetReason())
 		p.Else = lastResort
 		if len(v.faults) > 0 {
@@ -127,7 +127,7 @@ func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
 			p.Fix = j.rootCause(v.faults[0]).Fix
 		}
 		if !v.isBeingRepaired() {
-			j.takeAdvice(p)
+			j.applyAdvice(p)
 		}
 	}
 
@@ -158,14 +158,14 @@ func (j *judge) addNoQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 	}
 
 	switch {
-	case !v.isBeingRepaired() && j.takeAdvice(p):
+	case !v.isBeingRepaired() && j.applyAdvice(p):
 	case int(n.GetUnseen()) > len(c.GetUnmanagedServers()) && !v.areExplained():
 		p.Fix = hlctlFix("bring the servers' hosts back online. To list the hosts", remediation.Hosts)
-		p.Else = remediation.RestoreSome("if the hosts are permanently lost")
+		p.Else = remediation.RestoreSnapshot("if the hosts are permanently lost")
 	case len(v.faults) > 0:
 		p.Fix = j.rootCause(v.faults[0]).Fix
-	case len(v.excuses) > 0:
-		p.Fix = j.rootCause(v.excuses[0]).Fix
+	case len(v.expected) > 0:
+		p.Fix = j.rootCause(v.expected[0]).Fix
 	default:
 		p.Else = lastResort
 	}
@@ -175,14 +175,14 @@ func (j *judge) addNoQuorum(c *controllerv1.ClusterStatus, v voters) *Problem {
 // explainOutage lists the failed servers below an outage, or marks it as intended. A repair does not excuse the
 // outage that it repairs.
 func (j *judge) explainOutage(p *Problem, v voters) {
-	waits := slices.ContainsFunc(v.excuses, func(e *Problem) bool { return e.Kind == GuestBusy || e.Kind == GuestStarting })
+	waits := slices.ContainsFunc(v.expected, func(e *Problem) bool { return e.Kind == GuestBusy || e.Kind == GuestStarting })
 	switch {
 	case p.Kind == ClusterSplit:
 	case v.areExplained() && !j.wasKnownBefore(p) && (p.Kind != ClusterLost || waits):
 		p.markIntended()
 		if waits {
-			p.Fix = v.excuses[0].Fix
-			p.Else = remediation.Way{}
+			p.Fix = v.expected[0].Fix
+			p.Else = remediation.Fix{}
 		} else {
 			p.Title += " on purpose"
 			p.Detail = ""
@@ -196,7 +196,7 @@ func (j *judge) explainOutage(p *Problem, v voters) {
 
 func isEtcdMember(c *controllerv1.ClusterStatus, g *controllerv1.GuestStatus) bool {
 	return slices.ContainsFunc(c.GetMembers(), func(m *controllerv1.MemberStatus) bool {
-		return k3s.EtcdMemberOf(m.GetMember().GetName(), g.GetNodeName())
+		return k3s.IsEtcdMemberOf(m.GetMember().GetName(), g.GetNodeName())
 	})
 }
 
@@ -207,7 +207,7 @@ func (j *judge) judgeQuorumRisk(c *controllerv1.ClusterStatus, v voters) {
 	}
 
 	p := j.add(QuorumAtRisk, wholeCluster, hlctlFix("to list the etcd members", "k3s members"), "Kubernetes stops if one more server fails")
-	reasons := slices.Concat(v.faults, v.excuses)
+	reasons := slices.Concat(v.faults, v.expected)
 	for _, g := range j.status.GetGuests() { // a server that has left etcd or has not joined yet, or whose record is lost
 		serves := g.GetRole() == homelabv1.Role_ROLE_SERVER || isEtcdMember(c, g)
 		if own := j.ofGuest[g.GetName()]; own != nil && serves && !g.GetVoter() {
@@ -225,7 +225,7 @@ func (j *judge) judgeQuorumRisk(c *controllerv1.ClusterStatus, v voters) {
 		p.Fix = remediation.Edit("guests", "", "add a third server to the Spec").Then(remediation.Apply)
 	case len(v.standby) > 0:
 		p.Detail = v.standby[0] + " is stopped, but is still an etcd member"
-		j.takeAdvice(p)
+		j.applyAdvice(p)
 		p.markIntended()
 	}
 }

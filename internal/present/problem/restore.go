@@ -19,20 +19,20 @@ func (j *judge) judgeRehearsal(r *controllerv1.RestoreRehearsal) {
 	}
 
 	obstacle := r.GetObstacles()[lasting]
-	ways := remediation.Of(obstacle.GetWaysOut())
-	detail := strings.TrimSuffix(evidence(obstacle.GetText(), ways...), ":")
+	fixes := remediation.FromProtos(obstacle.GetWaysOut())
+	detail := strings.TrimSuffix(evidence(obstacle.GetText(), fixes...), ":")
 	if obstacle.GetCause() == homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE {
-		ways = []remediation.Way{remediation.Snapshot.To("to take a new snapshot")}
+		fixes = []remediation.Fix{remediation.Snapshot.To("to take a new snapshot")}
 	} else if j.status.GetPaused() != "" || slices.ContainsFunc(j.all, j.mayBlockRestore) {
 		return
 	}
 
-	ways = append(ways, remediation.Restore.To("to see the whole refusal", r.GetSnapshot(), "--dry-run"))
-	ways[0].Because = "" // it is the detail
-	p := j.add(RestoreBlocked, wholeCluster, ways[0], "The newest etcd snapshot cannot be restored")
+	fixes = append(fixes, remediation.Restore.To("to see the whole refusal", r.GetSnapshot(), "--dry-run"))
+	fixes[0].Because = "" // it is the detail
+	p := j.add(RestoreBlocked, wholeCluster, fixes[0], "The newest etcd snapshot cannot be restored")
 	p.Detail = detail
-	if len(ways) > 1 {
-		p.Else = ways[len(ways)-1]
+	if len(fixes) > 1 {
+		p.Else = fixes[len(fixes)-1]
 	}
 }
 
@@ -53,14 +53,14 @@ func (j *judge) mayBlockRestore(p *Problem) bool {
 func OfRestores(status *controllerv1.StatusResponse, known List) (all List) {
 	for _, s := range Specs(status) {
 		r := s.GetCluster().GetRehearsal()
-		ways := remediation.Of(r.GetRemark().GetWaysOut())
+		fixes := remediation.FromProtos(r.GetRemark().GetWaysOut())
 		switch {
 		case len(r.GetObstacles()) > 0 && len(known) == 0:
 			title := "A restore would have to wait: " + human.FirstLine(r.GetObstacles()[0].GetText())
 			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, title, remediation.Restore.To("to see why", r.GetSnapshot(), "--dry-run")))
-		case len(ways) > 0:
-			ways[0].Because = "" // it is the title
-			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, human.FirstLine(r.GetRemark().GetText()), ways[0]))
+		case len(fixes) > 0:
+			fixes[0].Because = "" // it is the title
+			all = append(all, remarkOnCluster(WithSpec(status, s), RestoreLimited, human.FirstLine(r.GetRemark().GetText()), fixes[0]))
 		}
 	}
 	return all

@@ -150,12 +150,12 @@ func (j *judge) noteWaitingHeal(s *controllerv1.SpecState) {
 // judgeFailedGoal adds a goal that has failed. The goal of an update window has its own problem.
 func (j *judge) judgeFailedGoal(s *controllerv1.SpecState) {
 	goal := s.GetFailedGoal()
-	ways := remediation.Of(goal.GetWaysOut())
+	fixes := remediation.FromProtos(goal.GetWaysOut())
 	stoppedWindow := goal.GetRun() != 0 && goal.GetRun() == s.GetWindowStoppedBy()
-	if len(ways) == 0 || stoppedWindow {
+	if len(fixes) == 0 || stoppedWindow {
 		return
 	}
-	p := j.add(GoalFailed, Subject{Type: Fleet}, ways[0], "The %s has failed in run %d", goal.GetWhat(), goal.GetRun())
+	p := j.add(GoalFailed, Subject{Type: Fleet}, fixes[0], "The %s has failed in run %d", goal.GetWhat(), goal.GetRun())
 	p.Since = timeOf(goal.GetSince())
 	p.Detail = evidence(goal.GetCause())
 	p.Else = remediation.Resume.To("to leave it unfinished")

@@ -29,11 +29,11 @@ func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 			j.addHungStorage(h, s)
 		case fact.IsNo(s.GetActive()) && j.hasGuestDisks(h.GetName(), s.GetName()):
 			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
-			look := hostCommandFix(h.GetName(), "to see why", "pvesm status --storage "+s.GetName())
-			p := j.add(StorageInactive, about, look, "Storage %s on %s is not active", s.GetName(), h.GetName())
+			inspect := hostCommandFix(h.GetName(), "to see why", "pvesm status --storage "+s.GetName())
+			p := j.add(StorageInactive, about, inspect, "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
-		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.Exhausted(s):
-			j.judgeClosedPool(h, s)
+		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.IsExhausted(s):
+			j.judgeThinPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
 			p := j.judgeFreeSpace(h, s)
 			if s.GetPath() == "/var/lib/vz" {
@@ -43,8 +43,8 @@ func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 	}
 
 	if used := h.GetObservation().GetRootUsedPercent(); used > space.MaxRootPercent {
-		look := hostCommandFix(h.GetName(), "to see what uses the space", "du -xh -d 2 -t 1G /")
-		p := j.add(RootFull, hostSubject(h), look, "The root file system of %s is %.0f %% full", h.GetName(), used)
+		inspect := hostCommandFix(h.GetName(), "to see what uses the space", "du -xh -d 2 -t 1G /")
+		p := j.add(RootFull, hostSubject(h), inspect, "The root file system of %s is %.0f %% full", h.GetName(), used)
 		p.Detail = "homelab cannot make changes on this host"
 		p.Else = j.bestAdvice(p)
 		j.blame(p, onRoot)
@@ -64,8 +64,8 @@ func (j *judge) addHungStorage(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 		where = countWithNoun(len(hosts), "host")
 	}
 
-	look := hostCommandFix(h.GetName(), "start the file server. To find its address", "grep "+s.GetPath()+" /proc/mounts")
-	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, look, "Storage %s does not respond on %s", name, where)
+	inspect := hostCommandFix(h.GetName(), "start the file server. To find its address", "grep "+s.GetPath()+" /proc/mounts")
+	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, inspect, "Storage %s does not respond on %s", name, where)
 	if !slices.ContainsFunc(hosts, func(host string) bool { return j.hasGuestDisks(host, name) }) {
 		p.Severity = Warning
 		p.Detail = "no guest has a disk on this storage"
@@ -90,8 +90,8 @@ func (j *judge) hungStorageProblem(host, storage string) *Problem {
 	return nil
 }
 
-// judgeClosedPool adds a thin pool that has free space, and yet creates no volume.
-func (j *judge) judgeClosedPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
+// judgeThinPool adds a thin pool that has free space, and yet creates no volume.
+func (j *judge) judgeThinPool(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 	host := h.GetName()
 	lack := space.ShortageOf(s.GetThinPool())
 	about := Subject{Type: Storage, Name: StorageName(h, s), Host: host}
@@ -118,26 +118,26 @@ func (j *judge) judgeFreeSpace(h *homelabv1.HostStatus, s *homelabv1.Storage) *P
 		used = slices.ContainsFunc(j.status.GetHosts(), func(h *homelabv1.HostStatus) bool { return j.hasGuestDisks(h.GetName(), s.GetName()) })
 	}
 
-	look := hostCommandFix(host, "to see what uses the space", "pvesm list "+s.GetName())
+	inspect := hostCommandFix(host, "to see what uses the space", "pvesm list "+s.GetName())
 	days, grows := DaysLeft(h, s)
 	var p *Problem
 	switch pool := s.GetThinPool(); {
-	case free*100 < total*fullPercent && free < fullBytes, s.GetType() == "zfspool" && space.Exhausted(s):
-		p = j.add(StorageFull, about, look, "Storage %s is full", name)
+	case free*100 < total*fullPercent && free < fullBytes, s.GetType() == "zfspool" && space.IsExhausted(s):
+		p = j.add(StorageFull, about, inspect, "Storage %s is full", name)
 		grows = false
 		if !used {
 			p.Severity = Warning
 		}
 	case pool.GetMetadataPercent() >= fillingMetadata*space.MetadataLimit(pool):
-		p = j.add(StorageFilling, about, hostCommandFix(host, "to extend it", space.ExtendMetadata(pool)), "Storage %s is running out of metadata space", name)
+		p = j.add(StorageFilling, about, hostCommandFix(host, "to extend it", space.ExtendMetadataCommand(pool)), "Storage %s is running out of metadata space", name)
 		p.Detail = space.MetadataUse(pool) + "; guests get I/O errors when it runs out"
 		return p
 	case grows && days < 1:
-		p = j.add(StorageFilling, about, look, "Storage %s will be full within a day", name)
+		p = j.add(StorageFilling, about, inspect, "Storage %s will be full within a day", name)
 	case grows && (days < fillingDays || free*100 < total*fillingPercent):
-		p = j.add(StorageFilling, about, look, "Storage %s will be full in about %s", name, countWithNoun(int(days), "day"))
+		p = j.add(StorageFilling, about, inspect, "Storage %s will be full in about %s", name, countWithNoun(int(days), "day"))
 	case free*100 < total*fillingPercent:
-		p = j.add(StorageFilling, about, look, "Storage %s is nearly full", name)
+		p = j.add(StorageFilling, about, inspect, "Storage %s is nearly full", name)
 	default:
 		return nil
 	}

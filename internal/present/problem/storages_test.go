@@ -10,7 +10,7 @@ var storageStates = []state{
 		name: "a full storage has paused its guest",
 		cause: func(f *fleet) {
 			f.Storage(4).FreeBytes = 0
-			f.Signal(4, "io-error", "paused by an I/O error of its disk")
+			f.MakeUnhealthy(4, "io-error", "paused by an I/O error of its disk")
 		},
 		headline: "Storage local on pve4 is full",
 		want:     []string{"storage-full:pve4/local critical: pvesm list local", "  guest-paused:k3s-4 critical"},
@@ -31,7 +31,7 @@ var storageStates = []state{
 		cause: func(f *fleet) {
 			f.Storage(4).Hangs = true
 			f.Storage(4).Path = "/mnt/disks"
-			f.Signal(4, "silent", "silent")
+			f.MakeUnhealthy(4, "silent", "silent")
 		},
 		headline: "",
 		want:     []string{"storage-hangs:local critical: grep /mnt/disks /proc/mounts", "  guest-hangs:k3s-4 critical"},

@@ -54,13 +54,13 @@ func (j *judge) judgeWorkloads(s *controllerv1.SpecState) {
 		p := j.add(WorkloadNotBack, Subject{Type: Cluster, Name: id.Path()}, workload.ToSeePods(id), "%s has not recovered after maintenance on %s", id, nodes)
 		p.Detail = evidence(missing.GetReason())
 		if !missing.GetExcused() {
-			p.Else = workload.ToGoOnWithout(id.Path())
+			p.Else = workload.ToContinueWithout(id.Path())
 		}
 	}
 }
 
 // PendingUpdates says which machines have updates, and how to install them. That is no problem. The text is empty if none has any.
-func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Way) {
+func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Fix) {
 	var guests, hosts int
 	var packages int32
 	for _, g := range AllGuests(status) {
@@ -70,29 +70,29 @@ func PendingUpdates(status *controllerv1.StatusResponse) (string, remediation.Wa
 		}
 	}
 	for _, h := range status.GetHosts() {
-		if n := countInstallable(h.GetObservation().GetPackages()); n > 0 && Answers(h) && !h.GetSpare() {
+		if n := countInstallable(h.GetObservation().GetPackages()); n > 0 && IsReachable(h) && !h.GetSpare() {
 			hosts++
 			packages += n
 		}
 	}
 
 	var machines []string
-	way := remediation.Update.To("To install")
+	fix := remediation.Update.To("To install")
 	if guests > 0 {
 		machines = append(machines, countWithNoun(guests, "guest"))
 	}
 	if hosts > 0 {
 		machines = append(machines, countWithNoun(hosts, "host"))
-		way.Args = []string{"--hosts"}
+		fix.Args = []string{"--hosts"}
 	}
 	if why := status.GetSpecState().GetUpdateObstacle(); why != "" {
-		way = remediation.Manual("Cannot update now: " + why)
+		fix = remediation.Manual("Cannot update now: " + why)
 	}
 
 	if packages == 0 {
-		return "", remediation.Way{}
+		return "", remediation.Fix{}
 	}
-	return fmt.Sprintf("%s pending on %s", countWithNoun(int(packages), "update"), strings.Join(machines, " and ")), way
+	return fmt.Sprintf("%s pending on %s", countWithNoun(int(packages), "update"), strings.Join(machines, " and ")), fix
 }
 
 // countInstallable returns the number of updates that hlctl update would install. It refuses a new major release.
@@ -107,7 +107,7 @@ func countInstallable(pk *homelabv1.Packages) int32 {
 func PendingReleases(status *controllerv1.StatusResponse) string {
 	var names []string
 	for _, h := range status.GetHosts() {
-		if h.GetObservation().GetPackages().GetNewRelease() != "" && Answers(h) && !h.GetSpare() {
+		if h.GetObservation().GetPackages().GetNewRelease() != "" && IsReachable(h) && !h.GetSpare() {
 			names = append(names, h.GetName())
 		}
 	}

@@ -13,8 +13,8 @@ func TestUpdateIsNotAdvisedForANewRelease(t *testing.T) {
 	host := &homelabv1.HostStatus{Name: "pve1", State: homelabv1.HostState_HOST_STATE_ONLINE, Observation: &homelabv1.Observation{Packages: release}}
 	status := &controllerv1.StatusResponse{Hosts: []*homelabv1.HostStatus{host}}
 
-	if text, way := PendingUpdates(status); text != "" {
-		t.Errorf("PendingUpdates = %q, %q, want none", text, way)
+	if text, fix := PendingUpdates(status); text != "" {
+		t.Errorf("PendingUpdates = %q, %q, want none", text, fix)
 	}
 	if got, want := PendingReleases(status), "1 major upgrade pending on pve1"; got != want {
 		t.Errorf("PendingReleases = %q, want %q", got, want)

@@ -39,8 +39,8 @@ func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 	giveUp := j.kubectlFix("to abandon the data, delete the claim and then its pods", fmt.Sprintf("-n %s delete pvc %s --wait=false", namespace, name))
 	p := j.add(VolumeMissing, Subject{Type: Cluster, Name: v.GetClaim()}, refillFix(m), "Claim %s has lost its volume", v.GetClaim())
 	p.Else = giveUp
-	if way := j.bestAdvice(p); way.Exists() {
-		p.Fix = way
+	if fix := j.bestAdvice(p); fix.Exists() {
+		p.Fix = fix
 	}
 	for _, g := range j.status.GetGuests() {
 		isSaved := func(own *homelabv1.VolumeStatus) bool { return own.GetName() == v.GetName() && own.GetBackup() != nil }
@@ -59,7 +59,7 @@ func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 }
 
 // refillFix returns the fix for a missing volume that none of our disks can restore.
-func refillFix(m *controllerv1.MissingVolume) remediation.Way {
+func refillFix(m *controllerv1.MissingVolume) remediation.Fix {
 	if m.GetNodeGone() {
 		return remediation.Manual("if you have a backup of the files, restore them into a new claim")
 	}
@@ -91,7 +91,7 @@ func (j *judge) judgeUnclaimedFolders(g *controllerv1.GuestStatus) {
 
 // offerRestore puts the restore of a guest's backup before a problem's other fixes, except for an undo that works.
 func offerRestore(p *Problem, g *controllerv1.GuestStatus) {
-	restore := remediation.Of(g.GetToRestore())[0]
+	restore := remediation.FromProtos(g.GetToRestore())[0]
 	if p.Fix.IsPlain(remediation.Undo) {
 		p.Else = restore
 		p.Else.Purpose = "alternatively, " + restore.Purpose
@@ -107,8 +107,8 @@ func offerRestore(p *Problem, g *controllerv1.GuestStatus) {
 func (j *judge) addStoppedBackups(g *controllerv1.GuestStatus) {
 	for _, v := range g.GetVolumes() {
 		if v.GetStopped() {
-			look := hostCommandFix(g.GetHost(), "check the job in Proxmox; to see its last attempt", fmt.Sprintf("cat /var/log/vzdump/qemu-%d.log", g.GetVmid()))
-			p := j.add(VMBackupsStopped, guestSubject(g), look, "The backups of %s have stopped", g.GetName())
+			inspect := hostCommandFix(g.GetHost(), "check the job in Proxmox; to see its last attempt", fmt.Sprintf("cat /var/log/vzdump/qemu-%d.log", g.GetVmid()))
+			p := j.add(VMBackupsStopped, guestSubject(g), inspect, "The backups of %s have stopped", g.GetName())
 			p.Detail = "the last one with " + words.VolumeName(v) + " is from " + words.Backup(v, j.now)
 		}
 	}
@@ -134,7 +134,7 @@ func OfCoverage(status *controllerv1.StatusResponse) (all List) {
 		p := remarkOnCluster(s, VolumesNotCovered, countWithNoun(total, "volume")+" may not survive the loss of a host", fix)
 		p.Else = hlctlFix("to see each volume", "volumes")
 		for _, gap := range slices.Sorted(maps.Keys(byGap)) {
-			p.Detail = human.Join("; ", p.Detail, human.Abbreviate(byGap[gap], mostNames)+" ("+gap+")")
+			p.Detail = human.Join("; ", p.Detail, human.Abbreviate(byGap[gap], maxNames)+" ("+gap+")")
 		}
 		all = append(all, p)
 	}

@@ -31,7 +31,7 @@ func TestApplyThatRecreatesOffersStartAndNeedsName(t *testing.T) {
 	f := &fakeController{status: fleetOf(3, 3), plan: recreationPlan()}
 	f.plan.ByName = nil
 	f.plan.Decisions = []*homelabv1.Decision{{
-		Guest: "k3s-2", Kind: homelabv1.DecisionKind_DECISION_KIND_RECREATE, Instead: remediation.Messages([]remediation.Way{remediation.Start.To("", "k3s-2")}),
+		Guest: "k3s-2", Kind: homelabv1.DecisionKind_DECISION_KIND_RECREATE, Instead: remediation.ToProtos([]remediation.Fix{remediation.Start.To("", "k3s-2")}),
 	}}
 	stopGuest(f.status.Guests[1])
 	server := pagesOf(t, f, true)
@@ -112,7 +112,7 @@ func TestHostWithoutGuestsCanBeDrained(t *testing.T) {
 func (f *fakeController) Exec(_ context.Context, req *controllerv1.ExecRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ExecResponse], error) {
 	f.ran = req.GetArgv()
 	const journal = "2026-05-04T11:00:00.000000+0000 k3s[7]: panic: <b>\n main.go:1\n2026-05-04T11:00:01.000000+0000 k3s[8]: again\n"
-	return &parts[controllerv1.ExecResponse]{left: []*controllerv1.ExecResponse{
+	return &fakeStream[controllerv1.ExecResponse]{left: []*controllerv1.ExecResponse{
 		{Part: &controllerv1.ExecResponse_Stdout{Stdout: []byte(journal)}}, {Part: &controllerv1.ExecResponse_Exit{}},
 	}}, nil
 }

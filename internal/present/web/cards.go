@@ -44,7 +44,7 @@ type load struct {
 
 func (r *report) loadOf(h *homelabv1.HostStatus) (l load) {
 	o := h.GetObservation()
-	if r.old || !problem.Answers(h) || o == nil {
+	if r.stale || !problem.IsReachable(h) || o == nil {
 		return l
 	}
 	if o.GetMemoryBytes() > 0 {

@@ -22,7 +22,7 @@ type clusterView struct {
 	Specs    []string
 	Version  string
 	Quorum   *quorum
-	Members  []nodeRow
+	Nodes    []nodeRow
 	Problems []problemRow
 	Volumes  []volumeRow
 	Reading  string // the age of Volumes; empty if they are current
@@ -67,22 +67,22 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 	}
 
 	nodes := map[string]*homelabv1.Node{}
-	members := map[string]*controllerv1.MemberStatus{}
+	nodeStatuses := map[string]*controllerv1.MemberStatus{}
 	for _, n := range c.GetNodes() {
 		nodes[n.GetName()] = n
 	}
 	for _, m := range c.GetMembers() {
-		members[cmp.Or(m.GetGuest(), m.GetNode(), m.GetMember().GetName())] = m
+		nodeStatuses[cmp.Or(m.GetGuest(), m.GetNode(), m.GetMember().GetName())] = m
 	}
 
 	add := func(guest, node, role string) {
 		n := nodes[node]
-		m := members[cmp.Or(guest, node)]
+		m := nodeStatuses[cmp.Or(guest, node)]
 		delete(nodes, node)
-		delete(members, cmp.Or(guest, node))
+		delete(nodeStatuses, cmp.Or(guest, node))
 		row := newNodeRow(r, guest, node, n, m.GetMember())
 		row.Role = role
-		v.Members = append(v.Members, row)
+		v.Nodes = append(v.Nodes, row)
 	}
 
 	for _, g := range r.GetGuests() {
@@ -96,7 +96,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 		}
 	}
 	for _, m := range c.GetMembers() {
-		if name := cmp.Or(m.GetNode(), m.GetMember().GetName()); members[name] == m {
+		if name := cmp.Or(m.GetNode(), m.GetMember().GetName()); nodeStatuses[name] == m {
 			add("", name, "")
 		}
 	}
@@ -123,7 +123,7 @@ func newNodeRow(r *report, guest, node string, n *homelabv1.Node, m *homelabv1.E
 		switch {
 		case fact.IsYes(f):
 			return r.stateOf(nil, yes, works)
-		case fact.IsNo(f) && !r.old:
+		case fact.IsNo(f) && !r.stale:
 			return state{no, r.stateOf(problems, no, false).Class}
 		}
 		return state{"unknown", idle}

@@ -12,13 +12,13 @@ type LoginPage struct {
 	Action, Button string
 }
 
-var entrance = newRenderer()
+var loginRenderer = newRenderer()
 
 // ShowLoginPage writes a LoginPage with the given status code.
 func ShowLoginPage(w http.ResponseWriter, code int, e LoginPage) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
-	_ = entrance.all.ExecuteTemplate(w, "entrance", e)
+	_ = loginRenderer.all.ExecuteTemplate(w, "entrance", e)
 }
 
 // Static serves the static files, which contain nothing secret.

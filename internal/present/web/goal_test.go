@@ -25,7 +25,7 @@ func goalRuns() []*controllerv1.RunRecord {
 
 func (*goalController) FollowRun(_ context.Context, req *controllerv1.FollowRunRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.FollowRunResponse], error) {
 	last := &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: goalRuns()[8-req.GetRun()]}}
-	return &parts[controllerv1.FollowRunResponse]{left: []*controllerv1.FollowRunResponse{last}}, nil
+	return &fakeStream[controllerv1.FollowRunResponse]{left: []*controllerv1.FollowRunResponse{last}}, nil
 }
 
 func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalRequest, _ ...grpc.CallOption) (*controllerv1.StopGoalResponse, error) {

@@ -26,7 +26,7 @@ type guestView struct {
 	Actions    []link
 	Proxmox    string // the VM's page in Proxmox
 	Facts      []pair
-	Kept       []retainedDiskRow
+	Retained   []retainedDiskRow
 	Volumes    []volumeRow
 	// Old is set if the controller does not answer. Then there is no history, and no comparison.
 	Old     bool
@@ -58,19 +58,19 @@ type difference struct{ Setting, Now, Spec, Cost string }
 type retainedDiskRow struct {
 	Guest, Href, Host, Size, Storage, Until, Held string
 	VMID                                          int32
-	Ways                                          []remediation.Way
+	Fixes                                         []remediation.Fix
 }
 
 // OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
 func (v *guestView) OffersUndo() bool {
-	return slices.ContainsFunc(v.Kept, func(k retainedDiskRow) bool { return len(k.Ways) == 0 || k.Ways[0].IsPlain(remediation.Undo) })
+	return slices.ContainsFunc(v.Retained, func(k retainedDiskRow) bool { return len(k.Fixes) == 0 || k.Fixes[0].IsPlain(remediation.Undo) })
 }
 
 func retainedDiskRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []retainedDiskRow {
 	var rows []retainedDiskRow
 	for _, k := range r.retainedDisks() {
 		if keep(k) {
-			rows = append(rows, retainedDiskRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), formatTime(timeOf(k.GetUntil()), now), k.GetHeld(), k.GetVmid(), remediation.Of(k.GetWaysOut())})
+			rows = append(rows, retainedDiskRow{k.GetGuest(), guestPage(k.GetGuest()), k.GetHost(), human.Size(k.GetSizeBytes()), k.GetStorage(), formatTime(timeOf(k.GetUntil()), now), k.GetHeld(), k.GetVmid(), remediation.FromProtos(k.GetWaysOut())})
 		}
 	}
 	return rows
@@ -79,7 +79,7 @@ func retainedDiskRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.T
 func (s *site) buildGuestView(r *http.Request, fleet *report) (any, error) {
 	name := r.PathValue("guest")
 	v := newGuestView(fleet, name, s.Admin, s.Now())
-	if fleet.old {
+	if fleet.stale {
 		return v, nil
 	}
 
@@ -112,8 +112,8 @@ func (s *site) buildGuestView(r *http.Request, fleet *report) (any, error) {
 func newGuestView(r *report, name string, admin bool, now time.Time) *guestView {
 	g := r.guest(name)
 	v := &guestView{
-		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.old, Problems: problemRows(r.problemsOfGuest(name), admin, now),
-		Kept: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
+		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.stale, Problems: problemRows(r.problemsOfGuest(name), admin, now),
+		Retained: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
 	}
 	if g == nil {
 		return v
@@ -125,10 +125,10 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 	if g.GetVmid() != 0 && g.GetPower() != homelabv1.Power_POWER_ABSENT {
 		v.Proxmox = proxmoxPage(r.hosts[g.GetHost()], fmt.Sprint("qemu/", g.GetVmid()))
 	}
-	if !r.old {
+	if !r.stale {
 		_, v.Evidence, _ = strings.Cut(g.GetReason(), "\n")
 	}
-	if admin && !r.old {
+	if admin && !r.stale {
 		v.Actions = guestActions(g)
 	}
 	return v
@@ -159,7 +159,7 @@ func differences(plan *homelabv1.Plan, name string) []difference {
 			continue
 		}
 		for _, c := range step.GetChanges() {
-			cost := words.Cost(c, words.Stops(plan.GetSteps(), name))
+			cost := words.Cost(c, words.StopsVM(plan.GetSteps(), name))
 			all = append(all, difference{Setting: c.GetSetting(), Now: orNone(c.GetFrom()), Spec: orNone(c.GetTo()), Cost: cost})
 		}
 	}

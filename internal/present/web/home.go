@@ -14,8 +14,8 @@ const (
 	// maxListedGuests is how many guests are listed one by one. With more, a host lists only its guests with a
 	// problem, and counts the others, unless the user searches.
 	maxListedGuests = 60
-	// mostProblems is how many problems the home page shows before it folds the others.
-	mostProblems = 8
+	// maxProblems is how many problems the home page shows before it folds the others.
+	maxProblems = 8
 )
 
 // homeView is the fleet on one page.
@@ -56,14 +56,14 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 		v.Plans = append(v.Plans, link{Text: strings.TrimSpace("Plan " + one.specName()), Href: withSpecParam("/plan?do=apply", one.specName())})
 	}
 
-	if run != nil && run.record.GetState() == stateRunning && !r.old {
+	if run != nil && run.record.GetState() == stateRunning && !r.stale {
 		v.Run = newRunBar(run, now)
 	} else {
 		run = nil
 	}
 	v.Hosts = hostCards(r, run, &f)
 	v.Filter = f
-	if r.old {
+	if r.stale {
 		return v
 	}
 
@@ -77,8 +77,8 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 	if len(v.Problems) > 0 && v.Problems[0].Title == v.Headline.Word {
 		v.Problems[0].Title = ""
 	}
-	if len(v.Problems) > mostProblems+1 {
-		v.Problems, v.Folded = v.Problems[:mostProblems], v.Problems[mostProblems:]
+	if len(v.Problems) > maxProblems+1 {
+		v.Problems, v.Folded = v.Problems[:maxProblems], v.Problems[maxProblems:]
 	}
 	return v
 }

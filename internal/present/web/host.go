@@ -33,7 +33,7 @@ type hostView struct {
 	Storages []storageRow
 	Bridges  []bridgeRow
 	Guests   []guestRow
-	Kept     []retainedDiskRow
+	Retained []retainedDiskRow
 	Others   []otherVM
 }
 
@@ -69,7 +69,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 	o := h.GetObservation()
 	v := &hostView{
 		Name: name, State: r.hostState(h), Load: r.loadOf(h), Facts: hostFacts(h), Proxmox: proxmoxPage(h, "node/"+cmp.Or(o.GetNodeName(), name)),
-		Kept: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
+		Retained: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetHost() == name }, now), Others: otherVMs(r, h),
 	}
 
 	concernsHost := func(p problem.Problem) bool {
@@ -81,7 +81,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 	v.Problems = problemRows(r.problems.About(concernsHost), admin, now)
 
 	switch {
-	case !problem.Answers(h):
+	case !problem.IsReachable(h):
 		v.LastSeen = formatTime(timeOf(o.GetAt()), now)
 	case admin && h.GetDrained() == nil && r.GetFleet() != "": // the problem of a drained host offers to undrain it
 		v.Actions = []link{planButton("drain", name)}
@@ -115,7 +115,7 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 	if o.GetMemoryBytes() > 0 {
 		all = append(all, pair{"Memory", formatUsage(o.GetGuestsMemoryBytes(), o.GetMemoryBytes()) + " allocated to VMs and containers"})
 	}
-	if problem.Answers(h) && o.GetUptimeSeconds() > 0 {
+	if problem.IsReachable(h) && o.GetUptimeSeconds() > 0 {
 		all = append(all, pair{"Uptime", human.Span(time.Duration(o.GetUptimeSeconds()) * time.Second)})
 	}
 	return slices.DeleteFunc(all, func(p pair) bool { return p.Value == "" })
@@ -124,7 +124,7 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 // partState returns the state of a host's storage or bridge.
 func (r *report) partState(h *homelabv1.HostStatus, problems problem.List, works *homelabv1.Fact, yes, no string) state {
 	switch {
-	case !problem.Answers(h):
+	case !problem.IsReachable(h):
 	case fact.IsYes(works):
 		return r.stateOf(problems, yes, true)
 	case fact.IsNo(works):
@@ -161,7 +161,7 @@ func newStorageRow(r *report, h *homelabv1.HostStatus, s *homelabv1.Storage) sto
 
 func newBridgeRow(r *report, h *homelabv1.HostStatus, b *homelabv1.Bridge) bridgeRow {
 	var details []string
-	if bridge.Isolated(b) {
+	if bridge.IsIsolated(b) {
 		details = append(details, "no port")
 	} else if fact.IsNo(b.GetCarrier()) {
 		details = append(details, "no carrier")

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// pushEvery is the shortest time between two updates of an open page.
-	pushEvery = 150 * time.Millisecond
-	// agesEvery is how often ages and clocks on a page are updated.
-	agesEvery = time.Second
+	// pushInterval is the shortest time between two updates of an open page.
+	pushInterval = 150 * time.Millisecond
+	// agesInterval is how often ages and clocks on a page are updated.
+	agesInterval = time.Second
 )
 
 // event is one server-sent event.
@@ -83,12 +83,12 @@ func (s *site) renderChanges(ctx context.Context, name string, render func(now s
 			}
 		}
 
-		if !sleep.For(ctx, pushEvery) {
+		if !sleep.For(ctx, pushInterval) {
 			return nil
 		}
 		select {
 		case <-changed:
-		case <-time.After(agesEvery - pushEvery):
+		case <-time.After(agesInterval - pushInterval):
 		case <-ctx.Done():
 		}
 	}
@@ -102,8 +102,8 @@ func (s *site) contentRenderer(r *http.Request, p page) func(now snapshot, at ti
 	return func(now snapshot, at time.Time) ([]byte, error) {
 		fleet := now.report(at)
 		state := "old"
-		if !fleet.old {
-			state = "current " + p.depends(r, now, at.Truncate(agesEvery))
+		if !fleet.stale {
+			state = "current " + p.depends(r, now, at.Truncate(agesInterval))
 		}
 		if failed {
 			state += now.answered.String() // try again after each status
@@ -115,7 +115,7 @@ func (s *site) contentRenderer(r *http.Request, p page) func(now snapshot, at ti
 		f, _ := s.buildFrame(r, p, fleet)
 		known = state
 		failed = f.Error != ""
-		if failed && fleet.old && shown != nil {
+		if failed && fleet.stale && shown != nil {
 			return nil, nil // the banner says why, and the last content is worth more than the error
 		}
 

@@ -14,9 +14,9 @@ const logLines = 200
 
 // logsView is the end of a guest's journal, latest first.
 type logsView struct {
-	Guest, Href     string
-	Member, OnlyK3s bool
-	Lines           []logLine
+	Guest, Href        string
+	IsK3sNode, OnlyK3s bool
+	Lines              []logLine
 }
 
 type logLine struct{ At, Text string }
@@ -30,7 +30,7 @@ func (s *site) buildLogsView(r *http.Request, fleet *report) (any, error) {
 	}
 
 	name := r.PathValue("guest")
-	v := &logsView{Guest: name, Href: guestPage(name), Member: fleet.guest(name).GetNodeName() != "", OnlyK3s: r.URL.Query().Has("k3s")}
+	v := &logsView{Guest: name, Href: guestPage(name), IsK3sNode: fleet.guest(name).GetNodeName() != "", OnlyK3s: r.URL.Query().Has("k3s")}
 	q := journal.Query{Lines: logLines}
 	if v.OnlyK3s {
 		q.Units = journal.K3sUnits

@@ -91,7 +91,7 @@ func newPlanView(a selection, offer proposal) *planView {
 		v.Next = "Phase 2 of 2: restore snapshot " + a.Target() + ", and join the nodes"
 	case len(v.Later) > 0:
 		v.First = "First"
-		v.Next = words.NextPart(p)
+		v.Next = words.NextPhase(p)
 	}
 	if text := words.LaterRecreations(p); text != "" {
 		v.Warnings = append(v.Warnings, runNote{Text: text})
@@ -179,7 +179,7 @@ func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(sl
 // alternativesToRecreation returns the buttons for what the planner offers in place of its recreations.
 func alternativesToRecreation(p *homelabv1.Plan) (links []link) {
 	for _, d := range p.GetDecisions() {
-		for _, w := range remediation.Of(d.GetInstead()) {
+		for _, w := range remediation.FromProtos(d.GetInstead()) {
 			if do := operationOf(w.Command); do != "" {
 				links = append(links, link{Text: fmt.Sprintf(operations[do].title, d.GetGuest()) + " instead", Href: planLink(do, w.Names()...)})
 			}
@@ -211,7 +211,7 @@ func planGroups(p *homelabv1.Plan) []planGroup {
 			text = step.GetHost() + ": " + text
 		}
 		for _, c := range step.GetChanges() {
-			cost := words.Cost(c, words.Stops(p.GetSteps(), name))
+			cost := words.Cost(c, words.StopsVM(p.GetSteps(), name))
 			text = human.Join("; ", text, action.ChangeText(c)+" ("+cost+")")
 		}
 		if lost := action.Losses(step); len(lost) > 0 {

@@ -22,7 +22,7 @@ type problemRow struct {
 
 // fixRow is a fix, and for an admin the button that does its first step.
 type fixRow struct {
-	remediation.Way
+	remediation.Fix
 	Do *link
 }
 
@@ -62,8 +62,8 @@ func problemRows(list problem.List, admin bool, now time.Time) []problemRow {
 
 func newProblemRow(p problem.Problem, admin bool, now time.Time) problemRow {
 	row := problemRow{Kind: p.Kind, Severity: p.Severity, Class: classOf(p), Title: p.Title, Href: pageOf(p.Subject, p.Spec), Detail: p.Detail, Age: formatAge(p.Since, now)}
-	for _, f := range p.Ways() {
-		fix := fixRow{Way: f.Explained()}
+	for _, f := range p.Fixes() {
+		fix := fixRow{Fix: f.Explained()}
 		if admin {
 			fix.Do = buttonFor(f)
 		}
@@ -97,7 +97,7 @@ func pageOf(s problem.Subject, spec string) string {
 }
 
 // buttonFor returns the button that carries out the first step of a fix, or nil if that can only be typed.
-func buttonFor(w remediation.Way) *link {
+func buttonFor(w remediation.Fix) *link {
 	do := operationOf(w.Command)
 	names := w.Names()
 	switch {

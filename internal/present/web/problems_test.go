@@ -161,7 +161,7 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 				since := formatTime(time.Now(), time.Now())
 				fail(f)
 
-				open, cancel := context.WithTimeout(t.Context(), oldAfter+2*agesEvery)
+				open, cancel := context.WithTimeout(t.Context(), staleAfter+2*agesInterval)
 				defer cancel()
 				events := load(open, "/live/")
 				wantTexts(t, events[strings.LastIndex(events, "event: summary"):], "data-old", "icon-old.svg")
@@ -183,7 +183,7 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 }
 
 func TestButtonsNeverContinueWithoutAWorkload(t *testing.T) {
-	if button := buttonFor(workload.ToGoOnWithout("home/shop")); button != nil {
+	if button := buttonFor(workload.ToContinueWithout("home/shop")); button != nil {
 		t.Errorf("button = %+v, want none", button)
 	}
 }

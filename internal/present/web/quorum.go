@@ -26,7 +26,7 @@ type quorum struct {
 func newQuorum(r *report) *quorum {
 	c := r.GetCluster()
 	problems := r.problems.OfCluster()
-	if r.old || c.GetVoters() == 0 || countsAsVoter(r, isOff) { // a VM can go off after etcd was asked
+	if r.stale || c.GetVoters() == 0 || countsAsVoter(r, isOff) { // a VM can go off after etcd was asked
 		return nil
 	}
 
@@ -61,5 +61,5 @@ func isOff(g *controllerv1.GuestStatus) bool {
 }
 
 func (r *report) isUnseen(g *controllerv1.GuestStatus) bool {
-	return !problem.Answers(r.hosts[g.GetHost()])
+	return !problem.IsReachable(r.hosts[g.GetHost()])
 }

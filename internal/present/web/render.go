@@ -122,13 +122,13 @@ func (s *site) newFrame(fleet *report, name, title string) frame {
 // buildFrame builds the content of a page, and returns the HTTP status. An error replaces the content.
 func (s *site) buildFrame(r *http.Request, p page, fleet *report) (frame, int) {
 	f := s.newFrame(fleet, p.name, p.title)
-	limit := viewTimeout
+	timeout := viewTimeout
 	f.Live = p.depends != nil
-	if fleet.old {
-		limit = oldViewTimeout
+	if fleet.stale {
+		timeout = oldViewTimeout
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), limit)
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	view, err := p.view(r.WithContext(ctx), fleet)
 	if err != nil {

@@ -17,8 +17,8 @@ type report struct {
 	ofHost, ofGuest              map[string]problem.List
 	hosts                        map[string]*homelabv1.HostStatus
 	specOf                       map[string]string // by guest; empty unless the fleet has several Specs
-	// old is set if the status may no longer be true. Every state is then unknown.
-	old bool
+	// stale is set if the status may no longer be true. Every state is then unknown.
+	stale bool
 }
 
 func newReport(status *controllerv1.StatusResponse, problems problem.List) *report {
@@ -110,7 +110,7 @@ func problemState(p problem.Problem) state {
 // state is word: green if the thing works, and grey if it is off or was not checked.
 func (r *report) stateOf(problems problem.List, word string, works bool) state {
 	switch {
-	case r.old:
+	case r.stale:
 		return state{"unknown", idle}
 	case len(problems) > 0:
 		return problemState(problems[0])
@@ -132,7 +132,7 @@ func (r *report) guestState(g *controllerv1.GuestStatus) state {
 // health returns the word by which guests are counted and filtered.
 func (r *report) health(g *controllerv1.GuestStatus) string {
 	switch {
-	case r.old:
+	case r.stale:
 		return "unknown"
 	case r.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
 		return "disabled"

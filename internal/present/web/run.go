@@ -71,7 +71,7 @@ type runView struct {
 	Notes           []runNote
 	Stop            bool   // whether this page can stop the run
 	Goal            string // the id of the run's goal; empty for none
-	NextPart        int64  // the run that continues the goal; 0 for none
+	NextPhase       int64  // the run that continues the goal; 0 for none
 }
 
 func (v *runView) title() string { return fmt.Sprint("Run ", v.Run) }
@@ -103,7 +103,7 @@ func (s *site) buildRunView(r *http.Request, _ *report) (any, error) {
 	}
 	v := newRunView(log, r.URL.Query().Get("step"), s.Now())
 	v.Goal = log.record.GetGoalId()
-	v.NextPart = log.record.GetNextRun()
+	v.NextPhase = log.record.GetNextRun()
 	v.Stop = v.Running && s.Admin && (v.Goal != "" || s.started.has(n))
 	return v, nil
 }

@@ -103,7 +103,7 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		l.endStep(e, stateFailed)
 	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		if e.GetNote() == action.Needless {
+		if e.GetNote() == action.SkippedNote {
 			l.total--
 		} else {
 			l.endStep(e, stateSkipped)
@@ -111,7 +111,7 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 	case homelabv1.EventKind_EVENT_KIND_CALL:
 		s := l.ensureStep(e)
 		c := e.GetCall()
-		line := sh.Typed(append([]string{c.GetProgram()}, c.GetArgs()...))
+		line := sh.ReadableLine(append([]string{c.GetProgram()}, c.GetArgs()...))
 		s.calls = append(s.calls, runCall{line, formatDuration(c.GetTook().AsDuration()), c.GetExit(), c.GetError()})
 	default:
 	}

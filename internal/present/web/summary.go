@@ -24,7 +24,7 @@ var icons = map[problem.Severity]string{
 func newSummary(r *report, now time.Time) summary {
 	h := r.problems.Headline()
 	s := summary{Headline: state{h.Text, severityClasses[h.Severity]}, Icon: icons[h.Severity], Loud: h.Severity > problem.Info}
-	if r.old {
+	if r.stale {
 		row := newProblemRow(r.problems[0], false, now)
 		s.Old = &row
 		s.Since = formatTime(r.problems[0].Since, now)

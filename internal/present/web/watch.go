@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// statusEvery is how often the hosts are observed while a page is open. runsInterval is how often the watcher
+	// statusInterval is how often the hosts are observed while a page is open. runsInterval is how often the watcher
 	// checks for a new run, which is cheap.
-	statusEvery = 2 * time.Second
-	runsEvery   = 300 * time.Millisecond
+	statusInterval = 2 * time.Second
+	runsInterval   = 300 * time.Millisecond
 	// statusMaxAge is the age up to which a new page uses the cached status.
 	statusMaxAge = 5 * time.Second
-	// recheckEvery is how often guests are checked from inside while there is a problem, to see when it ends.
-	recheckEvery = 5 * time.Second
+	// recheckInterval is how often guests are checked from inside while there is a problem, to see when it ends.
+	recheckInterval = 5 * time.Second
 	// statusTimeout is the timeout of one Status call. The controller gives up on hosts that hang before that.
 	statusTimeout = time.Minute
 	// staleAfter is the age from which a status is stale. A host that hangs delays a status by only a few seconds.
-	oldAfter = 15 * time.Second
+	staleAfter = 15 * time.Second
 	// pageTimeout is how long a new page waits for a status.
 	pageTimeout = 8 * time.Second
 )
@@ -43,15 +43,15 @@ type snapshot struct {
 
 // report returns the fleet as it is known at a time. The only problem of old data is that the controller does not respond.
 func (n snapshot) report(at time.Time) *report {
-	if n.err == nil && at.Sub(n.answered) < oldAfter {
+	if n.err == nil && at.Sub(n.answered) < staleAfter {
 		return n.fleet
 	}
 	reason := "the status request is taking too long"
 	if n.err != nil {
 		reason = errorText(n.err)
 	}
-	r := newReport(n.fleet.StatusResponse, problem.Unanswered(reason, n.answered))
-	r.old = true
+	r := newReport(n.fleet.StatusResponse, problem.OfUnreachableController(reason, n.answered))
+	r.stale = true
 	return r
 }
 
@@ -144,7 +144,7 @@ func (w *watcher) recentReport(ctx context.Context) *report {
 	w.mu.Unlock()
 
 	// A call that hangs must not delay a page that has something true to show.
-	showsLastResult := busy && (now.err != nil || !now.report(w.clock()).old)
+	showsLastResult := busy && (now.err != nil || !now.report(w.clock()).stale)
 	if !cached && !showsLastResult {
 		select {
 		case <-w.requestStatus():
@@ -196,7 +196,7 @@ func (w *watcher) observe() {
 
 		now.fleet = fleet
 		now.answered = at
-		recheck := mayHaveEnded(fleet.problems) && at.Sub(w.checked) >= recheckEvery
+		recheck := mayHaveEnded(fleet.problems) && at.Sub(w.checked) >= recheckInterval
 		if !w.checking && (needsCheck(fleet) || recheck) {
 			w.checking = true
 			w.checked = at
@@ -259,7 +259,7 @@ func (w *watcher) registerPage() (leave func()) {
 }
 
 func (w *watcher) watchStatus(ctx context.Context) {
-	for sleep.For(ctx, statusEvery) {
+	for sleep.For(ctx, statusInterval) {
 		select {
 		case <-w.requestStatus():
 		case <-ctx.Done():
@@ -283,7 +283,7 @@ func (w *watcher) watchRuns(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			w.log.Debug("runs not followed", "error", err)
 		}
-		if !sleep.For(ctx, runsEvery) {
+		if !sleep.For(ctx, runsInterval) {
 			return
 		}
 	}

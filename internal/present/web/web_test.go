@@ -47,8 +47,8 @@ func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
 	return resp
 }
 
-// sickFleet has an unreachable host, and a guest that was stopped.
-func sickFleet() *controllerv1.StatusResponse {
+// unhealthyFleet has an unreachable host, and a guest that was stopped.
+func unhealthyFleet() *controllerv1.StatusResponse {
 	resp := fleetOf(3, 3)
 	resp.Hosts[2].State, resp.Hosts[2].Since, resp.Hosts[2].Reason = homelabv1.HostState_HOST_STATE_SILENT, at(4*time.Minute), "no answer"
 	resp.Guests[2].Health = controllerv1.Health_HEALTH_UNKNOWN
@@ -64,8 +64,8 @@ func sickFleet() *controllerv1.StatusResponse {
 }
 
 // setAdvice makes a fix the planner's only advice.
-func setAdvice(resp *controllerv1.StatusResponse, id string, w remediation.Way) {
-	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: remediation.Messages([]remediation.Way{w})}}
+func setAdvice(resp *controllerv1.StatusResponse, id string, w remediation.Fix) {
+	resp.Advice = map[string]*controllerv1.Advice{id: {WaysOut: remediation.ToProtos([]remediation.Fix{w})}}
 }
 
 // fakeController answers from data.
@@ -87,7 +87,7 @@ func (f *fakeController) Plan(_ context.Context, req *controllerv1.PlanRequest, 
 
 func (f *fakeController) Apply(_ context.Context, req *controllerv1.ApplyRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ApplyResponse], error) {
 	f.applied = req
-	return &parts[controllerv1.ApplyResponse]{left: []*controllerv1.ApplyResponse{
+	return &fakeStream[controllerv1.ApplyResponse]{left: []*controllerv1.ApplyResponse{
 		{Part: &controllerv1.ApplyResponse_Event{Event: &homelabv1.Event{Run: 7}}}, {Part: &controllerv1.ApplyResponse_Summary{}},
 	}}, nil
 }
@@ -114,7 +114,7 @@ func (f *fakeController) ListRuns(context.Context, *controllerv1.ListRunsRequest
 }
 
 func (f *fakeController) FollowRun(context.Context, *controllerv1.FollowRunRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.FollowRunResponse], error) {
-	stream := &parts[controllerv1.FollowRunResponse]{}
+	stream := &fakeStream[controllerv1.FollowRunResponse]{}
 	for _, e := range events() {
 		stream.left = append(stream.left, &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: e}})
 	}
@@ -148,12 +148,12 @@ func (f *fakeController) ListAudit(context.Context, *controllerv1.ListAuditReque
 }
 
 // fakeStream is a stream of prepared messages.
-type parts[T any] struct {
+type fakeStream[T any] struct {
 	grpc.ClientStream
 	left []*T
 }
 
-func (p *parts[T]) Recv() (*T, error) {
+func (p *fakeStream[T]) Recv() (*T, error) {
 	if len(p.left) == 0 {
 		return nil, io.EOF
 	}
@@ -207,10 +207,10 @@ func (f *fakeController) wantGoal(t *testing.T) {
 }
 
 func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
-	f := &fakeController{status: sickFleet(), plan: recreationPlan()}
+	f := &fakeController{status: unhealthyFleet(), plan: recreationPlan()}
 	f.status.Images = []*controllerv1.ImageStatus{{Name: "debian", Host: "pve1", Bytes: 100, DoneBytes: 50, Active: true, Current: true}}
 	f.status.Kept = []*homelabv1.KeptDisk{{Guest: "k3s-2", Host: "pve2", Vmid: 900, Storage: "tank", SizeBytes: 32 << 30}}
-	f.status.Kept[0].WaysOut = remediation.Messages([]remediation.Way{remediation.Undo.To("to get it back", "k3s-2")})
+	f.status.Kept[0].WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Undo.To("to get it back", "k3s-2")})
 	f.status.Ending = []*controllerv1.CertificateStatus{{Name: "pve1", Role: "agent", NotAfter: at(-time.Hour)}}
 	server := pagesOf(t, f, true)
 
@@ -392,7 +392,7 @@ func TestAssetsAreSmall(t *testing.T) {
 }
 
 func TestRefusedUndoHasNoButton(t *testing.T) {
-	v := &guestView{Kept: []retainedDiskRow{{Ways: []remediation.Way{remediation.Manual("move it back first")}}}}
+	v := &guestView{Retained: []retainedDiskRow{{Fixes: []remediation.Fix{remediation.Manual("move it back first")}}}}
 	if v.OffersUndo() {
 		t.Error("the page offers an undo")
 	}

@@ -16,11 +16,11 @@ import (
 // Effect is what happens to a guest as a whole, such as a recreation. Each exists once, so effects can be compared.
 type Effect struct {
 	// Needs are the actions that carry it out. The step of the first has its reason.
-	Needs []homelabv1.Action
-	Mark  string // + adds, ~ changes, ! destroys
-	Word  string // in a plan: recreate
-	Sum   string // see action.Info.Sum
-	Did   string // in the report of a run: recreated
+	Needs     []homelabv1.Action
+	Mark      string // + adds, ~ changes, ! destroys
+	Word      string // in a plan: recreate
+	Sum       string // see action.Info.Sum
+	PastTense string // in the report of a run: recreated
 	// Minor effects are not mentioned if the guest has others.
 	Minor bool
 	// Chain is true if it has many steps, which people read in groups.
@@ -31,25 +31,25 @@ func needs(actions ...homelabv1.Action) []homelabv1.Action { return actions }
 
 // The effects that take several actions, or that share their action with others.
 var (
-	Recreate = &Effect{Needs: needs(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), Mark: "!", Word: "recreate", Did: "recreated", Chain: true}
-	Delete   = &Effect{Needs: needs(homelabv1.Action_ACTION_DESTROY), Mark: "!", Word: "delete", Did: "deleted", Chain: true}
+	Recreate = &Effect{Needs: needs(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), Mark: "!", Word: "recreate", PastTense: "recreated", Chain: true}
+	Delete   = &Effect{Needs: needs(homelabv1.Action_ACTION_DESTROY), Mark: "!", Word: "delete", PastTense: "deleted", Chain: true}
 	Undo     = &Effect{
 		Needs: needs(homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH),
-		Mark:  "~", Word: "undo", Sum: "%s to roll back to the old system disk", Did: "old system disk restored", Chain: true,
+		Mark:  "~", Word: "undo", Sum: "%s to roll back to the old system disk", PastTense: "old system disk restored", Chain: true,
 	}
-	Rename   = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", Did: "renamed"}
-	TakeBack = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "take back", Sum: "%s whose access will be restored", Did: "access restored"}
-	Rejoin   = &Effect{Needs: needs(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", Did: "rejoined", Chain: true}
-	Restart  = &Effect{Needs: needs(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", Did: "restarted"}
+	Rename  = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "rename", PastTense: "renamed"}
+	Reclaim = &Effect{Needs: needs(homelabv1.Action_ACTION_ADOPT), Mark: "~", Word: "take back", Sum: "%s whose access will be restored", PastTense: "access restored"}
+	Rejoin  = &Effect{Needs: needs(homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_JOIN), Mark: "!", Word: "rejoin", PastTense: "rejoined", Chain: true}
+	Restart = &Effect{Needs: needs(homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_START), Mark: "~", Word: "restart", PastTense: "restarted"}
 	// hostUpgrade is about a host.
 	hostUpgrade = &Effect{
-		Needs: needs(homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT), Mark: "~", Word: "update", Sum: "%s to update and reboot", Did: "updated and rebooting",
+		Needs: needs(homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT), Mark: "~", Word: "update", Sum: "%s to update and reboot", PastTense: "updated and rebooting",
 	}
 )
 
 var ofKind = map[homelabv1.DecisionKind]*Effect{
 	homelabv1.DecisionKind_DECISION_KIND_RECREATE: Recreate, homelabv1.DecisionKind_DECISION_KIND_DELETE: Delete, homelabv1.DecisionKind_DECISION_KIND_UNDO: Undo,
-	homelabv1.DecisionKind_DECISION_KIND_RENAME: Rename, homelabv1.DecisionKind_DECISION_KIND_TAKE_BACK: TakeBack,
+	homelabv1.DecisionKind_DECISION_KIND_RENAME: Rename, homelabv1.DecisionKind_DECISION_KIND_TAKE_BACK: Reclaim,
 	homelabv1.DecisionKind_DECISION_KIND_REJOIN: Rejoin, homelabv1.DecisionKind_DECISION_KIND_RESTART: Restart,
 }
 
@@ -57,10 +57,10 @@ var ofAction = func() map[homelabv1.Action]*Effect {
 	all := map[homelabv1.Action]*Effect{}
 	for _, a := range action.ByWeight {
 		i := action.Of(a)
-		all[a] = &Effect{Needs: needs(a), Mark: i.Mark, Word: action.Name(a), Sum: i.Sum, Did: i.Done, Minor: i.Minor, Chain: a == homelabv1.Action_ACTION_LEAVE}
+		all[a] = &Effect{Needs: needs(a), Mark: i.Mark, Word: action.Name(a), Sum: i.Sum, PastTense: i.Done, Minor: i.Minor, Chain: a == homelabv1.Action_ACTION_LEAVE}
 	}
-	all[homelabv1.Action_ACTION_ATTACH].Did = "data disks attached"
-	all[homelabv1.Action_ACTION_DETACH].Did = "data disks detached"
+	all[homelabv1.Action_ACTION_ATTACH].PastTense = "data disks attached"
+	all[homelabv1.Action_ACTION_DETACH].PastTense = "data disks detached"
 	all[homelabv1.Action_ACTION_DESTROY] = Delete
 	return all
 }()
@@ -121,14 +121,14 @@ func OfSteps(steps []*homelabv1.Step) *Effect {
 	var leading homelabv1.Action
 	for _, s := range steps {
 		list = append(list, s.GetAction())
-		leading = action.Leading(leading, s)
+		leading = action.MostSignificant(leading, s)
 		switch {
 		case action.VariantOf(s) == action.RestoreSystemDisk:
 			return Undo
 		case action.VariantOf(s).Renames():
 			return Rename
-		case action.VariantOf(s) == action.TakeBack:
-			return TakeBack
+		case action.VariantOf(s) == action.ReclaimVM:
+			return Reclaim
 		}
 	}
 

@@ -78,7 +78,7 @@ func History(e *controllerv1.WhyEntry) string {
 	case seen.IsPlannedStop():
 		return seen.Reason
 	case seen.Reason == "":
-		return seen.Stored()
+		return seen.StoredText()
 	}
 	return human.Join(", ", seen.Health, seen.Reason)
 }

@@ -22,8 +22,8 @@ func Cost(c *homelabv1.Change, stops bool) string {
 	return "at the next start"
 }
 
-// Stops reports whether one of the steps stops a guest's VM.
-func Stops(steps []*homelabv1.Step, guest string) bool {
+// StopsVM reports whether one of the steps stops a guest's VM.
+func StopsVM(steps []*homelabv1.Step, guest string) bool {
 	return slices.ContainsFunc(steps, func(s *homelabv1.Step) bool {
 		return s.GetGuest() == guest && s.GetAction() == homelabv1.Action_ACTION_STOP
 	})
@@ -37,8 +37,8 @@ func StepName(s *homelabv1.Step) string {
 	return action.Name(s.GetAction())
 }
 
-// NextPart introduces the steps that the controller runs after p under the same confirmation.
-func NextPart(p *homelabv1.Plan) string {
+// NextPhase introduces the steps that the controller runs after p under the same confirmation.
+func NextPhase(p *homelabv1.Plan) string {
 	switch next := p.GetNext(); {
 	case p.GetForgetsCluster():
 		return "Phase 2 also makes these changes"

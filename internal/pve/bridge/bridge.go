@@ -16,9 +16,9 @@ import (
 // maxName is the length of the longest interface name in Linux.
 const maxName = 15
 
-// Refusal returns why a VM cannot have the interface on the bridge, as the rest of a sentence that begins with the
+// WhyRefused returns why a VM cannot have the interface on the bridge, as the rest of a sentence that begins with the
 // bridge, or "". first is true for the interface through which the guest is reached.
-func Refusal(b *homelabv1.Bridge, nic *homelabv1.Nic, first bool) string {
+func WhyRefused(b *homelabv1.Bridge, nic *homelabv1.Nic, first bool) string {
 	switch {
 	case first && fact.IsNo(b.GetUp()):
 		return "is down"
@@ -60,8 +60,8 @@ func whyTagRefused(b *homelabv1.Bridge, tag int32) string {
 	return ""
 }
 
-// Isolated reports whether a bridge has no port, as for NAT, a host-only network or a simple SDN zone.
-func Isolated(b *homelabv1.Bridge) bool {
+// IsIsolated reports whether a bridge has no port, as for NAT, a host-only network or a simple SDN zone.
+func IsIsolated(b *homelabv1.Bridge) bool {
 	return b.GetKind() != homelabv1.BridgeKind_BRIDGE_KIND_UNSPECIFIED && fact.IsNo(b.GetCarrier()) && len(b.GetPorts()) == 0
 }
 
@@ -87,7 +87,7 @@ func List(bridges []*homelabv1.Bridge) string {
 
 // WhyDoubleTagged returns why a network's tag is wrong on a bridge whose ports add that tag themselves, in the form of WhyRefused, or "".
 // Proxmox accepts such an interface, so a guest that has one may still start. A port's name shows its VLAN: eno1.10 or vlan10.
-func TagsTwice(b *homelabv1.Bridge, vlan int) string {
+func WhyDoubleTagged(b *homelabv1.Bridge, vlan int) string {
 	if vlan == 0 || len(b.GetPorts()) == 0 {
 		return ""
 	}

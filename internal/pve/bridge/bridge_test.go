@@ -48,7 +48,7 @@ func TestRefusalsMatchProxmox(t *testing.T) {
 		{name: "the first bridge is down", bridge: down, nic: nil, first: true, want: "is down"},
 		{name: "another bridge is down", bridge: down, nic: nil, first: false, want: ""},
 	} {
-		if got := bridge.Refusal(c.bridge, c.nic, c.first); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := bridge.WhyRefused(c.bridge, c.nic, c.first); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

@@ -2,9 +2,9 @@ package bridge
 
 import "net/netip"
 
-// TakesGuests reports whether a host's network is one in which guests can get addresses: IPv4, and more than a link
+// IsGuestSubnet reports whether a host's network is one in which guests can get addresses: IPv4, and more than a link
 // between two machines.
-func TakesGuests(subnet netip.Prefix) bool {
+func IsGuestSubnet(subnet netip.Prefix) bool {
 	return subnet.Addr().Is4() && subnet.Bits() >= 8 && subnet.Bits() <= 30
 }
 

@@ -14,9 +14,9 @@ func VotesLeft(votes *homelabv1.Votes, losesQDevice bool) int32 {
 	return left
 }
 
-// Threatens reports whether HA may reset another host that loses its quorum. HA's configuration counts only where the state of
+// MayFenceOtherHost reports whether HA may reset another host that loses its quorum. HA's configuration counts only where the state of
 // a watchdog is not known.
-func Threatens(in *homelabv1.HostInspection) bool {
+func MayFenceOtherHost(in *homelabv1.HostInspection) bool {
 	w := in.GetWatchdogs()
 	unknown := w == nil || len(w.GetUnreported()) > 0
 	return len(w.GetArmed()) > 0 || w.GetArmedByShutdown() || (unknown && len(in.GetHaResources()) > 0)

@@ -13,9 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// named matches the Proxmox settings that have their own field in Hardware, or that the driver sets
+// namedSettings matches the Proxmox settings that have their own field in Hardware, or that the driver sets
 // itself. All other settings go into Hardware.Options.
-var named = regexp.MustCompile(`^(name|description|cores|sockets|vcpus|memory|(scsi|virtio|sata|ide|efidisk|unused|net|ipconfig|hostpci|usb)\d+|` +
+var namedSettings = regexp.MustCompile(`^(name|description|cores|sockets|vcpus|memory|(scsi|virtio|sata|ide|efidisk|unused|net|ipconfig|hostpci|usb)\d+|` +
 	`nameserver|bios|machine|hookscript|startup|tags|onboot|sshkeys|ciuser|cicustom|cipassword|citype|ciupgrade|smbios1|vmgenid|agent|boot|bootdisk|` +
 	`scsihw|serial0|template|lock|parent|snaptime|meta|digest|vmstate|runningcpu|runningmachine)$`)
 
@@ -36,12 +36,12 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 	}
 
 	for _, d := range next.Main.Drives() {
-		if !OwnDisk(vmid, d) || strings.HasPrefix(d.Slot, "efidisk") || strings.HasPrefix(d.Slot, "tpmstate") {
+		if !IsOwnDisk(vmid, d) || strings.HasPrefix(d.Slot, "efidisk") || strings.HasPrefix(d.Slot, "tpmstate") {
 			continue
 		}
 
 		options := parse.Options(keys[d.Slot], "file")
-		excluded := parse.Same("backup", options["backup"], "0")
+		excluded := parse.SameValue("backup", options["backup"], "0")
 		for _, own := range []string{"file", "size", "format", "backup"} { // a migration adds the format
 			delete(options, own)
 		}
@@ -65,7 +65,7 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 	}
 
 	for key, value := range keys {
-		if !named.MatchString(key) {
+		if !namedSettings.MatchString(key) {
 			hw.Options[key] = value
 		}
 	}
@@ -129,8 +129,8 @@ func parseStartup(value string) *homelabv1.Startup {
 	return &homelabv1.Startup{Order: number("order"), Ordered: ordered, UpSeconds: number("up"), DownSeconds: number("down")}
 }
 
-// OwnDisk reports whether a drive is one of the VM's own disks. Another VMID's volume counts only
+// IsOwnDisk reports whether a drive is one of the VM's own disks. Another VMID's volume counts only
 // if it is the system disk.
-func OwnDisk(vmid int32, d parse.Drive) bool {
-	return d.Disk() && (d.Slot == diskslot.System || !parse.Foreign(d.Volid, vmid))
+func IsOwnDisk(vmid int32, d parse.Drive) bool {
+	return d.IsDisk() && (d.Slot == diskslot.System || !parse.IsForeign(d.Volid, vmid))
 }

@@ -19,7 +19,7 @@ import (
 func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
 	l := &homelabv1.Loss{Snapshots: slices.Clone(vm.GetSnapshots())}
 	for _, v := range vm.GetVolumes() {
-		if !parse.Foreign(v.GetVolid(), vm.GetVmid()) && !slices.Contains(moved, v.GetSlot()) {
+		if !parse.IsForeign(v.GetVolid(), vm.GetVmid()) && !slices.Contains(moved, v.GetSlot()) {
 			l.Volumes = append(l.Volumes, &homelabv1.Volume{Volid: v.GetVolid(), Slot: v.GetSlot(), SizeBytes: v.GetSizeBytes()})
 		}
 	}

@@ -164,11 +164,11 @@ func TestKeysDoNotPrint(t *testing.T) {
 // The expiry is a part of the name, so the mark does not verify with another expiry.
 func TestDiskRetentionComesOnlyFromMark(t *testing.T) {
 	until := time.Unix(1_767_139_200, 0)
-	want := mark.Kept{Guest: "web", Until: until, UUID: uuid}
-	member := want
-	member.Member = true
-	for _, k := range []mark.Kept{want, member} {
-		if got, ok := mark.KeptOf(k.Name()); !ok || got != k {
+	want := mark.RetainedDisk{Guest: "web", Until: until, UUID: uuid}
+	ofNode := want
+	ofNode.WasK3sNode = true
+	for _, k := range []mark.RetainedDisk{want, ofNode} {
+		if got, ok := mark.ParseRetainedDisk(k.Name()); !ok || got != k {
 			t.Fatalf("KeptOf(%q) = %+v, %t, want %+v", k.Name(), got, ok, k)
 		}
 	}
@@ -181,7 +181,7 @@ func TestDiskRetentionComesOnlyFromMark(t *testing.T) {
 	}
 
 	for _, name := range []string{"web", "holder@web", "kept@web", "kept@web@soon@u", "kept@@1@u", "kept@web@1@", "kept@web@-1@u", "kept@web@1@u@v"} {
-		if k, ok := mark.KeptOf(name); ok {
+		if k, ok := mark.ParseRetainedDisk(name); ok {
 			t.Errorf("KeptOf(%q) = %+v, want no match", name, k)
 		}
 	}

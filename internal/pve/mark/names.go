@@ -33,43 +33,43 @@ const (
 	retainedNodeSuffix = "@member"
 )
 
-// Kept describes a placeholder VM that stores a guest's retained system disk. It is encoded as the name in that
+// RetainedDisk describes a placeholder VM that stores a guest's retained system disk. It is encoded as the name in that
 // VM's mark. The HMAC covers every field, so the data survives the loss of the store, and the
 // expiry cannot be forged.
-type Kept struct {
+type RetainedDisk struct {
 	Guest string
 	// Until is when the disk may be freed, in whole seconds.
 	Until time.Time
 	// UUID is the smbios1 uuid of the VM that the disk came from. The mark carries that VM's
 	// generation.
 	UUID string
-	// Member is true if the guest was a cluster node, so the disk holds stale cluster data.
-	Member bool
+	// WasK3sNode is true if the guest was a cluster node, so the disk holds stale cluster data.
+	WasK3sNode bool
 }
 
 // Name encodes k as the name in a mark.
-func (k Kept) Name() string {
+func (k RetainedDisk) Name() string {
 	name := retainedPrefix + k.Guest + "@" + strconv.FormatInt(k.Until.Unix(), 10) + "@" + k.UUID
-	if k.Member {
+	if k.WasK3sNode {
 		name += retainedNodeSuffix
 	}
 	return name
 }
 
 // ParseRetainedDisk decodes a name that RetainedDisk.Name produced. ok is false for any other name.
-func KeptOf(name string) (k Kept, ok bool) {
+func ParseRetainedDisk(name string) (k RetainedDisk, ok bool) {
 	rest, ok := strings.CutPrefix(name, retainedPrefix)
 	if !ok {
-		return Kept{}, false
+		return RetainedDisk{}, false
 	}
-	rest, member := strings.CutSuffix(rest, retainedNodeSuffix)
+	rest, wasNode := strings.CutSuffix(rest, retainedNodeSuffix)
 	fields := strings.Split(rest, "@")
 	if len(fields) != 3 || fields[0] == "" || fields[2] == "" {
-		return Kept{}, false
+		return RetainedDisk{}, false
 	}
 	until, err := strconv.ParseInt(fields[1], 10, 64)
 	if err != nil || until <= 0 {
-		return Kept{}, false
+		return RetainedDisk{}, false
 	}
-	return Kept{Guest: fields[0], Until: time.Unix(until, 0), UUID: fields[2], Member: member}, true
+	return RetainedDisk{Guest: fields[0], Until: time.Unix(until, 0), UUID: fields[2], WasK3sNode: wasNode}, true
 }

@@ -9,7 +9,7 @@ import (
 // FixedAddresses returns the sorted IP addresses in a VM's ipconfigN or a container's netN. A template has none, because
 // it never runs.
 func (c *Config) FixedAddresses() (all []string) {
-	if c.Template() {
+	if c.IsTemplate() {
 		return nil
 	}
 

@@ -7,17 +7,17 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
-// OwnCloudInitSlot reports whether some release of homelab puts a cloud-init drive into the slot.
-func OwnCloudInitSlot(slot string) bool { return strings.HasPrefix(slot, "scsi") || slot == "ide2" }
+// IsOwnCloudInitSlot reports whether some release of homelab puts a cloud-init drive into the slot.
+func IsOwnCloudInitSlot(slot string) bool { return strings.HasPrefix(slot, "scsi") || slot == "ide2" }
 
 // EjectedCloudInit returns the slot of the empty CD drive that a VM has in place of its cloud-init drive, or "". That
 // drive is the only record of a move without it.
 func (c *Config) EjectedCloudInit() (slot string) {
 	for _, d := range c.AtNextStart().Main.Drives() {
-		if d.CloudInit() {
+		if d.IsCloudInit() {
 			return ""
 		}
-		if d.CDROM && d.Volid == "none" && OwnCloudInitSlot(d.Slot) {
+		if d.CDROM && d.Volid == "none" && IsOwnCloudInitSlot(d.Slot) {
 			slot = d.Slot
 		}
 	}
@@ -27,7 +27,7 @@ func (c *Config) EjectedCloudInit() (slot string) {
 // HasCloudInitElsewhere reports whether our cloud-init drive is on another storage than the system disk.
 func (c *Config) HasCloudInitElsewhere() bool {
 	system, _ := c.Drive(diskslot.System)
-	return system.Volume() && slices.ContainsFunc(c.Main.Drives(), func(d Drive) bool {
-		return d.CloudInit() && OwnCloudInitSlot(d.Slot) && Storage(d.Volid) != Storage(system.Volid)
+	return system.IsVolume() && slices.ContainsFunc(c.Main.Drives(), func(d Drive) bool {
+		return d.IsCloudInit() && IsOwnCloudInitSlot(d.Slot) && Storage(d.Volid) != Storage(system.Volid)
 	})
 }

@@ -56,11 +56,11 @@ type Members struct {
 	// Quorate is true if the PVE cluster has quorum. It is meaningless on a standalone host.
 	Quorate bool
 	// Nodes are the cluster's nodes, sorted by name.
-	Nodes []Member
+	Nodes []ClusterNode
 }
 
-// Member is one node of a PVE cluster.
-type Member struct {
+// ClusterNode is one node of a PVE cluster.
+type ClusterNode struct {
 	Name string
 	// Online is true if corosync sees the node.
 	Online bool
@@ -94,7 +94,7 @@ func ReadMembers(text []byte) (Members, error) {
 		m.Quorate = file.Cluster.Quorate == 1
 	}
 	for name, n := range file.NodeList {
-		m.Nodes = append(m.Nodes, Member{Name: name, Online: n.Online == 1, Address: n.IP})
+		m.Nodes = append(m.Nodes, ClusterNode{Name: name, Online: n.Online == 1, Address: n.IP})
 	}
 	sort.Slice(m.Nodes, func(i, j int) bool { return m.Nodes[i].Name < m.Nodes[j].Name })
 	return m, nil

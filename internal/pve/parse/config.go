@@ -184,8 +184,8 @@ func (c *Config) Name() string { return c.Main.Keys["name"] }
 // Lock returns the configuration's lock, or "" if it is unlocked.
 func (c *Config) Lock() string { return c.Main.Keys["lock"] }
 
-// Template reports whether the VM is a template.
-func (c *Config) Template() bool { return parseBool(c.Main.Keys["template"]) }
+// IsTemplate reports whether the VM is a template.
+func (c *Config) IsTemplate() bool { return parseBool(c.Main.Keys["template"]) }
 
 // Protection reports whether the protection flag is set, so that Proxmox refuses to destroy the VM.
 func (c *Config) Protection() bool { return parseBool(c.Main.Keys["protection"]) }
@@ -193,8 +193,10 @@ func (c *Config) Protection() bool { return parseBool(c.Main.Keys["protection"])
 // OnBoot reports whether the VM starts when its host boots.
 func (c *Config) OnBoot() bool { return parseBool(c.Main.Keys["onboot"]) }
 
-// Agent reports whether the QEMU guest agent is enabled.
-func (c *Config) Agent() bool { return parseBool(Options(c.Main.Keys["agent"], "enabled")["enabled"]) }
+// HasGuestAgent reports whether the QEMU guest agent is enabled.
+func (c *Config) HasGuestAgent() bool {
+	return parseBool(Options(c.Main.Keys["agent"], "enabled")["enabled"])
+}
 
 // MemoryBytes returns the configured memory, or Proxmox's default of 512 MiB.
 func (c *Config) MemoryBytes() int64 {
@@ -248,22 +250,22 @@ type Drive struct {
 	NotReplicated bool
 }
 
-// Volume reports whether the drive is a volume on a Proxmox storage.
-func (d Drive) Volume() bool { return Storage(d.Volid) != "" }
+// IsVolume reports whether the drive is a volume on a Proxmox storage.
+func (d Drive) IsVolume() bool { return Storage(d.Volid) != "" }
 
-// Disk reports whether the drive is an attached volume, rather than a CD-ROM or an unused volume.
-func (d Drive) Disk() bool {
-	return d.Volume() && !d.CDROM && !Unused(d.Slot)
+// IsDisk reports whether the drive is an attached volume, rather than a CD-ROM or an unused volume.
+func (d Drive) IsDisk() bool {
+	return d.IsVolume() && !d.CDROM && !IsUnusedSlot(d.Slot)
 }
 
-// CloudInit reports whether this is the cloud-init drive that Proxmox generates. It can be on any
+// IsCloudInit reports whether this is the cloud-init drive that Proxmox generates. It can be on any
 // bus.
-func (d Drive) CloudInit() bool {
-	return d.CDROM && d.Volume() && strings.Contains(d.Volid[strings.LastIndexAny(d.Volid, ":/")+1:], "cloudinit")
+func (d Drive) IsCloudInit() bool {
+	return d.CDROM && d.IsVolume() && strings.Contains(d.Volid[strings.LastIndexAny(d.Volid, ":/")+1:], "cloudinit")
 }
 
-// Device reports whether the drive is the path of a file or device on the host.
-func (d Drive) Device() bool { return strings.HasPrefix(d.Volid, "/") }
+// IsDevice reports whether the drive is the path of a file or device on the host.
+func (d Drive) IsDevice() bool { return strings.HasPrefix(d.Volid, "/") }
 
 // Drives returns the section's drives, sorted by slot.
 func (s Section) Drives() []Drive {
@@ -303,7 +305,7 @@ func (c *Config) Paths() []string {
 	var paths []string
 	for _, s := range c.Sections() {
 		for _, d := range s.Drives() {
-			if d.Device() {
+			if d.IsDevice() {
 				paths = append(paths, d.Volid)
 			}
 		}
@@ -318,7 +320,7 @@ func (c *Config) Volumes() []string {
 	var volumes []string
 	for _, s := range c.Sections() {
 		for _, d := range s.Drives() {
-			if d.Volume() {
+			if d.IsVolume() {
 				volumes = append(volumes, d.Volid)
 			}
 		}
@@ -416,7 +418,7 @@ func (c *Config) AtNextStart() *Config {
 	for k, v := range c.Main.Keys {
 		next.Main.Keys[k] = v
 	}
-	for _, k := range c.Deleting() {
+	for _, k := range c.PendingDeletions() {
 		delete(next.Main.Keys, k)
 	}
 	for k, v := range c.Pending.Keys {
@@ -427,8 +429,8 @@ func (c *Config) AtNextStart() *Config {
 	return next
 }
 
-// Deleting returns the keys that the next cold start deletes.
-func (c *Config) Deleting() []string {
+// PendingDeletions returns the keys that the next cold start deletes.
+func (c *Config) PendingDeletions() []string {
 	keys := splitList(c.Pending.Keys["delete"])
 	for i, k := range keys {
 		keys[i] = strings.TrimLeft(k, "!")

@@ -109,9 +109,9 @@ func readFirewallRule(words []string) (r FirewallRule, ok bool) {
 	return r, true
 }
 
-// HitsPort reports whether a rule matches the protocol and port, regardless of the source. Macros
+// MatchesPort reports whether a rule matches the protocol and port, regardless of the source. Macros
 // never match, because they stand for well-known services and our ports are not among them.
-func (r FirewallRule) HitsPort(proto string, port int) bool {
+func (r FirewallRule) MatchesPort(proto string, port int) bool {
 	otherProtocol := r.Proto != "" && !strings.EqualFold(r.Proto, proto)
 	if r.Macro != "" || otherProtocol {
 		return false

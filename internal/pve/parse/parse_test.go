@@ -27,7 +27,7 @@ func TestConfigurationsGolden(t *testing.T) {
 			}
 			c := parse.VM([]byte(*text))
 			fmt.Fprintf(&b, "%s #%d: name=%s uuid=%s mark=%s lock=%s half-built=%v template=%v protection=%v onboot=%v agent=%v memory=%d cpus=%d tags=%v snapshots=%v pending=%v description=%q\n",
-				tr.Name, i+1, c.Name(), c.UUID(), c.Mark(), c.Lock(), c.HalfBuilt(), c.Template(), c.Protection(), c.OnBoot(), c.Agent(),
+				tr.Name, i+1, c.Name(), c.UUID(), c.Mark(), c.Lock(), c.HalfBuilt(), c.IsTemplate(), c.Protection(), c.OnBoot(), c.HasGuestAgent(),
 				c.MemoryBytes()>>20, c.CPUs(), c.Tags(), c.SnapshotNames(), c.Pending.Keys, c.Main.Description)
 			for _, d := range c.Main.Drives() {
 				fmt.Fprintf(&b, "  %s %s size=%d cdrom=%v owner=%d base=%q\n", d.Slot, d.Volid, d.SizeBytes, d.CDROM, parse.Owner(d.Volid), parse.Base(d.Volid))
@@ -58,7 +58,7 @@ func TestFailuresGolden(t *testing.T) {
 }
 
 func TestDigestIsSHA1OfFile(t *testing.T) {
-	before := *recorded(t, "724").After.Conf
+	before := *transcriptByNumber(t, "724").After.Conf
 	sum := sha1.Sum([]byte(before))
 	if got := parse.VM([]byte(before)).Digest; got != hex.EncodeToString(sum[:]) {
 		t.Errorf("digest %s", got)
@@ -66,7 +66,7 @@ func TestDigestIsSHA1OfFile(t *testing.T) {
 }
 
 func TestDescriptionKeepsMarkThroughProxmoxEncoding(t *testing.T) {
-	c := parse.VM([]byte(*recorded(t, "724").After.Conf))
+	c := parse.VM([]byte(*transcriptByNumber(t, "724").After.Conf))
 	if got := c.Mark(); got != "hl1:fleet:guest:1:abcd" {
 		t.Errorf("mark %q", got)
 	}
@@ -101,7 +101,7 @@ func TestHalfBuiltMeansConfigWithoutSettings(t *testing.T) {
 }
 
 func TestPendingValuesAreNotInForce(t *testing.T) {
-	c := parse.VM([]byte(*recorded(t, "457").After.Conf))
+	c := parse.VM([]byte(*transcriptByNumber(t, "457").After.Conf))
 	if got, want := c.MemoryBytes(), int64(64<<20); got != want {
 		t.Errorf("memory = %v, want %v", got, want)
 	}
@@ -127,7 +127,7 @@ func TestPVE8AndOddSettingsAreRead(t *testing.T) {
 	if got, want := c.MemoryBytes(), int64(2048<<20); got != want {
 		t.Errorf("MemoryBytes = %v, want %v", got, want)
 	}
-	if !c.Agent() {
+	if !c.HasGuestAgent() {
 		t.Error("Agent = false, want true")
 	}
 	if got := c.CPUs(); got != 4 {
@@ -160,7 +160,7 @@ func TestPVE8AndOddSettingsAreRead(t *testing.T) {
 	}
 }
 
-func TestVolumesTellTheirOwner(t *testing.T) {
+func TestVolumeOwner(t *testing.T) {
 	for volid, want := range map[string]int32{
 		"local:201/vm-201-disk-0.raw":                             201,
 		"local:201/vm-201-cloudinit.qcow2":                        201,
@@ -249,23 +249,23 @@ cephfs: ceph
 		t.Errorf("folders (-want +got):\n%s", diff)
 	}
 
-	if got[5].Templates() {
+	if got[5].SupportsTemplates() {
 		t.Error("thick LVM has templates, want none")
 	}
-	if !got[5].Renames() {
+	if !got[5].SupportsRename() {
 		t.Error("thick LVM cannot rename volumes")
 	}
-	if !got[2].Templates() {
+	if !got[2].SupportsTemplates() {
 		t.Error("thin LVM has no templates")
 	}
 
-	if got[2].For("pve3") {
+	if got[2].IsEnabledOn("pve3") {
 		t.Error("a storage is for a node that it does not name")
 	}
-	if !got[2].For("pve1") {
+	if !got[2].IsEnabledOn("pve1") {
 		t.Error("a storage is not for a node that it names")
 	}
-	if got[3].For("pve1") {
+	if got[3].IsEnabledOn("pve1") {
 		t.Error("a disabled storage is for a node")
 	}
 }
@@ -318,7 +318,7 @@ func TestLatestLineOfGuestCounts(t *testing.T) {
 }
 
 func TestStorageStatus(t *testing.T) {
-	got := parse.PvesmStatus(recorded(t, "570").Stdout)
+	got := parse.PvesmStatus(transcriptByNumber(t, "570").Stdout)
 	want := []parse.StorageStatus{
 		{Name: "local", Type: "dir", Status: "active", TotalBytes: 264212084 << 10, UsedBytes: 26022068 << 10, AvailableBytes: 69479196 << 10},
 		{Name: "offline", Type: "dir", Status: "inactive"},
@@ -327,7 +327,7 @@ func TestStorageStatus(t *testing.T) {
 		t.Errorf("storages (-want +got):\n%s", diff)
 	}
 
-	if got := parse.PvesmStatus(recorded(t, "135").Stdout); len(got) != 2 || got[1].Status != "disabled" {
+	if got := parse.PvesmStatus(transcriptByNumber(t, "135").Stdout); len(got) != 2 || got[1].Status != "disabled" {
 		t.Errorf("storages = %+v, want two, the second disabled", got)
 	}
 
@@ -340,7 +340,7 @@ func TestStorageStatus(t *testing.T) {
 }
 
 func TestVolumeList(t *testing.T) {
-	got := parse.PvesmList(recorded(t, "112").Stdout)
+	got := parse.PvesmList(transcriptByNumber(t, "112").Stdout)
 	if len(got) != 8 {
 		t.Fatalf("got %d volumes, want 8", len(got))
 	}
@@ -353,14 +353,14 @@ func TestVolumeList(t *testing.T) {
 }
 
 func TestClusterFiles(t *testing.T) {
-	guests, err := parse.VMList([]byte(recorded(t, "018").Stdout))
+	guests, err := parse.VMList([]byte(transcriptByNumber(t, "018").Stdout))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if diff := cmp.Diff([]parse.ClusterGuest{{VMID: 100, Node: "pve1", Type: "qemu"}}, guests); diff != "" {
 		t.Errorf("guests (-want +got):\n%s", diff)
 	}
-	if guests, err := parse.VMList([]byte(recorded(t, "002").Stdout)); err != nil || len(guests) != 0 {
+	if guests, err := parse.VMList([]byte(transcriptByNumber(t, "002").Stdout)); err != nil || len(guests) != 0 {
 		t.Errorf("VMList without guests = %v, %v, want none and no error", guests, err)
 	}
 	for _, bad := range []string{"", "{}", "null", "[]", `{"version": 1, "ids": {"x": {}}}`} {
@@ -369,7 +369,7 @@ func TestClusterFiles(t *testing.T) {
 		}
 	}
 
-	m, err := parse.ReadMembers([]byte(recorded(t, "019").Stdout))
+	m, err := parse.ReadMembers([]byte(transcriptByNumber(t, "019").Stdout))
 	if err != nil {
 		t.Fatalf("ReadMembers: %v", err)
 	}
@@ -385,7 +385,7 @@ func TestClusterFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := parse.Members{NodeName: "pve2", Cluster: "lab", Nodes: []parse.Member{{Name: "pve1", Address: "10.0.0.1"}, {Name: "pve2", Online: true, Address: "10.0.0.2"}}}
+	want := parse.Members{NodeName: "pve2", Cluster: "lab", Nodes: []parse.ClusterNode{{Name: "pve1", Address: "10.0.0.1"}, {Name: "pve2", Online: true, Address: "10.0.0.2"}}}
 	if diff := cmp.Diff(want, m); diff != "" {
 		t.Errorf("members (-want +got):\n%s", diff)
 	}
@@ -401,13 +401,13 @@ func TestClusterFiles(t *testing.T) {
 		t.Errorf("HA state of 202 = %v, want %v", ha[202], parse.NotInHA)
 	}
 
-	if running := parse.RunningGuests([]byte(recorded(t, "727").Stdout + "pve2-vm/9:50:x:running:0:1\n")); !maps.Equal(running, map[int32]int64{9: 0}) {
+	if running := parse.RunningGuests([]byte(transcriptByNumber(t, "727").Stdout + "pve2-vm/9:50:x:running:0:1\n")); !maps.Equal(running, map[int32]int64{9: 0}) {
 		t.Errorf("RunningGuests = %v, want only 9, with unknown memory", running)
 	}
 }
 
 func TestTasks(t *testing.T) {
-	_, active, _ := strings.Cut(recorded(t, "568").Stdout, "--active\n")
+	_, active, _ := strings.Cut(transcriptByNumber(t, "568").Stdout, "--active\n")
 	running := "UPID:pve1:00006210:0006A864:6B034342:qmcreate:120:root@pam: 0\nUPID:pve1:00006211:10006A864:6B034342:imgdel:121@local:root@pam:\n"
 	got := parse.ActiveTasks([]byte(running + active))
 	if len(got) != 2 {
@@ -432,22 +432,22 @@ func TestTasks(t *testing.T) {
 }
 
 func TestKVMOfVM(t *testing.T) {
-	cmdline := []byte(strings.Join(recorded(t, "322").After.KVMCmdline, "\x00"))
-	if !parse.KVM(cmdline, 120) {
+	cmdline := []byte(strings.Join(transcriptByNumber(t, "322").After.KVMCmdline, "\x00"))
+	if !parse.IsKVMProcess(cmdline, 120) {
 		t.Error("it is the kvm of VM 120")
 	}
-	if parse.KVM(cmdline, 20) {
+	if parse.IsKVMProcess(cmdline, 20) {
 		t.Error("the kvm of VM 120 counts as that of VM 20")
 	}
 	for _, other := range [][]byte{[]byte("sleep\x00100\x00"), nil} {
-		if parse.KVM(other, 120) {
+		if parse.IsKVMProcess(other, 120) {
 			t.Errorf("%q counts as the kvm of VM 120", other)
 		}
 	}
 }
 
 func TestProgress(t *testing.T) {
-	out := recorded(t, "167").Stdout
+	out := transcriptByNumber(t, "167").Stdout
 	var last string
 	for line := range strings.Lines(out) {
 		if done, whole, percent, ok := parse.Progress(line); ok {
@@ -460,10 +460,10 @@ func TestProgress(t *testing.T) {
 }
 
 func TestGuestExecAnswers(t *testing.T) {
-	wantGuestResult(t, recorded(t, "347").Stdout, parse.GuestResult{Stdout: "hello\n"})
-	wantGuestResult(t, recorded(t, "352").Stdout, parse.GuestResult{Running: true, PID: 152})
+	wantGuestResult(t, transcriptByNumber(t, "347").Stdout, parse.GuestResult{Stdout: "hello\n"})
+	wantGuestResult(t, transcriptByNumber(t, "352").Stdout, parse.GuestResult{Running: true, PID: 152})
 
-	got, err := parse.GuestExec(recorded(t, "348").Stdout)
+	got, err := parse.GuestExec(transcriptByNumber(t, "348").Stdout)
 	if err != nil {
 		t.Fatalf("GuestExec: %v", err)
 	}
@@ -517,7 +517,7 @@ func TestTasksNameTheirVMs(t *testing.T) {
 }
 
 func TestLatestStopTask(t *testing.T) {
-	index, _, _ := strings.Cut(recorded(t, "568").Stdout, "--active\n")
+	index, _, _ := strings.Cut(transcriptByNumber(t, "568").Stdout, "--active\n")
 	ended := parse.EndedTasks([]byte(index + "torn line\nUPID:pve1:1:2:3 OK\n"))
 	last := parse.LastStops(ended)
 	stop := last[100]
@@ -609,7 +609,7 @@ func FuzzOutputs(f *testing.F) {
 		_, _ = parse.ReadUPID(s)
 		_, _ = parse.BootTime([]byte(s))
 		_, _ = parse.StartTime(s)
-		_ = parse.KVM([]byte(s), 201)
+		_ = parse.IsKVMProcess([]byte(s), 201)
 		_ = parse.Options(s, "x")
 		_ = parse.Storage(s)
 		_ = parse.Owner(s)

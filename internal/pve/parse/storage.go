@@ -203,8 +203,8 @@ func withLocal(all []StorageConfig) []StorageConfig {
 	return all
 }
 
-// For reports whether the storage is enabled on a node.
-func (s StorageConfig) For(node string) bool {
+// IsEnabledOn reports whether the storage is enabled on a node.
+func (s StorageConfig) IsEnabledOn(node string) bool {
 	return !s.Disabled && (len(s.Nodes) == 0 || slices.Contains(s.Nodes, node))
 }
 
@@ -222,12 +222,12 @@ func (s StorageConfig) Folder(content string) string {
 	return path.Join(s.Path, subfolders[content])
 }
 
-// Templates reports whether the storage supports template disks. It returns false for unknown,
+// SupportsTemplates reports whether the storage supports template disks. It returns false for unknown,
 // third-party storage types.
-func (s StorageConfig) Templates() bool { return plugins[s.Type].templates }
+func (s StorageConfig) SupportsTemplates() bool { return plugins[s.Type].templates }
 
-// Renames reports whether the storage can reassign a disk to another VM, which renames the volume.
-func (s StorageConfig) Renames() bool { return plugins[s.Type].renames }
+// SupportsRename reports whether the storage can reassign a disk to another VM, which renames the volume.
+func (s StorageConfig) SupportsRename() bool { return plugins[s.Type].renames }
 
 func splitList(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' || r == ';' })

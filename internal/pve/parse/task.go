@@ -58,12 +58,12 @@ func (u UPID) VMIDs() []int32 {
 	return ids
 }
 
-// consoles lists the task types of open consoles. They last as long as the console is open, and do
+// consoleTasks lists the task types of open consoles. They last as long as the console is open, and do
 // not change the guest.
-var consoles = []string{"vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell"}
+var consoleTasks = []string{"vncproxy", "vncshell", "termproxy", "spiceproxy", "spiceshell"}
 
-// Console reports whether the task is an open console.
-func (u UPID) Console() bool { return slices.Contains(consoles, u.Type) }
+// IsConsole reports whether the task is an open console.
+func (u UPID) IsConsole() bool { return slices.Contains(consoleTasks, u.Type) }
 
 // EndedTask is one line of /var/log/pve/tasks/index.
 type EndedTask struct {
@@ -93,8 +93,8 @@ func EndedTasks(text []byte) []EndedTask {
 
 // stopTasks and startTasks list the task types that stop a VM, and that start or create one.
 var (
-	stopping = []string{"qmstop", "qmshutdown", "qmsuspend"}
-	starting = []string{"qmstart", "qmresume", "qmreboot", "qmcreate"}
+	stopTasks  = []string{"qmstop", "qmshutdown", "qmsuspend"}
+	startTasks = []string{"qmstart", "qmresume", "qmreboot", "qmcreate"}
 )
 
 // RestoreTask is the type of the task that restores a VM from a backup. It leaves the VM stopped.
@@ -111,9 +111,9 @@ func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 			switch {
 			case t.Type == RestoreTask && succeeded, t.Type == "qmdestroy":
 				last[id] = t
-			case slices.Contains(stopping, t.Type) && last[id].Type != RestoreTask:
+			case slices.Contains(stopTasks, t.Type) && last[id].Type != RestoreTask:
 				last[id] = t
-			case slices.Contains(starting, t.Type) && succeeded:
+			case slices.Contains(startTasks, t.Type) && succeeded:
 				delete(last, id)
 			}
 		}
@@ -167,9 +167,9 @@ func StartTime(stat string) (ticks int64, ok bool) {
 	return n, err == nil
 }
 
-// KVM reports whether a command line (/proc/PID/cmdline) belongs to the VM's kvm process. It checks
+// IsKVMProcess reports whether a command line (/proc/PID/cmdline) belongs to the VM's kvm process. It checks
 // -pidfile, as Proxmox does, and also -id.
-func KVM(cmdline []byte, vmid int32) bool {
+func IsKVMProcess(cmdline []byte, vmid int32) bool {
 	argv := strings.Split(string(cmdline), "\x00")
 	id := strconv.Itoa(int(vmid))
 	var named, filed bool

@@ -25,8 +25,8 @@ type transcript struct {
 	} `json:"after"`
 }
 
-// recorded reads the transcript of that number.
-func recorded(t *testing.T, number string) transcript {
+// transcriptByNumber reads the transcript of that number.
+func transcriptByNumber(t *testing.T, number string) transcript {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join("testdata", "transcripts", number+"-*.json"))
 	if err != nil || len(files) == 0 {

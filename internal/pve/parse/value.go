@@ -25,15 +25,15 @@ var unnamed = map[string]string{
 	"amd-sev": "type", "intel-tdx": "type",
 }
 
-// Same reports whether two values mean the same to Proxmox.
-func Same(name, a, b string) bool {
+// SameValue reports whether two values mean the same to Proxmox.
+func SameValue(name, a, b string) bool {
 	return a == b || maps.Equal(nonDefaultProperties(name, a), nonDefaultProperties(name, b))
 }
 
 // Includes reports whether have says all that want says. A property string may have more properties.
 func Includes(name, have, want string) bool {
 	if have == "" || want == "" {
-		return Same(name, have, want)
+		return SameValue(name, have, want)
 	}
 	has := splitProperties(name, have)
 	for property, value := range splitProperties(name, want) {

@@ -36,7 +36,7 @@ func TestValuesAreComparedAsProxmoxMeansThem(t *testing.T) {
 			want: "virtio=BC:24:11:00:00:01,firewall=on,bridge=vmbr0", same: true, includes: true,
 		},
 	} {
-		if got := parse.Same(c.name, c.have, c.want); got != c.same {
+		if got := parse.SameValue(c.name, c.have, c.want); got != c.same {
 			t.Errorf("Same(%q, %q, %q) = %v, want %v", c.name, c.have, c.want, got, c.same)
 		}
 		if got := parse.Includes(c.name, c.have, c.want); got != c.includes {

@@ -88,8 +88,8 @@ func BaseVolume(volid string) string {
 	return before + base
 }
 
-// ISO reports whether a volume is an ISO file. An ISO has no owner, and many VMs can use it.
-func ISO(volid string) bool {
+// IsISO reports whether a volume is an ISO file. An ISO has no owner, and many VMs can use it.
+func IsISO(volid string) bool {
 	storage := Storage(volid)
 	return storage != "" && strings.HasPrefix(strings.TrimPrefix(volid, storage+":"), "iso/")
 }
@@ -121,16 +121,16 @@ func Size(s string) (bytes int64, ok bool) {
 	return int64(n * float64(int64(1)<<map[string]int{"": 0, "K": 10, "M": 20, "G": 30, "T": 40}[m[2]])), true
 }
 
-// Foreign reports whether a volume in a VM's configuration belongs to another VMID. Proxmox does
+// IsForeign reports whether a volume in a VM's configuration belongs to another VMID. Proxmox does
 // not delete such a volume with the VM.
-func Foreign(volid string, vmid int32) bool {
+func IsForeign(volid string, vmid int32) bool {
 	owner := Owner(volid)
 	return owner != 0 && owner != vmid
 }
 
-// OfKubernetes reports whether the Proxmox CSI plugin created the volume for a
+// IsCSIVolume reports whether the Proxmox CSI plugin created the volume for a
 // PersistentVolumeClaim. No VM configuration refers to such a volume while its pod is not running.
-func OfKubernetes(volid string) bool { return claimName.MatchString(VolumeName(volid)) }
+func IsCSIVolume(volid string) bool { return claimName.MatchString(VolumeName(volid)) }
 
-// Unused reports whether a slot holds a detached disk (unused0).
-func Unused(slot string) bool { return strings.HasPrefix(slot, "unused") }
+// IsUnusedSlot reports whether a slot holds a detached disk (unused0).
+func IsUnusedSlot(slot string) bool { return strings.HasPrefix(slot, "unused") }

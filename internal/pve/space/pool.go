@@ -23,9 +23,9 @@ func ShortageOf(p *homelabv1.ThinPool) PoolShortage {
 	case metadata >= MetadataLimit(p) && p.GetReadOnly():
 		// The kernel may have set needs_check. Then it uses no added metadata before a repair (seen on Linux 6.12).
 		why := fmt.Sprintf("%s; if extending it once does not help, it needs lvconvert --repair %s (docs/reference/troubleshooting.md)", MetadataUse(p), p.GetName())
-		return PoolShortage{why, "to extend it", ExtendMetadata(p), true}
+		return PoolShortage{why, "to extend it", ExtendMetadataCommand(p), true}
 	case metadata >= MetadataLimit(p), metadata > p.GetThresholdPercent():
-		return PoolShortage{MetadataUse(p), "to extend it", ExtendMetadata(p), p.GetReadOnly() || metadata >= 100}
+		return PoolShortage{MetadataUse(p), "to extend it", ExtendMetadataCommand(p), p.GetReadOnly() || metadata >= 100}
 	case p.GetReadOnly():
 		return PoolShortage{"thin pool " + p.GetName() + " is read-only or has failed", "to see why", "journalctl -k -g thin", true}
 	case data >= 100:
@@ -48,13 +48,13 @@ func MetadataUse(p *homelabv1.ThinPool) string {
 	return fmt.Sprintf("the metadata of thin pool %s is %.0f %% full", p.GetName(), p.GetMetadataPercent())
 }
 
-// ExtendMetadata returns the command that doubles a pool's metadata.
-func ExtendMetadata(p *homelabv1.ThinPool) string {
+// ExtendMetadataCommand returns the command that doubles a pool's metadata.
+func ExtendMetadataCommand(p *homelabv1.ThinPool) string {
 	return fmt.Sprintf("lvextend --poolmetadatasize +%dM %s", max(p.GetMetadataBytes()>>20, 4), p.GetName())
 }
 
 // IsExhausted reports whether a storage has almost no free space. A percentage would not show that, because the size of a ZFS
 // dataset shrinks as others grow.
-func Exhausted(s *homelabv1.Storage) bool {
+func IsExhausted(s *homelabv1.Storage) bool {
 	return fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0 && s.GetFreeBytes() < 16<<20
 }

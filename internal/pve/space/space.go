@@ -21,26 +21,26 @@ func Provisioning(thin bool) homelabv1.Provisioning {
 }
 
 // NeededByVM returns the bytes that a new VM's disks need on each storage. linked and image are as for NeededBySystemDisk.
-func OfVM(hw *homelabv1.Hardware, linked bool, image int64, of func(storage string) homelabv1.Provisioning) map[string]int64 {
+func NeededByVM(hw *homelabv1.Hardware, linked bool, image int64, of func(storage string) homelabv1.Provisioning) map[string]int64 {
 	system := hw.GetSystemDisk()
-	need := map[string]int64{system.GetStorage(): SystemDisk(of(system.GetStorage()), linked, system.GetSizeBytes(), image)}
+	need := map[string]int64{system.GetStorage(): NeededBySystemDisk(of(system.GetStorage()), linked, system.GetSizeBytes(), image)}
 	for _, d := range hw.GetDataDisks() {
-		need[d.GetStorage()] += DataDisk(of(d.GetStorage()), d.GetSizeBytes())
+		need[d.GetStorage()] += NeededByDataDisk(of(d.GetStorage()), d.GetSizeBytes())
 	}
 	return need
 }
 
-// SystemDisk returns the bytes that a new system disk needs. image is the size of the disk in the
+// NeededBySystemDisk returns the bytes that a new system disk needs. image is the size of the disk in the
 // image file, or 0 if it is not known yet. A linked clone is thin on every storage.
-func SystemDisk(p homelabv1.Provisioning, linked bool, size, image int64) int64 {
+func NeededBySystemDisk(p homelabv1.Provisioning, linked bool, size, image int64) int64 {
 	if linked {
 		p = homelabv1.Provisioning_PROVISIONING_THIN
 	}
 	return bytesNeeded(p, size, image)
 }
 
-// DataDisk returns the bytes that a new data disk needs. Proxmox allocates data disks in whole GiB.
-func DataDisk(p homelabv1.Provisioning, size int64) int64 {
+// NeededByDataDisk returns the bytes that a new data disk needs. Proxmox allocates data disks in whole GiB.
+func NeededByDataDisk(p homelabv1.Provisioning, size int64) int64 {
 	return bytesNeeded(p, (size+1<<30-1)>>30<<30, 0)
 }
 
@@ -54,7 +54,7 @@ func bytesNeeded(p homelabv1.Provisioning, size, content int64) int64 {
 // FreedByDisk returns the bytes that destroying a VM's disk is sure to free. A thin disk or a linked
 // clone frees only what was written, and on most storages Proxmox does not report that amount.
 // FreedByDisk returns 0 for those.
-func Freed(st *homelabv1.Storage, vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
+func FreedByDisk(st *homelabv1.Storage, vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
 	thick := st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK || st.GetType() == "lvm"
 	if !thick || vm.GetLinkedClone() {
 		return 0

@@ -31,8 +31,8 @@ func TestDiskSpaceNeededAndFreed(t *testing.T) {
 		},
 		{name: "LVM of an older agent", storage: &homelabv1.Storage{Type: "lvm"}, linked: false, needs: 100 * gib, frees: 100 * gib},
 	} {
-		needs := space.SystemDisk(c.storage.GetProvisioning(), c.linked, 100*gib, 3*gib)
-		frees := space.Freed(c.storage, &homelabv1.VirtualMachine{LinkedClone: c.linked}, &homelabv1.Disk{SizeBytes: 100 * gib})
+		needs := space.NeededBySystemDisk(c.storage.GetProvisioning(), c.linked, 100*gib, 3*gib)
+		frees := space.FreedByDisk(c.storage, &homelabv1.VirtualMachine{LinkedClone: c.linked}, &homelabv1.Disk{SizeBytes: 100 * gib})
 		if needs != c.needs {
 			t.Errorf("%s: bytes needed = %v, want %v", c.name, needs, c.needs)
 		}

@@ -82,9 +82,9 @@ func candidates(host *homelabv1.Observation, suitable func(*homelabv1.Storage) b
 	return nil
 }
 
-// Roomiest returns the active candidate with the most free space, or nil. Storages on one file system differ by what was
+// WithMostFreeSpace returns the active candidate with the most free space, or nil. Storages on one file system differ by what was
 // written between two readings. So within 5 %, the first one wins, and the result does not change from run to run.
-func Roomiest(candidates []*homelabv1.Storage) *homelabv1.Storage {
+func WithMostFreeSpace(candidates []*homelabv1.Storage) *homelabv1.Storage {
 	active := slices.DeleteFunc(slices.Clone(candidates), func(s *homelabv1.Storage) bool { return !fact.IsYes(s.GetActive()) })
 	if len(active) == 0 {
 		return nil
@@ -96,10 +96,10 @@ func Roomiest(candidates []*homelabv1.Storage) *homelabv1.Storage {
 // Choose returns the candidate with the most free space for each key of a host's storage section. It omits a key without an
 // active candidate.
 func Choose(host *homelabv1.Observation) map[string]string {
-	images := Roomiest(ForImages(host))
+	images := WithMostFreeSpace(ForImages(host))
 	chosen := map[string]string{}
 	for key, s := range map[string]*homelabv1.Storage{
-		"disks": Roomiest(ForDisks(host)), "images": images, "snippets": Roomiest(ForSnippets(host, images.GetName())),
+		"disks": WithMostFreeSpace(ForDisks(host)), "images": images, "snippets": WithMostFreeSpace(ForSnippets(host, images.GetName())),
 	} {
 		if s != nil {
 			chosen[key] = s.GetName()

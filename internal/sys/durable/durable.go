@@ -80,11 +80,11 @@ func SetAside(path, dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", err
 	}
-	kept := filepath.Join(dir, filepath.Base(path))
-	if err := os.Rename(path, kept); err != nil {
+	newPath := filepath.Join(dir, filepath.Base(path))
+	if err := os.Rename(path, newPath); err != nil {
 		return "", err
 	}
-	return kept, errors.Join(Sync(dir), Sync(filepath.Dir(path)))
+	return newPath, errors.Join(Sync(dir), Sync(filepath.Dir(path)))
 }
 
 // Sync makes the creation, renaming and removal of files in a folder durable.

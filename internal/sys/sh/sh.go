@@ -20,8 +20,8 @@ func WithArgs(script string, args ...string) string {
 	return "set -- " + Line(args) + "\n" + script
 }
 
-// Typed is like Line, but quotes only the words that need it, as a user would.
-func Typed(argv []string) string {
+// ReadableLine is like Line, but quotes only the words that need it, as a user would.
+func ReadableLine(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
 		words[i] = a

@@ -17,7 +17,7 @@ func TestShellReadsEachWordUnchanged(t *testing.T) {
 }
 
 func TestWordsAreQuotedOnlyIfNeeded(t *testing.T) {
-	if got, want := Typed([]string{"qm", "set", "201", "--description", "it's mine", ""}), `qm set 201 --description 'it'\''s mine' ''`; got != want {
+	if got, want := ReadableLine([]string{"qm", "set", "201", "--description", "it's mine", ""}), `qm set 201 --description 'it'\''s mine' ''`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

@@ -33,9 +33,9 @@ var overdue sync.Map
 
 // Call returns the result of access, or ErrHangs after the timeout. access then continues, so it must write to nothing that the
 // caller uses. While an earlier call for the folder hangs, the timeout counts from the start of that call.
-func Call[T any](folder string, limit time.Duration, access func() (T, error)) (none T, _ error) {
+func Call[T any](folder string, timeout time.Duration, access func() (T, error)) (none T, _ error) {
 	if earlier, ok := overdue.Load(folder); ok {
-		if !earlier.(*call).endsWithin(limit) {
+		if !earlier.(*call).endsWithin(timeout) {
 			return none, hangError(folder)
 		}
 		overdue.CompareAndDelete(folder, earlier)
@@ -49,7 +49,7 @@ func Call[T any](folder string, limit time.Duration, access func() (T, error)) (
 		value, err = access()
 	}()
 
-	if !c.endsWithin(limit) {
+	if !c.endsWithin(timeout) {
 		overdue.Store(folder, c)
 		return none, hangError(folder)
 	}
@@ -57,8 +57,8 @@ func Call[T any](folder string, limit time.Duration, access func() (T, error)) (
 }
 
 // Do is Call for an access without a result.
-func Do(folder string, limit time.Duration, access func() error) error {
-	_, err := Call(folder, limit, func() (struct{}, error) { return struct{}{}, access() })
+func Do(folder string, timeout time.Duration, access func() error) error {
+	_, err := Call(folder, timeout, func() (struct{}, error) { return struct{}{}, access() })
 	return err
 }
 
@@ -66,10 +66,10 @@ func hangError(folder string) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s %w", folder, ErrHangs)
 }
 
-func (c *call) endsWithin(limit time.Duration) bool {
+func (c *call) endsWithin(timeout time.Duration) bool {
 	select {
 	case <-c.done:
-	case <-time.After(time.Until(c.began.Add(limit))):
+	case <-time.After(time.Until(c.began.Add(timeout))):
 	}
 	select {
 	case <-c.done:
@@ -80,13 +80,13 @@ func (c *call) endsWithin(limit time.Duration) bool {
 }
 
 // Hangs reports whether a folder does not respond within the timeout. A missing folder does not hang.
-func Hangs(folder string, limit time.Duration) bool {
-	return errors.Is(Do(folder, limit, func() error { return Reach(folder) }), ErrHangs)
+func Hangs(folder string, timeout time.Duration) bool {
+	return errors.Is(Do(folder, timeout, func() error { return ProbeFolder(folder) }), ErrHangs)
 }
 
 // ProbeFolder returns an error unless there is a folder at the path. It has no timeout. It opens the folder, because NFS answers
 // a stat from its cache.
-func Reach(folder string) error {
+func ProbeFolder(folder string) error {
 	f, err := os.Open(folder)
 	if err != nil {
 		return err

@@ -91,11 +91,11 @@ type Span struct {
 	span    trace.Span // nil if another process started the span
 }
 
-// Root starts a new trace, and returns its root span.
-func Root(name string) Span { return startSpan(context.Background(), name, time.Now()) }
+// StartRoot starts a new trace, and returns its root span.
+func StartRoot(name string) Span { return startSpan(context.Background(), name, time.Now()) }
 
-// From returns the span in ctx. In a gRPC handler, that is the caller's span.
-func From(ctx context.Context) Span {
+// FromContext returns the span in ctx. In a gRPC handler, that is the caller's span.
+func FromContext(ctx context.Context) Span {
 	if tracer == nil {
 		return Span{}
 	}
@@ -116,24 +116,24 @@ func startSpan(ctx context.Context, name string, at time.Time, pairs ...string) 
 	return Span{context: span.SpanContext(), span: span}
 }
 
-// Child starts a child span of s. pairs are alternating attribute names and values.
-func (s Span) Child(name string, pairs ...string) Span {
+// StartChild starts a child span of s. pairs are alternating attribute names and values.
+func (s Span) StartChild(name string, pairs ...string) Span {
 	if !s.context.IsValid() {
 		return Span{}
 	}
-	return startSpan(s.In(context.Background()), name, time.Now(), pairs...)
+	return startSpan(s.AddToContext(context.Background()), name, time.Now(), pairs...)
 }
 
 // RecordChild records a child span that has just ended and lasted for took. text is its error message, or
 // "" for success.
 func (s Span) RecordChild(name string, took time.Duration, text string, pairs ...string) {
 	if s.context.IsValid() {
-		startSpan(s.In(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
+		startSpan(s.AddToContext(context.Background()), name, time.Now().Add(-took), pairs...).finish(text)
 	}
 }
 
-// In returns a context that carries s. gRPC calls with that context pass the span to the peer.
-func (s Span) In(ctx context.Context) context.Context {
+// AddToContext returns a context that carries s. gRPC calls with that context pass the span to the peer.
+func (s Span) AddToContext(ctx context.Context) context.Context {
 	if !s.context.IsValid() {
 		return ctx
 	}

@@ -45,10 +45,10 @@ func TestTraceSpansTwoProcesses(t *testing.T) {
 	stop := Start(t.Context(), "test", quiet)
 	defer func() { tracer = nil }()
 
-	command := Root("hlctl apply")
-	sent, _ := metadata.FromOutgoingContext(outgoingContext(command.In(t.Context())))
+	command := StartRoot("hlctl apply")
+	sent, _ := metadata.FromOutgoingContext(outgoingContext(command.AddToContext(t.Context())))
 	arrived := incomingContext(metadata.NewIncomingContext(context.Background(), sent))
-	step := From(arrived).Child("step create", "guest", "k3s-1", "host", "")
+	step := FromContext(arrived).StartChild("step create", "guest", "k3s-1", "host", "")
 	step.RecordChild("qm create", time.Second, "exit 255: no space\nthe log of a guest")
 	step.End(nil)
 	command.End(errors.New("partial"))
@@ -69,10 +69,10 @@ func TestTraceSpansTwoProcesses(t *testing.T) {
 func TestTracingIsOffWithoutVariables(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "")
 	Start(t.Context(), "test", quiet)()
-	s := Root("hlctl apply")
-	s.Child("x").RecordChild("y", time.Second, "")
+	s := StartRoot("hlctl apply")
+	s.StartChild("x").RecordChild("y", time.Second, "")
 	s.End(nil)
-	if s.In(t.Context()) != t.Context() {
+	if s.AddToContext(t.Context()) != t.Context() {
 		t.Error("the context carries a span, want none")
 	}
 	if got := len(DialOptions()) + len(ServerOptions()); got != 0 {

@@ -18,7 +18,7 @@ func TestSize(t *testing.T) {
 	}
 }
 
-func TestLess(t *testing.T) {
+func TestSizeBelow(t *testing.T) {
 	for bytes, want := range map[int64]string{-1: "0 B", 40 << 30: "40 GiB", 90<<30 - 1<<20: "just under 90 GiB"} {
 		if got := human.SizeBelow(bytes, 90<<30); got != want {
 			t.Errorf("%d bytes: %q, want %q", bytes, got, want)

@@ -19,8 +19,8 @@ var (
 	login = regexp.MustCompile(`(://)[^\s/]*@|(^|[\s=,\[])[^\s=,\[/:@]+:[^\s/]+@`)
 )
 
-// IsName reports whether a setting with that name holds a secret.
-func IsName(name string) bool {
+// IsSecretName reports whether a setting with that name holds a secret.
+func IsSecretName(name string) bool {
 	name = strings.TrimRight(strings.TrimLeft(name, "-"), "+")
 	switch name {
 	case "t": // k3s's short flag for token
@@ -33,7 +33,7 @@ func IsName(name string) bool {
 
 // Value returns the value of a setting with its secrets replaced by Hidden.
 func Value(name, value string) string {
-	if IsName(name) && !isSwitch(value) {
+	if IsSecretName(name) && !isSwitch(value) {
 		return Hidden
 	}
 	if strings.Contains(value, "@") {
@@ -50,7 +50,7 @@ func Value(name, value string) string {
 		key := value[at[2]:at[3]]
 		start, end := at[4], at[5]
 		b.WriteString(value[:start])
-		if len(key) > 1 && IsName(key) && !isSwitch(value[start:end]) {
+		if len(key) > 1 && IsSecretName(key) && !isSwitch(value[start:end]) {
 			b.WriteString(Hidden)
 			value = value[end:]
 		} else {

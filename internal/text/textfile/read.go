@@ -12,8 +12,8 @@ import (
 // MaxBytes limits a file that has no limit of its own, such as a key or a configuration.
 const MaxBytes = 16 << 20
 
-// writerWait is how long a named pipe may be without a writer.
-const writerWait = 3 * time.Second
+// writerTimeout is how long a named pipe may be without a writer.
+const writerTimeout = 3 * time.Second
 
 // ErrNoWriter means that a file is a named pipe that no program has opened for writing.
 var ErrNoWriter = errors.New("is a pipe that nothing writes to")
@@ -43,7 +43,7 @@ func ReadRaw(name string) ([]byte, error) { return ReadAtMost(name, MaxBytes) }
 // ReadAtMost reads a file, a pipe or a device without decoding it. Its errors are an *fs.PathError,
 // which may wrap a *TooLargeError or ErrNoWriter.
 func ReadAtMost(name string, limit int64) ([]byte, error) {
-	f, err := openWithTimeout(name, writerWait)
+	f, err := openWithTimeout(name, writerTimeout)
 	if err != nil {
 		return nil, err
 	}

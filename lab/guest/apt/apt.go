@@ -20,8 +20,8 @@ type System struct {
 	Wait func(ctx context.Context, what string, d time.Duration)
 }
 
-// aptFails is apt's exit code for every error.
-const aptFails = 100
+// aptErrorCode is apt's exit code for every error.
+const aptErrorCode = 100
 
 const downRepository = "http://mirror.lab.example/debian/dists/stable"
 
@@ -55,7 +55,7 @@ func (s System) Update(_ context.Context, c *shell.Call) int {
 	code := 0
 	if m.Unauthorized || (m.Down && slices.Contains(c.Argv, "--error-on=any")) {
 		level = "E"
-		code = aptFails
+		code = aptErrorCode
 	}
 	for _, repository := range s.failingRepositories(m) {
 		fmt.Fprintf(c.Stderr, "%s: Failed to fetch %s/InRelease  %s\n", level, repository[0], repository[1])
@@ -90,7 +90,7 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 	switch removes := slices.ContainsFunc(changes, func(ch change) bool { return ch.to == "" }); {
 	case removes && option("--no-remove"):
 		fmt.Fprintln(c.Stderr, "E: Packages need to be removed but remove is disabled.")
-		return aptFails
+		return aptErrorCode
 	case option("-s", "--simulate"):
 		for _, ch := range changes {
 			c.Printf("%s\n", ch)
@@ -130,12 +130,12 @@ func (s System) download(ctx context.Context, c *shell.Call, m Mirror, changes [
 	}
 	if failing := s.failingRepositories(m); len(failing) > 0 {
 		fmt.Fprintf(c.Stderr, "E: Failed to fetch %s/%s.deb  %s\n", failing[0][0], changes[0].name, failing[0][1])
-		return aptFails
+		return aptErrorCode
 	}
 
 	s.Wait(ctx, "download", m.Download)
 	if ctx.Err() != nil {
-		return shell.Signal(ctx)
+		return shell.SignalExitCode(ctx)
 	}
 
 	for i, ch := range changes {
@@ -168,13 +168,13 @@ func (s System) install(ctx context.Context, c *shell.Call, m Mirror, st status,
 		}
 		s.Wait(ctx, "install", m.Install)
 		if ctx.Err() != nil {
-			return shell.Signal(ctx)
+			return shell.SignalExitCode(ctx)
 		}
 	}
 
 	if s.Configure(ctx, c) != 0 {
 		fmt.Fprintln(c.Stderr, "E: Sub-process /usr/bin/dpkg returned an error code (1)")
-		return aptFails
+		return aptErrorCode
 	}
 	return 0
 }

@@ -28,11 +28,11 @@ const (
 func (s System) WithLock(c *shell.Call, work func() int) int {
 	if _, err := s.FS.Stat(lockTable); err == nil {
 		fmt.Fprintln(c.Stderr, "E: Could not get lock "+lockFile+". It is held by process 77 (apt-get)")
-		return aptFails
+		return aptErrorCode
 	}
 	if _, err := s.FS.Stat(journalFile); err == nil {
 		fmt.Fprintln(c.Stderr, "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the problem.")
-		return aptFails
+		return aptErrorCode
 	}
 
 	files := map[string]string{lockFile: "", "/proc/77/comm": "apt-get\n", "/proc/77/fd/0": "", lockTable: "1: POSIX  ADVISORY  WRITE 77 00:01:1 0 EOF\n"}

@@ -62,8 +62,8 @@ type FileSystem struct {
 	Device, Type, Label string
 }
 
-// harmless are keys that change nothing in a simulated guest.
-var harmless = []string{
+// ignoredKeys are keys that change nothing in a simulated guest.
+var ignoredKeys = []string{
 	"manage_etc_hosts", "chpasswd", "password", "ssh_pwauth", "disable_root", "package_upgrade", "package_update",
 	"package_reboot_if_required", "final_message", "growpart", "resize_rootfs", "ssh_genkeytypes", "ssh_quiet_keygen",
 	"no_ssh_fingerprints", "prefer_fqdn_over_hostname", "create_hostname_file", "ntp", "output", "allow_public_ssh_keys", "groups",
@@ -114,7 +114,7 @@ func Parse(userData string) (Config, error) {
 		switch {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))
-		case !known && !slices.Contains(harmless, key):
+		case !known && !slices.Contains(ignoredKeys, key):
 			errs = append(errs, fmt.Errorf("%s: not simulated by hl-lab", key))
 		}
 	}
@@ -166,7 +166,7 @@ func (c *Config) parseKey(key string, val *yaml.Node) (known bool, err error) {
 	case "write_files":
 		err = c.parseFiles(val)
 	case "fs_setup":
-		err = c.fileSystems(val)
+		err = c.parseFileSystems(val)
 	case "mounts":
 		err = val.Decode(&c.Mounts)
 	case "packages":
@@ -220,7 +220,7 @@ func parseRuncmd(val *yaml.Node) ([]string, error) {
 	return out, nil
 }
 
-func (c *Config) fileSystems(val *yaml.Node) error {
+func (c *Config) parseFileSystems(val *yaml.Node) error {
 	var items []struct {
 		Device     string `yaml:"device"`
 		Filesystem string `yaml:"filesystem"`

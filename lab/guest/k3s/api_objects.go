@@ -40,8 +40,8 @@ func (s *server) registerObjectRoutes(mux *http.ServeMux) {
 	s.registerDiscoveryRoutes(mux)
 	s.registerVolumeRoutes(mux)
 	s.registerDeployedRoutes(mux)
-	s.configMaps(mux)
-	s.workloadRoutes(mux)
+	s.registerConfigMapRoutes(mux)
+	s.registerWorkloadRoutes(mux)
 
 	empty := func(kind string) http.HandlerFunc {
 		return s.requireClientCert(func(w http.ResponseWriter, r *http.Request) {

@@ -22,7 +22,7 @@ type workloadAPI[T apiObject] struct {
 	remove func(*workloads, T, time.Time)
 }
 
-func (s *server) workloadRoutes(mux *http.ServeMux) {
+func (s *server) registerWorkloadRoutes(mux *http.ServeMux) {
 	workloadAPI[*pod]{
 		server: s, resource: "pods", kind: "Pod",
 		all:    func(w *workloads) []*pod { return w.Pods },

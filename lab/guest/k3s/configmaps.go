@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// configMaps lets ConfigMaps be created and listed. They are stored with those of manifests (deployed.go).
-func (s *server) configMaps(mux *http.ServeMux) {
+// registerConfigMapRoutes lets ConfigMaps be created and listed. They are stored with those of manifests (deployed.go).
+func (s *server) registerConfigMapRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/configmaps", s.forAdmins("configmaps", s.listConfigMaps))
 	mux.HandleFunc("POST /api/v1/namespaces/{ns}/configmaps", s.requireClientCert(s.createConfigMap))
 	mux.HandleFunc("GET /api/v1/namespaces/kube-system/configmaps/local-path-config", s.requireClientCert(s.localPathConfig))

@@ -69,7 +69,7 @@ func (s *server) podsOfNode(w http.ResponseWriter, r *http.Request) {
 
 // syncContainers starts and stops containers to match the API. After a failure, the next call tries again.
 func (k *kubelet) syncContainers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, failover)
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	body, code, _ := k.call(ctx, http.MethodGet, fmt.Sprintf("/lab/nodes/%s/pods?since=%d", k.name, k.synced), nil)
 	wanted, err := decode[nodeTasks](body)

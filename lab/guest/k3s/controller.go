@@ -47,7 +47,7 @@ func (p *process) reconcile(ctx context.Context, s *store) error {
 		case n.Meta.Deleted != nil:
 			err = p.finishDeletion(ctx, s, n)
 		case n.Meta.Annotations[annoEtcdRemove] == "true" && n.Meta.Annotations[annoEtcdName] != "":
-			err = p.removeOnly(ctx, s, n)
+			err = p.handleRemoveAnnotation(ctx, s, n)
 		}
 		if err != nil && !errors.Is(err, errMissing) {
 			return err
@@ -116,9 +116,9 @@ func (p *process) removeMember(ctx context.Context, s *store, n node) error {
 	return nil
 }
 
-// removeOnly answers the annotation that asks for the etcd member's removal without
+// handleRemoveAnnotation answers the annotation that asks for the etcd member's removal without
 // the Node's.
-func (p *process) removeOnly(ctx context.Context, s *store, n node) error {
+func (p *process) handleRemoveAnnotation(ctx context.Context, s *store, n node) error {
 	if err := p.removeMember(ctx, s, n); err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (c config) checkAddressFamilies() error {
 }
 
 // checkKernelFlags checks the kernel settings that the kubelet requires with protect-kernel-defaults.
-func (p *process) kernelFlags() error {
+func (p *process) checkKernelFlags() error {
 	if !p.cfg.isEnabled("protect-kernel-defaults") && !slices.Contains(p.cfg.list("kubelet-arg"), "protect-kernel-defaults=true") {
 		return nil
 	}

@@ -220,7 +220,7 @@ func (s *server) labelDeployed(r *http.Request, resource string) (any, error) {
 }
 
 // errAlreadyPrinted is returned by a command that has printed its own errors.
-var errTold = errors.New("told already")
+var errAlreadyPrinted = errors.New("told already")
 
 // labelNamed implements "label -f - LABEL", with JSON documents on its standard input. It goes on after an object that
 // is missing.
@@ -253,7 +253,7 @@ func (k *kube) labelNamed(ctx context.Context, w []string) error {
 		}
 		if err != nil {
 			fmt.Fprintln(k.c.Stderr, err)
-			result = errTold
+			result = errAlreadyPrinted
 			continue
 		}
 		k.c.Printf("%s/%s labeled\n", strings.ToLower(o.Kind), o.Meta.Name)

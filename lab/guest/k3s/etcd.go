@@ -35,9 +35,9 @@ const (
 // hundred keys.
 var smallLogs = sync.OnceFunc(func() { wal.SegmentSizeBytes = 1 << 20 })
 
-// hasMember reports whether this server is an etcd member already: then k3s ignores
+// isEtcdMember reports whether this server is an etcd member already: then k3s ignores
 // cluster-init and server.
-func hasMember(v *tree.View) bool {
+func isEtcdMember(v *tree.View) bool {
 	return exists(v, etcdDir+"/member/wal")
 }
 
@@ -49,8 +49,8 @@ func exists(v *tree.View, name string) bool {
 func peerURL(addr string) string   { return fmt.Sprintf("https://%s:%d", addr, portEtcdPeer) }
 func clientURL(addr string) string { return fmt.Sprintf("https://%s:%d", addr, portEtcd) }
 
-// etcdCerts signs this server's certificates for etcd.
-func (p *process) etcdCerts() error {
+// signEtcdCerts signs this server's certificates for etcd.
+func (p *process) signEtcdCerts() error {
 	names := []string{"localhost", "127.0.0.1", p.addr, p.name}
 	return errors.Join(
 		ensureLeafCert(p.v, "ETCDServerCA", etcdTLS+"/server-client", "etcd-server", nil, names),

@@ -168,12 +168,12 @@ func kubectl(ctx context.Context, c *shell.Call, o *system.OS, args []string) in
 	switch {
 	case err == nil:
 		return 0
-	case errors.Is(err, errTold):
+	case errors.Is(err, errAlreadyPrinted):
 		return 1
 	case errors.Is(err, errUnsupported):
 		return c.Refuse(strings.Join(words, " "))
 	case ctx.Err() != nil:
-		return shell.Signal(ctx)
+		return shell.SignalExitCode(ctx)
 	case errors.As(err, &ae):
 		return printUsageError(c, "%v", ae)
 	}

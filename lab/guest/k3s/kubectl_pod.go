@@ -123,7 +123,7 @@ func (k *kube) simulatePodConnection(ctx context.Context, from node, pods []pod,
 		size = min(from.mtu(), to.mtu())
 	}
 	for _, n := range []node{from, to} {
-		passes, err := k.o.Passes(n.Meta.Annotations[annoHost], size)
+		passes, err := k.o.FitsPathMTU(n.Meta.Annotations[annoHost], size)
 		if err != nil {
 			return err
 		}
@@ -136,7 +136,7 @@ func (k *kube) simulatePodConnection(ctx context.Context, from node, pods []pod,
 
 func (k *kube) exitCodeError(code int) error {
 	fmt.Fprintln(k.c.Stderr, "command terminated with exit code", code)
-	return errTold
+	return errAlreadyPrinted
 }
 
 // mtu returns that of the Node's first network card, in bytes.

@@ -306,7 +306,7 @@ func (k *kubelet) learnServers(ctx context.Context) {
 	if k.own {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, failover)
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	var list []string
 	if err := k.base.getJSON(ctx, "/v1-k3s/apiservers", &list); err != nil {
@@ -322,8 +322,8 @@ func (k *kubelet) learnServers(ctx context.Context) {
 	}
 }
 
-// failover is how long an agent waits for one of several servers.
-const failover = 2 * time.Second
+// failoverTimeout is how long an agent waits for one of several servers.
+const failoverTimeout = 2 * time.Second
 
 // call asks the API of the first server that answers; it stays with that one.
 func (k *kubelet) call(ctx context.Context, method, path string, body any) ([]byte, int, error) {
@@ -334,7 +334,7 @@ func (k *kubelet) call(ctx context.Context, method, path string, body any) ([]by
 		}
 		client := *k.api
 		if i < len(k.servers)-1 {
-			client.Timeout = failover
+			client.Timeout = failoverTimeout
 		}
 
 		c := &conn{base: "https://" + host, http: &client}

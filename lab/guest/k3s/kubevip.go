@@ -20,8 +20,8 @@ const (
 	vipManifest = manifestsDir + "/hl-kube-vip.yaml"
 	// VIPLeaseKey is the key in etcd of the lease whose holder has the virtual IP.
 	VIPLeaseKey = "/registry/leases/kube-system/homelab-kube-vip"
-	// SilentVIPFile makes a server keep the virtual IP and its lease, while nothing answers there. A boot removes it.
-	SilentVIPFile = "/run/vip-silent"
+	// UnreachableVIPFile makes a server keep the virtual IP and its lease, while nothing answers there. A boot removes it.
+	UnreachableVIPFile = "/run/vip-silent"
 )
 
 // kubeVIP is the pod that gives the virtual IP to the server that holds its lease. It outlives k3s.
@@ -64,7 +64,7 @@ func readKubeVIP(manifest []byte) (k kubeVIP) {
 }
 
 // serveVirtualIP keeps the kube-vip pod in sync with its manifest, and serves the API at the virtual IP while the guest has it.
-func (s *server) shareAddress(ctx context.Context, api *http.Server) {
+func (s *server) serveVirtualIP(ctx context.Context, api *http.Server) {
 	at := virtualIP{api: api}
 	defer at.release()
 	for sleep.For(ctx, controllerTick) {
@@ -75,10 +75,10 @@ func (s *server) shareAddress(ctx context.Context, api *http.Server) {
 			s.o.StopPod(vipPod, 15)
 		}
 
-		if exists(s.v, SilentVIPFile) {
+		if exists(s.v, UnreachableVIPFile) {
 			at.release()
 		} else {
-			at.serveAt(ctx, s.o.SharedAddress().Addr())
+			at.serveAt(ctx, s.o.VirtualIP().Addr())
 		}
 	}
 }
@@ -111,16 +111,16 @@ func (k kubeVIP) run(ctx context.Context, p *process) {
 		switch {
 		case leads:
 			renewed = time.Now()
-			p.o.SetSharedAddress(netip.PrefixFrom(k.address, k.address.BitLen()))
+			p.o.SetVirtualIP(netip.PrefixFrom(k.address, k.address.BitLen()))
 		case err == nil || time.Since(renewed) > lasts*3/5:
-			p.o.SetSharedAddress(netip.Prefix{})
+			p.o.SetVirtualIP(netip.Prefix{})
 		}
 	}
 
 	if client != nil {
 		client.Close()
 	}
-	if shell.Signal(ctx) != 128+9 {
-		p.o.SetSharedAddress(netip.Prefix{})
+	if shell.SignalExitCode(ctx) != 128+9 {
+		p.o.SetVirtualIP(netip.Prefix{})
 	}
 }

@@ -72,7 +72,7 @@ func (p *process) proxyClientPort(ctx context.Context) (stop func(), err error) 
 			if err != nil {
 				return // it was closed
 			}
-			wg.Go(func() { p.leadOne(ctx, c) })
+			wg.Go(func() { p.proxyConnection(ctx, c) })
 		}
 	})
 
@@ -83,7 +83,7 @@ func (p *process) proxyClientPort(ctx context.Context) (stop func(), err error) 
 	}, nil
 }
 
-func (p *process) leadOne(ctx context.Context, c net.Conn) {
+func (p *process) proxyConnection(ctx context.Context, c net.Conn) {
 	defer c.Close()
 	var d net.Dialer
 	inner, err := d.DialContext(ctx, "tcp", net.JoinHostPort(p.addr, fmt.Sprint(portEtcdInner)))

@@ -13,12 +13,12 @@ import (
 )
 
 // followPartition drops etcd's messages to and from the members on the other side of a network partition.
-func (p *process) followCut(ctx context.Context, e *embed.Etcd) {
+func (p *process) followPartition(ctx context.Context, e *embed.Etcd) {
 	parted := map[types.ID]bool{}
 	for sleep.For(ctx, 200*time.Millisecond) {
 		for _, m := range e.Server.Cluster().Members() {
 			peer, err := url.Parse(m.PeerURLs[0])
-			if err != nil || p.o.Parted(peer.Hostname()) == parted[m.ID] {
+			if err != nil || p.o.IsPartitionedFrom(peer.Hostname()) == parted[m.ID] {
 				continue
 			}
 			parted[m.ID] = !parted[m.ID]

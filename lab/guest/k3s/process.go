@@ -74,7 +74,7 @@ func newProcess(c *shell.Call, o *system.OS, role string, args []string) (*proce
 	if ip := cfg.list("node-ip"); len(ip) > 0 && !slices.Contains(ip, p.addr) {
 		return p, fmt.Errorf("node-ip %s is not an address of this host", strings.Join(ip, ","))
 	}
-	if err := errors.Join(cfg.checkAddressFamilies(), p.kernelFlags()); err != nil {
+	if err := errors.Join(cfg.checkAddressFamilies(), p.checkKernelFlags()); err != nil {
 		return p, err
 	}
 

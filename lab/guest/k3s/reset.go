@@ -56,7 +56,7 @@ func (p *process) clusterReset(ctx context.Context) error {
 	}
 	s.pass = t.pass
 
-	if err := errors.Join(makeCAs(p.v), p.etcdCerts()); err != nil {
+	if err := errors.Join(makeCAs(p.v), p.signEtcdCerts()); err != nil {
 		return err
 	}
 	name, err := p.restoreEtcd(file)

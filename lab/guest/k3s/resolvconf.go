@@ -6,8 +6,8 @@ import (
 )
 
 // chooseResolvConf logs the file from which pods get their DNS servers. k3s does not check a file that is set explicitly.
-func (p *process) chooseResolvConf(stated string) error {
-	file := stated
+func (p *process) chooseResolvConf(explicit string) error {
+	file := explicit
 	for _, own := range []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"} {
 		if file == "" && p.suitsPods(own) {
 			file = own

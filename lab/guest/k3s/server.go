@@ -54,7 +54,7 @@ func (p *process) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(p.etcdCerts(), s.serverCerts()); err != nil {
+	if err := errors.Join(p.signEtcdCerts(), s.signServerCerts()); err != nil {
 		return err
 	}
 
@@ -85,7 +85,7 @@ func (p *process) serve(ctx context.Context) error {
 		return err
 	}
 	defer stopMetrics()
-	if err := errors.Join(s.waitForPromotion(ctx), s.knownPeer(ctx)); err != nil {
+	if err := errors.Join(s.waitForPromotion(ctx), s.waitForPeerAddress(ctx)); err != nil {
 		return err
 	}
 
@@ -102,7 +102,7 @@ func (p *process) serve(ctx context.Context) error {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() { p.manageLearners(run, s.etcd.Etcd, s.client) })
-	wg.Go(func() { p.followCut(run, s.etcd.Etcd) })
+	wg.Go(func() { p.followPartition(run, s.etcd.Etcd) })
 	wg.Go(func() { p.runControllers(run, s.client) })
 	err = errors.Join(
 		s.writeKubeconfig(),
@@ -119,7 +119,7 @@ func (p *process) serve(ctx context.Context) error {
 	s.ready.Store(true)
 	wg.Go(func() { s.runDeployments(run) })
 	wg.Go(func() { (&deployer{server: s, done: map[string]string{}}).run(run) })
-	wg.Go(func() { s.shareAddress(run, api) })
+	wg.Go(func() { s.serveVirtualIP(run, api) })
 	p.info("Running kube-apiserver --advertise-address=%s", p.addr)
 
 	exited := make(chan error, 1)
@@ -187,9 +187,9 @@ func (s *server) waitForPromotion(ctx context.Context) error {
 	return nil
 }
 
-// knownPeer waits until etcd has this server's address. k3s tests that for ever before it goes on,
+// waitForPeerAddress waits until etcd has this server's address. k3s tests that for ever before it goes on,
 // and etcd keeps the address with which a member was added.
-func (s *server) knownPeer(ctx context.Context) error {
+func (s *server) waitForPeerAddress(ctx context.Context) error {
 	for {
 		m := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
 		if m == nil || s.sqlite || slices.Contains(m.PeerURLs, peerURL(s.addr)) {
@@ -224,7 +224,7 @@ func (s *server) prepare(ctx context.Context) ([]string, error) {
 	if s.sqlite && exists(s.v, sqliteLog) {
 		return nil, s.prepareReturningServer(text)
 	}
-	if hasMember(s.v) {
+	if isEtcdMember(s.v) {
 		s.info("Managed etcd cluster bootstrap already complete and initialized")
 		return nil, s.prepareReturningServer(text)
 	}
@@ -244,7 +244,7 @@ const (
 // chooseDatastore finds out whether the server uses SQLite, and converts that to etcd with cluster-init.
 func (s *server) chooseDatastore() error {
 	switch has := exists(s.v, sqliteFile); {
-	case hasMember(s.v): // even the data of an earlier attempt wins
+	case isEtcdMember(s.v): // even the data of an earlier attempt wins
 	case has && s.cfg.isEnabled("cluster-init"):
 		s.info("Migrating content from sqlite to etcd")
 		return errors.Join(s.v.RemoveAll(etcdDir), s.v.Rename(sqliteLog, etcdDir), s.v.Rename(sqliteFile, sqliteFile+".migrated"))
@@ -385,7 +385,7 @@ func (s *server) bootstrap(ctx context.Context, url, text string) ([]string, err
 	if err := s.writeTokens(); err != nil {
 		return nil, err
 	}
-	if err := s.sameSettings(ctx, c); err != nil {
+	if err := s.checkCriticalSettings(ctx, c); err != nil {
 		return nil, wrap(err)
 	}
 
@@ -425,8 +425,8 @@ func (p *process) criticalSettings() map[string]string {
 	return all
 }
 
-// sameSettings refuses to join servers that have other critical settings.
-func (s *server) sameSettings(ctx context.Context, c *conn) error {
+// checkCriticalSettings refuses to join servers that have other critical settings.
+func (s *server) checkCriticalSettings(ctx context.Context, c *conn) error {
 	var theirs struct{ Critical map[string]string }
 	if err := c.getJSON(ctx, "/v1-k3s/config", &theirs); err != nil {
 		return err
@@ -446,7 +446,7 @@ func (s *server) sameSettings(ctx context.Context, c *conn) error {
 }
 
 // signServerCerts signs the certificates of the API and of its administrator.
-func (s *server) serverCerts() error {
+func (s *server) signServerCerts() error {
 	names := append([]string{
 		"127.0.0.1", "localhost", s.addr, s.name, "10.43.0.1", "kubernetes", "kubernetes.default", "kubernetes.default.svc",
 		"kubernetes.default.svc.cluster.local",

@@ -57,7 +57,7 @@ func snapshot(ctx context.Context, c *shell.Call, o *system.OS, args []string) i
 	if cfg, _, err := readConfig(p.v, "server", nil, nil); err == nil && cfg.get("node-name") != "" {
 		p.name = strings.ToLower(cfg.get("node-name"))
 	}
-	if exists(p.v, sqliteFile) && !hasMember(p.v) {
+	if exists(p.v, sqliteFile) && !isEtcdMember(p.v) {
 		p.logf("fatal", "Error: etcd datastore disabled")
 		return 1
 	}

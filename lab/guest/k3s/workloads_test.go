@@ -71,7 +71,7 @@ func (s *shop) wantEvictionStatus(index, want int) {
 	}
 }
 
-func (s *shop) lowestWas(want string) {
+func (s *shop) wantLowestReady(want string) {
 	s.t.Helper()
 	if got := s.app.Meta.Annotations[annoLowestReady]; got != want {
 		s.t.Fatalf("the lowest number of Ready pods is %q, want %q", got, want)
@@ -95,12 +95,12 @@ func TestBudgetAllowsEvictionWhenTheReplacementPodIsReady(t *testing.T) {
 			s.wantEvictionStatus(0, http.StatusTooManyRequests)
 			s.wantAfterSeconds(10, "b:Ready a:Ready")
 			s.wantEvictionStatus(0, http.StatusCreated)
-			s.lowestWas("1")
+			s.wantLowestReady("1")
 		})
 	}
 }
 
-func TestOnlyAPodThatDoesNotRunGetsPastTwoBudgets(t *testing.T) {
+func TestTwoBudgetsBlockOnlyRunningPods(t *testing.T) {
 	s := newShop(t)
 	s.protect(`"selector":{},"minAvailable":1`)
 	s.protect(`"selector":{},"maxUnavailable":1`)
@@ -171,7 +171,7 @@ func TestPodsFollowTheirNode(t *testing.T) {
 	s.nodes[0].Status.Conditions = nil
 	s.leasesStale = true
 	s.wantAfterSeconds(0, "a:Ready b:Ready")
-	s.lowestWas("2")
+	s.wantLowestReady("2")
 	s.leasesStale = false
 	s.wantAfterSeconds(0, "a:Running b:Ready")
 	s.wantEvictionStatus(0, http.StatusCreated)
@@ -180,5 +180,5 @@ func TestPodsFollowTheirNode(t *testing.T) {
 	s.wantAfterSeconds(10, "b:Ready b:Ready")
 	s.nodes[0].Status.Info.BootID = "next"
 	s.wantAfterSeconds(0, "b:Running b:Running")
-	s.lowestWas("0")
+	s.wantLowestReady("0")
 }

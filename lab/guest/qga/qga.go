@@ -150,9 +150,9 @@ func (a *Agent) answer(ctx context.Context, w io.Writer, msg []byte) error {
 		if r.Execute == "guest-sync-delimited" {
 			prefix = []byte{0xFF}
 		}
-		ret, e, silent := a.execute(ctx, r.Execute, r.Arguments)
+		ret, e, noReply := a.execute(ctx, r.Execute, r.Arguments)
 		switch {
-		case silent:
+		case noReply:
 			return nil
 		case e != nil:
 			out = map[string]any{"error": e}
@@ -172,7 +172,7 @@ func (a *Agent) answer(ctx context.Context, w io.Writer, msg []byte) error {
 type empty struct{}
 
 // execute returns a command's result. noReply is true for commands that send no answer on success.
-func (a *Agent) execute(ctx context.Context, name string, raw json.RawMessage) (ret any, e *Error, silent bool) {
+func (a *Agent) execute(ctx context.Context, name string, raw json.RawMessage) (ret any, e *Error, noReply bool) {
 	var args struct {
 		ID       int64    `json:"id"`
 		PID      int      `json:"pid"`

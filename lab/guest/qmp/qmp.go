@@ -74,7 +74,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 }
 
 // SendEvent sends an event to the client, if one is connected.
-func (s *Server) Event(name string, data any) {
+func (s *Server) SendEvent(name string, data any) {
 	if data == nil {
 		data = map[string]any{}
 	}

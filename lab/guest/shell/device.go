@@ -37,7 +37,7 @@ func resumeRead(f *os.File) { _ = f.SetReadDeadline(time.Time{}) }
 
 // LookupUser finds a user by name, or by number, in the guest's /etc/passwd.
 func LookupUser(t *tree.Tree, name string) (User, bool) {
-	b, err := t.Super().ReadFile("/etc/passwd")
+	b, err := t.AsRoot().ReadFile("/etc/passwd")
 	if err != nil {
 		return User{}, false
 	}
@@ -60,7 +60,7 @@ func LookupUser(t *tree.Tree, name string) (User, bool) {
 
 // LookupGroup returns a group's number by name or number.
 func LookupGroup(t *tree.Tree, name string) (int, bool) {
-	b, err := t.Super().ReadFile("/etc/group")
+	b, err := t.AsRoot().ReadFile("/etc/group")
 	if err != nil {
 		return 0, false
 	}

@@ -396,9 +396,9 @@ func readlink(_ context.Context, c *Call, o options) int {
 		var err error
 		switch {
 		case o.has("m"):
-			s = realAsFarAsItExists(c, c.Abs(n))
+			s = resolveExistingPrefix(c, c.Abs(n))
 		case c.Name() == "realpath" || o.has("f", "e"):
-			s, err = c.FS().Real(c.Abs(n))
+			s, err = c.FS().RealPath(c.Abs(n))
 			if err == nil && o.has("e") {
 				_, err = c.FS().Stat(s)
 			}
@@ -418,12 +418,12 @@ func readlink(_ context.Context, c *Call, o options) int {
 	return code
 }
 
-// realAsFarAsItExists resolves the links of a path whose folders may be missing.
-func realAsFarAsItExists(c *Call, name string) string {
-	if resolved, err := c.FS().Real(name); err == nil || name == "/" {
+// resolveExistingPrefix resolves the links of a path whose folders may be missing.
+func resolveExistingPrefix(c *Call, name string) string {
+	if resolved, err := c.FS().RealPath(name); err == nil || name == "/" {
 		return resolved
 	}
-	return path.Join(realAsFarAsItExists(c, path.Dir(name)), path.Base(name))
+	return path.Join(resolveExistingPrefix(c, path.Dir(name)), path.Base(name))
 }
 
 func truncate(_ context.Context, c *Call, o options) int {
@@ -466,7 +466,7 @@ func dd(ctx context.Context, c *Call) int {
 	}
 	defer w.Close()
 
-	if _, err := io.Copy(w, &untilDone{ctx: ctx, r: r}); err != nil {
+	if _, err := io.Copy(w, &contextReader{ctx: ctx, r: r}); err != nil {
 		return c.Fail("%s", errorText(err))
 	}
 	return 0

@@ -14,16 +14,16 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// inner marks calls that this package answers in place of the interpreter's
+// builtinPrefix marks calls that this package answers in place of the interpreter's
 // builtin. No guest can type it.
-const inner = "\x00hl-lab:"
+const builtinPrefix = "\x00hl-lab:"
 
 // rewriteCall replaces the builtins that would look at the real machine or that the
 // interpreter lacks.
 func (r *run) rewriteCall(ctx context.Context, args []string) ([]string, error) {
 	hc := interp.HandlerCtx(ctx)
 	for i := range args {
-		if strings.HasPrefix(args[i], inner) {
+		if strings.HasPrefix(args[i], builtinPrefix) {
 			args[i] = "invalid"
 		}
 	}
@@ -55,7 +55,7 @@ func (r *run) rewriteCall(ctx context.Context, args []string) ([]string, error) 
 			args = append([]string{"cd"}, args[2:]...)
 		}
 	case "type", "pwd", "umask", "ulimit", "jobs", "bg", "fg", "fc", "newgrp", "times":
-		return append([]string{inner + args[0]}, args[1:]...), nil
+		return append([]string{builtinPrefix + args[0]}, args[1:]...), nil
 	case "kill":
 		return append([]string{"/usr/bin/kill"}, args[1:]...), nil
 	case "trap":
@@ -69,7 +69,7 @@ func (r *run) command(ctx context.Context, args []string) ([]string, error) {
 	for len(rest) > 0 && strings.HasPrefix(rest[0], "-") {
 		switch rest[0] {
 		case "-v", "-V":
-			return append([]string{inner + "command " + rest[0]}, rest[1:]...), nil
+			return append([]string{builtinPrefix + "command " + rest[0]}, rest[1:]...), nil
 		case "-p", "--":
 			rest = rest[1:]
 			continue
@@ -163,7 +163,7 @@ func (r *run) runReplacedBuiltin(p Proc, name string, args []string) int {
 		for _, a := range args {
 			switch a {
 			case "-P":
-				real, err := r.view().Real(dir)
+				real, err := r.view().RealPath(dir)
 				if err != nil {
 					fmt.Fprintf(p.Stderr, "pwd: %s\n", errorText(err))
 					return 1
@@ -246,10 +246,10 @@ type stream struct {
 // Close leaves the stream open, because it belongs to the caller.
 func (stream) Close() error { return nil }
 
-type nothing struct{}
+type devNull struct{}
 
-func (nothing) Read([]byte) (int, error)    { return 0, io.EOF }
-func (nothing) Write(b []byte) (int, error) { return len(b), nil }
+func (devNull) Read([]byte) (int, error)    { return 0, io.EOF }
+func (devNull) Write(b []byte) (int, error) { return len(b), nil }
 
 // openFile opens a file of the tree, or one of the few devices.
 func openFile(v interface {
@@ -258,17 +258,17 @@ func openFile(v interface {
 	clean := path.Clean(name)
 	if devices[clean] {
 		if in == nil {
-			in = nothing{}
+			in = devNull{}
 		}
 		switch clean {
 		case "/dev/null":
-			return stream{nothing{}, nothing{}}, nil
+			return stream{devNull{}, devNull{}}, nil
 		case "/dev/stdin", "/dev/fd/0":
-			return stream{in, nothing{}}, nil
+			return stream{in, devNull{}}, nil
 		case "/dev/stdout", "/dev/fd/1":
-			return stream{nothing{}, out}, nil
+			return stream{devNull{}, out}, nil
 		case "/dev/stderr", "/dev/fd/2":
-			return stream{nothing{}, errs}, nil
+			return stream{devNull{}, errs}, nil
 		}
 		return nil, &fs.PathError{Op: "open", Path: name, Err: errors.New("no such device or address")}
 	}

@@ -27,7 +27,7 @@ func (c *Call) ownerNames(i *tree.Info) (user, group string) {
 	if u, ok := LookupUser(c.sh.Tree, user); ok {
 		user = u.Name
 	}
-	if b, err := c.sh.Tree.Super().ReadFile("/etc/group"); err == nil {
+	if b, err := c.sh.Tree.AsRoot().ReadFile("/etc/group"); err == nil {
 		for l := range strings.Lines(string(b)) {
 			if f := strings.Split(l, ":"); len(f) > 2 && f[2] == group {
 				group = f[0]

@@ -76,7 +76,7 @@ func sh(ctx context.Context, c *Call) int {
 		b, err := io.ReadAll(c.In(ctx))
 		if err != nil {
 			if ctx.Err() != nil {
-				return Signal(ctx)
+				return SignalExitCode(ctx)
 			}
 			return c.Fail("0: %v", err)
 		}
@@ -179,7 +179,7 @@ func sleep(ctx context.Context, c *Call) int {
 
 	select {
 	case <-ctx.Done():
-		return Signal(ctx)
+		return SignalExitCode(ctx)
 	case <-time.After(d):
 		return 0
 	}

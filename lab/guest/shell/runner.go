@@ -58,8 +58,8 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 		params = append(params, p.Args[1:]...)
 	}
 	// Background commands write at the same time as the script.
-	out := &locked{w: p.Stdout}
-	errs := &locked{w: p.Stderr}
+	out := &lockedWriter{w: p.Stdout}
+	errs := &lockedWriter{w: p.Stderr}
 	r, err := interp.New(
 		interp.Env(run.environ()),
 		func(r *interp.Runner) error { r.Dir = path.Clean("/" + p.Dir); return nil },
@@ -83,7 +83,7 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 	}
 	if err := r.Run(ctx, unset.Stmts[0]); err != nil {
 		if ctx.Err() != nil {
-			return Signal(ctx)
+			return SignalExitCode(ctx)
 		}
 		fmt.Fprintf(p.Stderr, "%s: %v\n", name, err)
 		return 2
@@ -93,7 +93,7 @@ func (s *Shell) Run(ctx context.Context, p Proc, script string, opts ...string) 
 	var es interp.ExitStatus
 	switch {
 	case ctx.Err() != nil:
-		return Signal(ctx) // also when a wait ended with it
+		return SignalExitCode(ctx) // also when a wait ended with it
 	case err == nil:
 		return 0
 	case errors.As(err, &es):
@@ -109,9 +109,9 @@ type Killed int
 // Error names the signal.
 func (k Killed) Error() string { return "killed by signal " + strconv.Itoa(int(k)) }
 
-// Signal returns the exit code of a program whose ctx has ended: 128 + the
+// SignalExitCode returns the exit code of a program whose ctx has ended: 128 + the
 // signal, SIGTERM when nothing else is known.
-func Signal(ctx context.Context) int {
+func SignalExitCode(ctx context.Context) int {
 	var k Killed
 	if errors.As(context.Cause(ctx), &k) {
 		return 128 + int(k)
@@ -119,12 +119,12 @@ func Signal(ctx context.Context) int {
 	return 143
 }
 
-type locked struct {
+type lockedWriter struct {
 	mu sync.Mutex
 	w  io.Writer
 }
 
-func (l *locked) Write(b []byte) (int, error) {
+func (l *lockedWriter) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.w.Write(b)
@@ -244,7 +244,7 @@ func (r *run) proc(hc interp.HandlerContext) Proc {
 func (r *run) exec(ctx context.Context, args []string) error {
 	p := r.proc(interp.HandlerCtx(ctx))
 	var code int
-	if name, ok := strings.CutPrefix(args[0], inner); ok {
+	if name, ok := strings.CutPrefix(args[0], builtinPrefix); ok {
 		code = r.runReplacedBuiltin(p, name, args[1:])
 	} else {
 		// PATH need not be exported to be searched.
@@ -277,7 +277,7 @@ func (r *run) stat(ctx context.Context, name string, follow bool) (fs.FileInfo, 
 		if err != nil {
 			return nil, err
 		}
-		if real, err := r.view().Real(name); err == nil && strings.HasPrefix(real, "/dev/sd") {
+		if real, err := r.view().RealPath(name); err == nil && strings.HasPrefix(real, "/dev/sd") {
 			return blockDevice{fi}, nil
 		}
 		return fi, nil

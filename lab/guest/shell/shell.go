@@ -193,16 +193,16 @@ func (c *Call) In(ctx context.Context) io.Reader {
 	if c.Stdin == nil {
 		return strings.NewReader("")
 	}
-	return &untilDone{ctx: ctx, r: c.Stdin}
+	return &contextReader{ctx: ctx, r: c.Stdin}
 }
 
-// untilDone lets a read of a pipe end when the program is killed.
-type untilDone struct {
+// contextReader lets a read of a pipe end when the program is killed.
+type contextReader struct {
 	ctx context.Context
 	r   io.Reader
 }
 
-func (u *untilDone) Read(p []byte) (int, error) {
+func (u *contextReader) Read(p []byte) (int, error) {
 	if err := u.ctx.Err(); err != nil {
 		return 0, err
 	}
@@ -318,7 +318,7 @@ func (s *Shell) Exec(ctx context.Context, p Proc, argv []string) int {
 }
 
 func (s *Shell) firstLine(file string) (string, error) {
-	f, err := s.Tree.Super().OpenFile(file, os.O_RDONLY, 0)
+	f, err := s.Tree.AsRoot().OpenFile(file, os.O_RDONLY, 0)
 	if err != nil {
 		return "", err
 	}

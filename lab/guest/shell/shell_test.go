@@ -29,7 +29,7 @@ func image(t interface {
 	}
 
 	s := New(tr)
-	v := tr.Super()
+	v := tr.AsRoot()
 	for _, d := range []string{"/usr/bin", "/etc", "/tmp", "/root", "/home/joe"} {
 		if err := v.MkdirAll(d, 0o755); err != nil {
 			t.Fatal(err)

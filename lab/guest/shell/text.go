@@ -61,7 +61,7 @@ func (c *Call) forEachInput(ctx context.Context, names []string, fn func(name st
 			code = c.Fail("%s: %s", n, errorText(err))
 		}
 		if ctx.Err() != nil {
-			return Signal(ctx)
+			return SignalExitCode(ctx)
 		}
 	}
 	return code
@@ -103,8 +103,8 @@ func cat(ctx context.Context, c *Call, o options) int {
 	})
 }
 
-// oldStyle turns "head -5" into "head -n 5".
-func oldStyle(args []string) []string {
+// expandCountOption turns "head -5" into "head -n 5".
+func expandCountOption(args []string) []string {
 	if len(args) > 0 && len(args[0]) > 1 && args[0][0] == '-' && isDigit(args[0][1]) {
 		return append([]string{"-n", args[0][1:]}, args[1:]...)
 	}
@@ -114,7 +114,7 @@ func oldStyle(args []string) []string {
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
 func head(ctx context.Context, c *Call) int {
-	o, err := parseOptions(oldStyle(c.Argv[1:]), "n: c: q lines: bytes:")
+	o, err := parseOptions(expandCountOption(c.Argv[1:]), "n: c: q lines: bytes:")
 	if err != nil {
 		return c.Refuse(err.Error())
 	}
@@ -154,7 +154,7 @@ func head(ctx context.Context, c *Call) int {
 }
 
 func tail(ctx context.Context, c *Call) int {
-	o, err := parseOptions(oldStyle(c.Argv[1:]), "n: c: q lines: bytes:")
+	o, err := parseOptions(expandCountOption(c.Argv[1:]), "n: c: q lines: bytes:")
 	if err != nil {
 		return c.Refuse(err.Error())
 	}
@@ -336,7 +336,7 @@ func yes(ctx context.Context, c *Call) int {
 			return 141
 		}
 	}
-	return Signal(ctx)
+	return SignalExitCode(ctx)
 }
 
 func seq(ctx context.Context, c *Call) int {

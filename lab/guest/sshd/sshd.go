@@ -23,8 +23,8 @@ type Server struct {
 	// Authorized returns a user's keys as they are at that moment; an unknown user
 	// has none.
 	Authorized func(user string) []ssh.PublicKey
-	// Anybody accepts every key, as no real guest does.
-	Anybody bool
+	// AcceptAnyKey accepts every key, as no real guest does.
+	AcceptAnyKey bool
 	// Run runs a command as that user and returns its exit code; an empty command
 	// is a shell that reads its commands from stdin. It ends with ctx, whose
 	// cause may be a shell.Killed.
@@ -41,7 +41,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	cfg := &ssh.ServerConfig{
 		ServerVersion: "SSH-2.0-OpenSSH_9.6p1 Ubuntu-3ubuntu13.14",
 		PublicKeyCallback: func(c ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
-			if s.Anybody {
+			if s.AcceptAnyKey {
 				return nil, nil
 			}
 			for _, k := range s.Authorized(c.User()) {

@@ -52,12 +52,12 @@ const (
 
 // ciRun is one boot's cloud-init.
 type ciRun struct {
-	o     *OS
-	cfg   cloudinit.Config
-	nets  []cloudinit.Interface
-	fresh bool // a new instance-id: per-instance modules run
-	dir   string
-	none  bool // no data source
+	o            *OS
+	cfg          cloudinit.Config
+	nets         []cloudinit.Interface
+	newInstance  bool // a new instance-id: per-instance modules run
+	dir          string
+	noDataSource bool // no data source
 }
 
 func now() *float64 {
@@ -83,7 +83,7 @@ func (o *OS) cloudInit() *ciRun {
 
 	doc := o.m.CloudInit
 	if doc == nil {
-		r.none = true
+		r.noDataSource = true
 		r.failOnError("init-local", o.FS().Put("/run/cloud-init/disabled", nil, 0o644)) // by its generator
 		// What an earlier boot wrote for the network stays in force.
 		if text, err := o.FS().ReadFile(networkFile); err == nil {
@@ -111,8 +111,8 @@ func (o *OS) cloudInit() *ciRun {
 	id := cmp.Or(doc.InstanceID, "iid-hl-lab")
 	r.dir = "/var/lib/cloud/instances/" + path.Base(id)
 	old, err := o.FS().Readlink(instanceLink)
-	r.fresh = err != nil || old != r.dir
-	if r.fresh {
+	r.newInstance = err != nil || old != r.dir
+	if r.newInstance {
 		r.writeLog("new instance " + id)
 		r.failOnError("init-local", o.FS().MkdirAll(r.dir+"/sem", 0o755))
 		r.failOnError("init-local", o.FS().RemoveAll(instanceLink))
@@ -121,7 +121,7 @@ func (o *OS) cloudInit() *ciRun {
 		r.failOnError("init-local", o.FS().Put(r.dir+"/user-data.txt", []byte(doc.UserData), 0o600))
 	}
 
-	r.failOnError("init-local", r.keepNetwork(doc.NetworkConfig))
+	r.failOnError("init-local", r.storeNetworkConfig(doc.NetworkConfig))
 	return r
 }
 
@@ -131,9 +131,9 @@ const networkFile = "/etc/network/cloud-init.yaml"
 
 // storeNetworkConfig stores the network configuration at an instance's first boot. At later boots it does so only with
 // updates: {network: {when: [boot]}}.
-func (r *ciRun) keepNetwork(now string) error {
+func (r *ciRun) storeNetworkConfig(now string) error {
 	kept, err := r.o.FS().ReadFile(networkFile)
-	if err != nil || r.fresh || r.updatesNetwork() {
+	if err != nil || r.newInstance || r.updatesNetwork() {
 		return r.o.FS().Put(networkFile, []byte(now), 0o600)
 	}
 	r.nets, err = cloudinit.ParseNetwork(string(kept))
@@ -266,9 +266,9 @@ func (r *ciRun) runOncePerInstance(stage, name string, fn func() error) {
 
 // runInitStage runs the stage before sshd starts: files, hostname, users, host keys.
 func (r *ciRun) runInitStage(ctx context.Context) {
-	if r.none {
+	if r.noDataSource {
 		r.beginStage("init")
-		r.failOnError("init", r.o.hostKeys(nil, false))
+		r.failOnError("init", r.o.writeHostKeys(nil, false))
 		return
 	}
 
@@ -280,11 +280,11 @@ func (r *ciRun) runInitStage(ctx context.Context) {
 	}
 
 	r.runOncePerInstance("init", "write_files", r.writeFiles)
-	r.runOncePerInstance("init", "disk_setup", r.fileSystems)
+	r.runOncePerInstance("init", "disk_setup", r.createFileSystems)
 	r.runOncePerInstance("init", "mounts", r.applyMounts)
 	r.setHostname()
 	r.runOncePerInstance("init", "users_groups", r.createUsers)
-	r.runOncePerInstance("init", "ssh", func() error { return r.o.hostKeys(r.cfg.HostKeys, r.cfg.DeleteHostKeys && r.fresh) })
+	r.runOncePerInstance("init", "ssh", func() error { return r.o.writeHostKeys(r.cfg.HostKeys, r.cfg.DeleteHostKeys && r.newInstance) })
 }
 
 // runFinalStage runs the last stage: packages, then the commands. On Debian and Ubuntu the last stage
@@ -299,7 +299,7 @@ func (r *ciRun) runFinalStage(ctx context.Context, multiUser func()) {
 		return
 	}
 
-	if !r.none {
+	if !r.noDataSource {
 		r.runOncePerInstance("modules-final", "package_update_upgrade_install", func() error {
 			var errs []error
 			for _, p := range r.cfg.Packages {
@@ -423,9 +423,9 @@ func (r *ciRun) createUsers() error {
 	return errors.Join(errs...)
 }
 
-// hostKeys makes the SSH host keys: the given ones, or fresh ones when there
+// writeHostKeys makes the SSH host keys: the given ones, or fresh ones when there
 // are none. RSA keys are skipped, because they take seconds of CPU.
-func (o *OS) hostKeys(given map[string]string, delete bool) error {
+func (o *OS) writeHostKeys(given map[string]string, delete bool) error {
 	v := o.FS()
 	if delete || len(given) > 0 {
 		es, err := v.ReadDir("/etc/ssh")

@@ -176,7 +176,7 @@ func (o *OS) cloudInitCommand(ctx context.Context, c *shell.Call) int {
 		select {
 		case <-o.ciDone:
 		case <-ctx.Done():
-			return shell.Signal(ctx)
+			return shell.SignalExitCode(ctx)
 		}
 	}
 

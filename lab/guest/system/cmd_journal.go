@@ -159,7 +159,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 	for follow {
 		select {
 		case <-ctx.Done():
-			return shell.Signal(ctx)
+			return shell.SignalExitCode(ctx)
 		case e := <-added:
 			// A reader that has gone ends it. The real one sees that at once, this one with the next entry.
 			if _, err := fmt.Fprintln(c.Stdout, o.shortJournalLine(e, format, host)); err != nil {

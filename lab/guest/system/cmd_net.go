@@ -35,8 +35,8 @@ func (o *OS) Interfaces() []NetIface {
 		for _, a := range i.addrs {
 			n.Addresses = append(n.Addresses, a.String())
 		}
-		if len(out) == 1 && o.shared.IsValid() {
-			n.Addresses = append(n.Addresses, o.shared.String())
+		if len(out) == 1 && o.virtualIP.IsValid() {
+			n.Addresses = append(n.Addresses, o.virtualIP.String())
 		}
 		out = append(out, n)
 	}
@@ -83,7 +83,7 @@ func (o *OS) ip(_ context.Context, c *shell.Call) int {
 		return o.ipAddr(c, only, asJSON, oneline)
 	case "r", "route":
 		if strings.Join(args[1:], " ") == "flush all" && c.User.UID == 0 {
-			o.wire.silenceAllPorts()
+			o.wire.dropAllPorts()
 			return 0
 		}
 		return o.ipRoute(c, asJSON)
@@ -426,7 +426,7 @@ func (o *OS) curl(ctx context.Context, c *shell.Call) int {
 		s := err.Error()
 		switch {
 		case ctx.Err() != nil:
-			return shell.Signal(ctx)
+			return shell.SignalExitCode(ctx)
 		case strings.Contains(s, "no such host"):
 			return trouble(6, "Could not resolve host: %s", u.Hostname())
 		case strings.Contains(s, "certificate"):

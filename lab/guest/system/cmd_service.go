@@ -253,7 +253,7 @@ func (o *OS) runJob(ctx context.Context, c *shell.Call, verb, name string, noBlo
 		fmt.Fprintf(c.Stderr, "Job for %s failed because the control process exited with error code.\nSee \"systemctl status %s\" and \"journalctl -xeu %s\" for details.\n", name, name, name)
 		return 1
 	case ctx.Err() != nil:
-		return shell.Signal(ctx)
+		return shell.SignalExitCode(ctx)
 	}
 	fmt.Fprintf(c.Stderr, "Failed to %s %s: %v\n", verb, name, err)
 	return 1

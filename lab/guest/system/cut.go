@@ -10,15 +10,15 @@ import (
 )
 
 // Partition is the far side of a network partition: its hosts, with the addresses of their guests.
-type Cut map[string][]string
+type Partition map[string][]string
 
 // PartitionFile returns the path of a lab's Partition.
-func CutFile(labDir string) string { return filepath.Join(labDir, "cut.json") }
+func PartitionFile(labDir string) string { return filepath.Join(labDir, "cut.json") }
 
 // ReadPartition returns a lab's Partition, which is empty if the network was never partitioned.
-func ReadCut(labDir string) (Cut, error) {
-	cut := Cut{}
-	text, err := os.ReadFile(CutFile(labDir))
+func ReadPartition(labDir string) (Partition, error) {
+	cut := Partition{}
+	text, err := os.ReadFile(PartitionFile(labDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return cut, nil
 	}
@@ -29,12 +29,12 @@ func ReadCut(labDir string) (Cut, error) {
 }
 
 // IsPartitionedFrom reports whether an address is on the other side of a network partition.
-func (o *OS) Parted(address string) bool {
+func (o *OS) IsPartitionedFrom(address string) bool {
 	o.wire.mu.Lock()
 	defer o.wire.mu.Unlock()
 	far := false
-	for _, addresses := range o.wire.cut {
+	for _, addresses := range o.wire.partition {
 		far = far || slices.Contains(addresses, address)
 	}
-	return far != o.wire.far
+	return far != o.wire.hostCutOff
 }

@@ -127,9 +127,9 @@ func (o *OS) mountFrom(at string) error {
 	return errors.Join(errs...)
 }
 
-// fileSystems follows cc_disk_setup for partition any and auto: a disk without a file
+// createFileSystems follows cc_disk_setup for partition any and auto: a disk without a file
 // system gets one, and any other disk is left alone.
-func (r *ciRun) fileSystems() error {
+func (r *ciRun) createFileSystems() error {
 	var errs []error
 	for _, f := range r.cfg.FileSystems {
 		d, _, ok := r.o.dataDisk(f.Device)

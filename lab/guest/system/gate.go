@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	// gateBacklog is how many connections wait to be accepted, as sshd has it.
-	gateBacklog = 128
+	// listenBacklog is how many connections wait to be accepted, as sshd has it.
+	listenBacklog = 128
 	// loopbackDialTimeout is the timeout for a connection on loopback.
-	gateSilence = 100 * time.Millisecond
+	loopbackDialTimeout = 100 * time.Millisecond
 )
 
 // faultListener is a listening port of the guest that a fault can close or make unreachable, unnoticed by the listening program.
-type gate struct {
+type faultListener struct {
 	o    *OS
 	addr string
 	port int
 
-	mu     sync.Mutex
-	inner  *net.TCPListener // nil while the port is refused
-	taking int              // goroutines in inner.Accept
-	idle   *sync.Cond       // signalled when accepting drops to 0
-	conns  map[*gateConn]struct{}
-	ready  chan struct{} // closed when inner or the mode changes
-	closed chan struct{}
-	once   sync.Once
+	mu        sync.Mutex
+	inner     *net.TCPListener // nil while the port is refused
+	accepting int              // goroutines in inner.Accept
+	idle      *sync.Cond       // signalled when accepting drops to 0
+	conns     map[*faultConn]struct{}
+	ready     chan struct{} // closed when inner or the mode changes
+	closed    chan struct{}
+	once      sync.Once
 }
 
-// listenGated listens on an address of the guest.
-func (o *OS) listenGated(ctx context.Context, addr string, port int) (net.Listener, error) {
-	g := &gate{o: o, addr: addr, port: port, conns: map[*gateConn]struct{}{}, ready: make(chan struct{}), closed: make(chan struct{})}
+// listenWithFaults listens on an address of the guest.
+func (o *OS) listenWithFaults(ctx context.Context, addr string, port int) (net.Listener, error) {
+	g := &faultListener{o: o, addr: addr, port: port, conns: map[*faultConn]struct{}{}, ready: make(chan struct{}), closed: make(chan struct{})}
 	g.idle = sync.NewCond(&g.mu)
 	mode, changed := o.wire.mode(port)
 	if mode != WireRefuse {
@@ -50,7 +50,7 @@ func (o *OS) listenGated(ctx context.Context, addr string, port int) (net.Listen
 	return g, nil
 }
 
-func (g *gate) listen(ctx context.Context) error {
+func (g *faultListener) listen(ctx context.Context) error {
 	l, err := g.o.listenRetry(ctx, g.addr)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (g *gate) listen(ctx context.Context) error {
 	default:
 	}
 	g.inner = t
-	return setBacklog(t, gateBacklog)
+	return setBacklog(t, listenBacklog)
 }
 
 // setBacklog changes how many connections may wait on a socket that listens already.
@@ -88,7 +88,7 @@ func OnSocket(raw syscall.RawConn, do func(fd int) error) error {
 }
 
 // followPortMode applies changes of the port's mode until the listener is closed.
-func (g *gate) followPortMode(changed <-chan struct{}) {
+func (g *faultListener) followPortMode(changed <-chan struct{}) {
 	for {
 		select {
 		case <-changed:
@@ -101,7 +101,7 @@ func (g *gate) followPortMode(changed <-chan struct{}) {
 	}
 }
 
-func (g *gate) applyMode(mode string) {
+func (g *faultListener) applyMode(mode string) {
 	g.mu.Lock()
 	inner := g.inner
 	if mode == WireRefuse && inner != nil {
@@ -124,7 +124,7 @@ func (g *gate) applyMode(mode string) {
 	case mode == WireDrop:
 		g.fillBacklog(inner)
 	default:
-		if err := errors.Join(setBacklog(inner, gateBacklog), inner.SetDeadline(time.Time{})); err != nil {
+		if err := errors.Join(setBacklog(inner, listenBacklog), inner.SetDeadline(time.Time{})); err != nil {
 			g.o.Console("listen again on " + g.addr + ": " + err.Error())
 		}
 	}
@@ -137,7 +137,7 @@ func (g *gate) applyMode(mode string) {
 
 // fillBacklog makes the kernel drop connections: nobody accepts, and no more may wait.
 // Those that were made to fill it are closed but keep their places.
-func (g *gate) fillBacklog(l *net.TCPListener) {
+func (g *faultListener) fillBacklog(l *net.TCPListener) {
 	// An Accept that is under way would make room again.
 	if err := errors.Join(l.SetDeadline(time.Unix(1, 0)), setBacklog(l, 0)); err != nil {
 		g.o.Console("silence " + g.addr + ": " + err.Error())
@@ -145,13 +145,13 @@ func (g *gate) fillBacklog(l *net.TCPListener) {
 	}
 
 	g.mu.Lock()
-	for g.taking > 0 {
+	for g.accepting > 0 {
 		g.idle.Wait()
 	}
 	g.mu.Unlock()
 
-	for range 2 * gateBacklog {
-		c, err := net.DialTimeout("tcp", g.addr, gateSilence)
+	for range 2 * listenBacklog {
+		c, err := net.DialTimeout("tcp", g.addr, loopbackDialTimeout)
 		if err != nil {
 			return
 		}
@@ -160,7 +160,7 @@ func (g *gate) fillBacklog(l *net.TCPListener) {
 }
 
 // Accept implements net.Listener.
-func (g *gate) Accept() (net.Conn, error) {
+func (g *faultListener) Accept() (net.Conn, error) {
 	for {
 		g.mu.Lock()
 		// Read ready before the mode: a later change of the mode closes ready.
@@ -169,7 +169,7 @@ func (g *gate) Accept() (net.Conn, error) {
 		mode, _ := g.o.wire.mode(g.port)
 		take := inner != nil && mode != WireDrop
 		if take {
-			g.taking++
+			g.accepting++
 		}
 		g.mu.Unlock()
 
@@ -206,17 +206,17 @@ func (g *gate) Accept() (net.Conn, error) {
 	}
 }
 
-func (g *gate) finishAccept() {
+func (g *faultListener) finishAccept() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.taking--
-	if g.taking == 0 {
+	g.accepting--
+	if g.accepting == 0 {
 		g.idle.Broadcast()
 	}
 }
 
 // Close implements net.Listener.
-func (g *gate) Close() error {
+func (g *faultListener) Close() error {
 	var err error
 	g.once.Do(func() {
 		g.mu.Lock()
@@ -230,7 +230,7 @@ func (g *gate) Close() error {
 }
 
 // Addr implements net.Listener.
-func (g *gate) Addr() net.Addr {
+func (g *faultListener) Addr() net.Addr {
 	a, err := net.ResolveTCPAddr("tcp", g.addr)
 	if err != nil {
 		return &net.TCPAddr{Port: g.port}
@@ -239,15 +239,15 @@ func (g *gate) Addr() net.Addr {
 }
 
 // faultConn is a connection that blocks while its port is unreachable.
-type gateConn struct {
+type faultConn struct {
 	net.Conn
-	g    *gate
+	g    *faultListener
 	done chan struct{}
 	once sync.Once
 }
 
-func (g *gate) wrap(c net.Conn) net.Conn {
-	gc := &gateConn{Conn: c, g: g, done: make(chan struct{})}
+func (g *faultListener) wrap(c net.Conn) net.Conn {
+	gc := &faultConn{Conn: c, g: g, done: make(chan struct{})}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.conns[gc] = struct{}{}
@@ -255,7 +255,7 @@ func (g *gate) wrap(c net.Conn) net.Conn {
 }
 
 // waitUntilReachable waits until the port is no longer unreachable, or the connection is closed on this side.
-func (c *gateConn) waitUntilReachable() {
+func (c *faultConn) waitUntilReachable() {
 	for {
 		mode, changed := c.g.o.wire.mode(c.g.port)
 		if mode != WireDrop {
@@ -270,20 +270,20 @@ func (c *gateConn) waitUntilReachable() {
 }
 
 // Read implements net.Conn. While the port is unreachable, it does not report the peer's close either.
-func (c *gateConn) Read(b []byte) (int, error) {
+func (c *faultConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.waitUntilReachable()
 	return n, err
 }
 
 // Write implements net.Conn.
-func (c *gateConn) Write(b []byte) (int, error) {
+func (c *faultConn) Write(b []byte) (int, error) {
 	c.waitUntilReachable()
 	return c.Conn.Write(b)
 }
 
 // CloseWrite closes the sending side, as for a TCP connection.
-func (c *gateConn) CloseWrite() error {
+func (c *faultConn) CloseWrite() error {
 	if t, ok := c.Conn.(*net.TCPConn); ok {
 		return t.CloseWrite()
 	}
@@ -291,7 +291,7 @@ func (c *gateConn) CloseWrite() error {
 }
 
 // Close implements net.Conn.
-func (c *gateConn) Close() error {
+func (c *faultConn) Close() error {
 	c.once.Do(func() {
 		close(c.done)
 		c.g.mu.Lock()

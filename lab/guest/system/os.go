@@ -30,19 +30,19 @@ type OS struct {
 
 	inhibitors sync.Map // see Inhibit
 
-	mu       sync.Mutex
-	hostname string
-	ifaces   []iface
-	disks    []DataDisk             // in the order in which the kernel found them
-	mounted  map[string]mountedDisk // by folder
-	shared   netip.Prefix
-	pods     map[string]*pod
-	agentUp  bool
-	ci       ciStatus
-	ciDone   chan struct{} // closed when cloud-init has ended
-	end      Reason
-	shut     context.CancelFunc // ends the boot
-	downOnce sync.Once
+	mu         sync.Mutex
+	hostname   string
+	ifaces     []iface
+	disks      []DataDisk             // in the order in which the kernel found them
+	mounted    map[string]mountedDisk // by folder
+	virtualIP  netip.Prefix
+	pods       map[string]*pod
+	agentUp    bool
+	ci         ciStatus
+	ciDone     chan struct{} // closed when cloud-init has ended
+	end        Reason
+	cancelBoot context.CancelFunc // ends the boot
+	downOnce   sync.Once
 }
 
 // iface is a configured network interface.
@@ -79,7 +79,7 @@ func (o *OS) Machine() Machine { return o.m }
 func (o *OS) Settings() Settings { return o.m.Settings }
 
 // FS returns the tree as root sees it.
-func (o *OS) FS() *tree.View { return o.tree.Super() }
+func (o *OS) FS() *tree.View { return o.tree.AsRoot() }
 
 // Tree returns the whole tree.
 func (o *OS) Tree() *tree.Tree { return o.tree }
@@ -103,7 +103,7 @@ func (o *OS) Run(ctx context.Context) (Reason, error) {
 	run, shut := context.WithCancel(ctx)
 	defer shut()
 	o.mu.Lock()
-	o.shut = shut
+	o.cancelBoot = shut
 	o.booted = time.Now()
 	o.end = Killed
 	o.mu.Unlock()
@@ -145,8 +145,8 @@ func (o *OS) Shutdown(r Reason) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.end = r
-		if o.shut != nil {
-			o.shut()
+		if o.cancelBoot != nil {
+			o.cancelBoot()
 		}
 	})
 }
@@ -290,7 +290,7 @@ func (o *OS) Dial(ctx context.Context, host string, port int) (net.Conn, error) 
 		leadsThere := func(i iface) bool { return i.net.IsValid() && len(i.addrs) > 0 && i.net.Contains(a) }
 		ok := slices.ContainsFunc(o.ifaces, leadsThere)
 		o.mu.Unlock()
-		if !ok || !o.inLab(a) || o.Parted(host) {
+		if !ok || !o.inLab(a) || o.IsPartitionedFrom(host) {
 			return nil, errUnreachable
 		}
 	}
@@ -305,7 +305,7 @@ func (o *OS) Listen(ctx context.Context, port int) (net.Listener, error) {
 	if own == "" {
 		return nil, errors.New("listen: the guest has no address")
 	}
-	return o.listenGated(ctx, net.JoinHostPort(own, strconv.Itoa(port)), port)
+	return o.listenWithFaults(ctx, net.JoinHostPort(own, strconv.Itoa(port)), port)
 }
 
 // AgentUp reports whether the guest agent runs.

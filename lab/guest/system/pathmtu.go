@@ -11,8 +11,8 @@ import (
 // PathMTUFile holds the size of the largest packet that passes a host's bridges, in bytes. Without it, all pass.
 func PathMTUFile(labDir, host string) string { return filepath.Join(labDir, "path-mtu-"+host) }
 
-// Passes reports whether a packet of that many bytes passes a host's bridges.
-func (o *OS) Passes(host string, size int) (bool, error) {
+// FitsPathMTU reports whether a packet of that many bytes passes a host's bridges.
+func (o *OS) FitsPathMTU(host string, size int) (bool, error) {
 	text, err := os.ReadFile(PathMTUFile(o.m.LabDir, host))
 	if errors.Is(err, fs.ErrNotExist) {
 		return true, nil

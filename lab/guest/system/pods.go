@@ -68,24 +68,24 @@ func (o *OS) pkill(_ context.Context, c *shell.Call) int {
 }
 
 // VirtualIP returns the address that a pod has added to the first interface, or zero.
-func (o *OS) SharedAddress() netip.Prefix {
+func (o *OS) VirtualIP() netip.Prefix {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.shared
+	return o.virtualIP
 }
 
 // SetVirtualIP adds the virtual IP. The zero value removes it.
-func (o *OS) SetSharedAddress(a netip.Prefix) {
+func (o *OS) SetVirtualIP(a netip.Prefix) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.shared = a
+	o.virtualIP = a
 }
 
 // ipAddrDel implements "ip addr del ADDRESS", for the virtual IP.
 func (o *OS) ipAddrDel(c *shell.Call, address string) int {
-	if o.SharedAddress().String() != address {
+	if o.VirtualIP().String() != address {
 		return c.Fail("ipv4: Address not found.")
 	}
-	o.SetSharedAddress(netip.Prefix{})
+	o.SetVirtualIP(netip.Prefix{})
 	return 0
 }

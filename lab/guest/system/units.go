@@ -409,7 +409,7 @@ func (us *units) runOnce(ctx context.Context, u *unit, run *serviceRun) (up bool
 		inService := context.WithValue(pctx, serviceKey{}, service{u.name, pid, ready})
 		code = us.o.Shell.Exec(inService, p, f.command(p.Env))
 		if pctx.Err() != nil && ctx.Err() == nil {
-			code = shell.Signal(pctx)
+			code = shell.SignalExitCode(pctx)
 		}
 		us.setKill(u, nil)
 		kill(nil)

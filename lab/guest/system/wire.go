@@ -57,12 +57,12 @@ const wirePoll = 100 * time.Millisecond
 
 // wire is how the guest's ports are reached at present.
 type wire struct {
-	mu      sync.Mutex
-	modes   map[int]string
-	cut     Cut
-	far     bool          // the guest's host is cut off, so all its ports are unreachable
-	lost    bool          // the guest has no routes until its next boot, with the same effect
-	changed chan struct{} // closed at the next change
+	mu         sync.Mutex
+	modes      map[int]string
+	partition  Partition
+	hostCutOff bool          // the guest's host is cut off, so all its ports are unreachable
+	noRoutes   bool          // the guest has no routes until its next boot, with the same effect
+	changed    chan struct{} // closed at the next change
 }
 
 func newWire() *wire { return &wire{changed: make(chan struct{})} }
@@ -71,31 +71,31 @@ func newWire() *wire { return &wire{changed: make(chan struct{})} }
 func (w *wire) mode(port int) (string, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.far || w.lost {
+	if w.hostCutOff || w.noRoutes {
 		return WireDrop, w.changed
 	}
 	return w.modes[port], w.changed
 }
 
-func (w *wire) set(modes map[int]string, cut Cut, host string) {
+func (w *wire) set(modes map[int]string, cut Partition, host string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.cut = cut
+	w.partition = cut
 	_, far := cut[host]
-	if far == w.far && maps.Equal(w.modes, modes) {
+	if far == w.hostCutOff && maps.Equal(w.modes, modes) {
 		return
 	}
 	w.modes = modes
-	w.far = far
+	w.hostCutOff = far
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
 
-// silenceAllPorts makes all ports unreachable.
-func (w *wire) silenceAllPorts() {
+// dropAllPorts makes all ports unreachable.
+func (w *wire) dropAllPorts() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lost = true
+	w.noRoutes = true
 	close(w.changed)
 	w.changed = make(chan struct{})
 }
@@ -105,7 +105,7 @@ func (o *OS) readWire() {
 		return
 	}
 	modes, err := ReadWire(WireFile(o.m.LabDir, o.m.Host, o.m.Name))
-	cut, cutErr := ReadCut(o.m.LabDir)
+	cut, cutErr := ReadPartition(o.m.LabDir)
 	if err := errors.Join(err, cutErr); err != nil {
 		o.Console("wire: " + err.Error())
 		return

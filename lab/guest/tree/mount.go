@@ -48,7 +48,7 @@ type disks struct {
 // Mount shows the folder dir, which belongs to another disk, at the guest's path name. The
 // owners of its files are remembered on the boot disk.
 func (t *Tree) Mount(name, dir string) error {
-	v := t.Super()
+	v := t.AsRoot()
 	if err := v.MkdirAll(name, 0o755); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ func (t *Tree) Bind(name, from string) error {
 
 // Mounted reports whether a disk is mounted at the guest's path name.
 func (t *Tree) Mounted(name string) bool {
-	rel, err := t.Super().resolve(name, true)
+	rel, err := t.AsRoot().resolve(name, true)
 	t.root.mu.RLock()
 	defer t.root.mu.RUnlock()
 	return err == nil && t.root.mounted[rel] != nil
@@ -100,7 +100,7 @@ func (t *Tree) Mounted(name string) bool {
 
 // Unmount ends what Mount did.
 func (t *Tree) Unmount(name string) error {
-	rel, err := t.Super().resolve(name, true)
+	rel, err := t.AsRoot().resolve(name, true)
 	if err != nil {
 		return err
 	}

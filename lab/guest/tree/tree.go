@@ -77,14 +77,14 @@ func (t *Tree) Close() error { return t.root.Close() }
 // As returns the tree as the user with that uid sees it; 0 may do everything.
 func (t *Tree) As(uid, gid int) *View { return &View{t: t, uid: uid, gid: gid} }
 
-// Super returns the tree as root sees it.
-func (t *Tree) Super() *View { return t.As(0, 0) }
+// AsRoot returns the tree as root sees it.
+func (t *Tree) AsRoot() *View { return t.As(0, 0) }
 
 // HostPath returns where a guest's path really is, for the few things that cannot
 // work through the tree (an embedded etcd's data). All links are resolved, the
 // last part may be missing.
 func (t *Tree) HostPath(name string) (string, error) {
-	rel, err := t.Super().resolve(name, true)
+	rel, err := t.AsRoot().resolve(name, true)
 	if err != nil {
 		return "", err
 	}

@@ -14,7 +14,7 @@ func TestModesAndOwnersSurviveAReopening(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := tr.Super()
+	v := tr.AsRoot()
 	if err := errors.Join(
 		v.Put("/a/ro", []byte("x"), 0o400), v.Chown("/a/ro", 1000, 1000), v.Mkdir("/closed", 0o000), v.Put("/closed/f", nil, 0o644),
 		v.Rename("/a", "/b"), v.Symlink("/b/ro", "/link"),
@@ -29,7 +29,7 @@ func TestModesAndOwnersSurviveAReopening(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tr.Close()
-	fi, err := tr.Super().Stat("/link")
+	fi, err := tr.AsRoot().Stat("/link")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,13 +47,13 @@ func TestModesAndOwnersSurviveAReopening(t *testing.T) {
 		t.Errorf("a read-only file: %v", err)
 	}
 
-	if err := tr.Super().RemoveAll("/b"); err != nil {
+	if err := tr.AsRoot().RemoveAll("/b"); err != nil {
 		t.Fatal(err)
 	}
-	if err := tr.Super().Put("/b/ro", nil, 0o644); err != nil {
+	if err := tr.AsRoot().Put("/b/ro", nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if fi, err = tr.Super().Stat("/b/ro"); err != nil {
+	if fi, err = tr.AsRoot().Stat("/b/ro"); err != nil {
 		t.Fatalf("Stat: %v", err)
 	}
 	if fi.Mode() != 0o644 || fi.UID != 0 {
@@ -72,7 +72,7 @@ func TestLinksStayInside(t *testing.T) {
 	}
 	defer tr.Close()
 
-	v := tr.Super()
+	v := tr.AsRoot()
 	if err := errors.Join(
 		v.Symlink("../secret", "/up"), v.Symlink(filepath.Join(dir, "secret"), "/abs"), v.Symlink("/loop", "/loop"), v.Symlink("/.lab/meta.json", "/meta"),
 	); err != nil {

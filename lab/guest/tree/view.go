@@ -219,8 +219,8 @@ func (v *View) stat(name string, follow bool) (*Info, error) {
 	return i, nil
 }
 
-// Real returns the path without links, like realpath(1).
-func (v *View) Real(name string) (string, error) {
+// RealPath returns the path without links, like realpath(1).
+func (v *View) RealPath(name string) (string, error) {
 	rel, err := v.resolve(name, true)
 	if err != nil {
 		return "", pathError("realpath", name, err)

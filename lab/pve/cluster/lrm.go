@@ -13,9 +13,9 @@ const lrmLingers = 10 * time.Minute
 // LRM is the local resource manager of a node. It only reports its state, and resets no host.
 type LRM struct{ armedUntil time.Time }
 
-// Round writes lrm_status.
-func (l *LRM) Round(h *node.Node, now time.Time) error {
-	if !h.Mounted() || !h.Quorate() {
+// WriteStatus writes lrm_status.
+func (l *LRM) WriteStatus(h *node.Node, now time.Time) error {
+	if !h.IsPmxcfsMounted() || !h.Quorate() {
 		return nil
 	}
 

@@ -86,8 +86,8 @@ func (r *Rights) roles(path string) map[string]int {
 	return roles
 }
 
-// On returns the privileges on a path, with 1 for those that propagate.
-func (r *Rights) On(path string) map[string]int {
+// PrivilegesOn returns the privileges on a path, with 1 for those that propagate.
+func (r *Rights) PrivilegesOn(path string) map[string]int {
 	roles := r.roles(path)
 	if p := r.config.poolOf(strings.TrimPrefix(path, "/vms/")); p != nil {
 		for role := range r.roles("/pool/" + p.name) {
@@ -111,7 +111,7 @@ func (r *Rights) On(path string) map[string]int {
 
 // Has reports whether the token has a privilege on a path.
 func (r *Rights) Has(path, privilege string) bool {
-	_, ok := r.On(path)[privilege]
+	_, ok := r.PrivilegesOn(path)[privilege]
 	return ok
 }
 
@@ -129,7 +129,7 @@ func (r *Rights) Effective() map[string]map[string]int {
 
 	all := map[string]map[string]int{}
 	for _, path := range paths {
-		if privileges := r.On(path); len(privileges) > 0 {
+		if privileges := r.PrivilegesOn(path); len(privileges) > 0 {
 			all[path] = privileges
 		}
 	}

@@ -235,7 +235,7 @@ func apiPools(h *node.Node, p schema.Params) (any, error) {
 		if p["poolid"] != "" {
 			members := []any{}
 			for _, id := range q.vms {
-				if g, ok := h.WhereIs(id); ok {
+				if g, ok := h.LocateGuest(id); ok {
 					members = append(members, map[string]any{"id": g.Type + "/" + id, "node": g.Node, "type": g.Type, "vmid": schema.IntOr(id, 0)})
 				}
 			}

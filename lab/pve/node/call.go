@@ -37,8 +37,8 @@ func (h *Node) DaemonCall() *Call {
 	return h.NewCall(context.Background(), strings.NewReader(""), io.Discard, io.Discard)
 }
 
-// Quietly drops the output of work.
-func (r *Call) Quietly(work func(*Call) error) error {
+// WithoutOutput drops the output of work.
+func (r *Call) WithoutOutput(work func(*Call) error) error {
 	q := *r
 	q.Out = io.Discard
 	q.warn = io.Discard

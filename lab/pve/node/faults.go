@@ -45,7 +45,7 @@ func (r *Call) injectedFailure(lock string) error {
 }
 
 // DieIfAt kills the program, as kill -9 would, if Faults.Die names this point.
-func (r *Call) Reached(point string) {
+func (r *Call) DieIfAt(point string) {
 	if r.cfg.Faults.Die != point {
 		return
 	}
@@ -55,7 +55,7 @@ func (r *Call) Reached(point string) {
 }
 
 // WaitWhileHung blocks while the host's programs hang. It then reads the host again, which may have changed meanwhile.
-func (r *Call) Hung() error {
+func (r *Call) WaitWhileHung() error {
 	for r.cfg.Faults.Hang {
 		if err := r.Sleep(hangPoll); err != nil {
 			return err

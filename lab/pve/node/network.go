@@ -35,7 +35,7 @@ func (h *Node) BridgeMTU(name string) int {
 }
 
 // WhyCannotPlug returns the error text of Proxmox's network script for a NIC with a VLAN tag or trunks, or "".
-func (h *Node) PlugRefusal(bridge, tag, trunks string) string {
+func (h *Node) WhyCannotPlug(bridge, tag, trunks string) string {
 	ports := h.PhysicalPorts(bridge)
 	switch {
 	case tag+trunks == "" || h.linkFile(bridge, "bridge/vlan_filtering") != "0": // Open vSwitch has no such file
@@ -199,9 +199,9 @@ func (h *Node) writeBridge(b BridgeConfig, mtu int) error {
 	return nil
 }
 
-// OwnTaps notes which process holds a VM's taps: a tap is busy as long as it
+// SetTapOwner notes which process holds a VM's taps: a tap is busy as long as it
 // lives, whatever the pid file says.
-func (h *Node) OwnTaps(vmid string, pid int) error {
+func (h *Node) SetTapOwner(vmid string, pid int) error {
 	return os.WriteFile(h.Path("var/lib/lab/taps", vmid), []byte(strconv.Itoa(pid)), 0o644)
 }
 

@@ -107,8 +107,8 @@ type BridgeConfig struct {
 	VNet bool `json:"vnet,omitempty"`
 }
 
-// Addressed returns the name of the interface that has the host's address.
-func (b BridgeConfig) Addressed() string {
+// AddressInterface returns the name of the interface that has the host's address.
+func (b BridgeConfig) AddressInterface() string {
 	if b.VLAN == 0 {
 		return b.Name
 	}
@@ -202,10 +202,10 @@ func (h *Node) Now() time.Time { return h.clock.Now() }
 
 // Node is one simulated host, as its programs and its daemons see it.
 type Node struct {
-	dir    string // DIR/hosts/NAME
-	cfg    Config
-	clock  Clock
-	limits Timeouts
+	dir      string // DIR/hosts/NAME
+	cfg      Config
+	clock    Clock
+	timeouts Timeouts
 }
 
 // Timeouts are the timeouts of the real programs. Tests shorten them.
@@ -233,7 +233,7 @@ func Open(hostDir string) (*Node, error) {
 		return nil, err
 	}
 
-	h := &Node{dir: abs, limits: Timeouts{
+	h := &Node{dir: abs, timeouts: Timeouts{
 		QMPConnect: 5 * time.Second, QMPStatus: 3 * time.Second, QMPQuit: 5 * time.Second,
 		Agent: 3 * time.Second, KVMReady: 30 * time.Second, ScopeGone: 20 * time.Second,
 	}}
@@ -242,21 +242,21 @@ func Open(hostDir string) (*Node, error) {
 	}
 	h.clock = wallClock{ahead: h.cfg.Faults.ClockSkew}
 	if h.cfg.QMCost == "real" {
-		h.limits.QMPQuit = 60 * time.Second // a hung kvm was stopped after 72 s
+		h.timeouts.QMPQuit = 60 * time.Second // a hung kvm was stopped after 72 s
 	}
 	return h, nil
 }
 
 // SetTime replaces the host's clock and timeouts, so that tests need not wait.
-func (h *Node) SetTime(c Clock, limits Timeouts) {
+func (h *Node) SetTime(c Clock, timeouts Timeouts) {
 	h.clock = c
-	h.limits = limits
+	h.timeouts = timeouts
 }
 
 // Timeouts returns the host's timeouts.
-func (h *Node) Limits() Timeouts { return h.limits }
+func (h *Node) Timeouts() Timeouts { return h.timeouts }
 
 // OutsidePath returns a path in the host's folder that is outside the host's root.
-func (h *Node) Outside(elem ...string) string {
+func (h *Node) OutsidePath(elem ...string) string {
 	return filepath.Join(append([]string{h.dir}, elem...)...)
 }

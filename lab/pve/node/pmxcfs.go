@@ -90,8 +90,8 @@ func (h *Node) SetCorosync(runs bool) error {
 	})
 }
 
-// Votes reports whether corosync runs on the host.
-func (h *Node) Votes() bool {
+// RunsCorosync reports whether corosync runs on the host.
+func (h *Node) RunsCorosync() bool {
 	s, err := ReadClusterState(h.Pmxcfs())
 	return err == nil && s.hasVote(h.cfg.NodeName)
 }
@@ -295,8 +295,8 @@ func Refresh(pmxcfsDir string) error {
 	return s.refresh(pmxcfsDir)
 }
 
-// Mounted reports whether pmxcfs runs on this host: else /etc/pve is empty.
-func (h *Node) Mounted() bool {
+// IsPmxcfsMounted reports whether pmxcfs runs on this host: else /etc/pve is empty.
+func (h *Node) IsPmxcfsMounted() bool {
 	entries, err := os.ReadDir(h.Path("etc/pve"))
 	return err == nil && len(entries) > 0
 }
@@ -308,7 +308,7 @@ func (h *Node) Quorate() bool {
 }
 
 // LocateGuest returns the node and type of a guest anywhere in the cluster.
-func (h *Node) WhereIs(vmid string) (ClusterGuest, bool) {
+func (h *Node) LocateGuest(vmid string) (ClusterGuest, bool) {
 	s, err := ReadClusterState(h.Pmxcfs())
 	if err != nil {
 		return ClusterGuest{}, false

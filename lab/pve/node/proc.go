@@ -47,7 +47,7 @@ func (h *Node) WriteProc(now time.Time) error {
 	if h.cfg.Own {
 		return nil
 	}
-	unlock, err := LockFile(h.Outside(".proc.lock"))
+	unlock, err := LockFile(h.OutsidePath(".proc.lock"))
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (h *Node) runningMemory() int64 {
 		sum += ct.UsedBytes
 	}
 	for _, vmid := range ids {
-		if pid := h.Running(vmid); pid != 0 {
+		if pid := h.RunningPID(vmid); pid != 0 {
 			sum += schema.IntOr(optionValue(argvOf(pid), "-m"), 0) << 20
 		}
 	}

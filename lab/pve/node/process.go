@@ -23,7 +23,7 @@ func (h *Node) RunFile(vmid, kind string) string {
 func PIDFileArg(vmid string) string { return "/var/run/qemu-server/" + vmid + ".pid" }
 
 // RunningPID returns the pid of a VM's kvm, or 0. A pid file counts only if its process is this host's kvm with that pid file.
-func (h *Node) Running(vmid string) int {
+func (h *Node) RunningPID(vmid string) int {
 	data, err := os.ReadFile(h.RunFile(vmid, "pid"))
 	if err != nil {
 		return 0

@@ -35,16 +35,16 @@ func (h *Node) writeRoutes() error {
 		}
 		fmt.Fprintf(&trie, "     |-- %s\n        /32 host LOCAL\n", own.Addr())
 		if b.VLAN != 0 {
-			fmt.Fprintf(&vlans, "%-15s| %d  | %s\n", b.Addressed(), b.VLAN, b.Name)
+			fmt.Fprintf(&vlans, "%-15s| %d  | %s\n", b.AddressInterface(), b.VLAN, b.Name)
 		}
 
 		if b.Down {
 			continue
 		}
 		if gateway, err := netip.ParseAddr(b.Gateway); err == nil {
-			route(b.Addressed(), netip.PrefixFrom(netip.IPv4Unspecified(), 0), gateway, up|viaGateway)
+			route(b.AddressInterface(), netip.PrefixFrom(netip.IPv4Unspecified(), 0), gateway, up|viaGateway)
 		}
-		route(b.Addressed(), own.Masked(), netip.IPv4Unspecified(), up)
+		route(b.AddressInterface(), own.Masked(), netip.IPv4Unspecified(), up)
 	}
 
 	if err := os.MkdirAll(h.Path("proc/net/vlan"), 0o755); err != nil {

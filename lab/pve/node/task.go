@@ -14,10 +14,10 @@ import (
 	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
-// Task runs work as a task: with a UPID, a log, and its place in active while
+// RunAsTask runs work as a task: with a UPID, a log, and its place in active while
 // it runs. The output of work, both streams, goes to the program's stdout and
 // to the log. Its error comes back with exit code 255.
-func (r *Call) Task(typ, id string, work func(*Call) error) error {
+func (r *Call) RunAsTask(typ, id string, work func(*Call) error) error {
 	pid := os.Getpid()
 	upid := fmt.Sprintf("UPID:%s:%08X:%08X:%08X:%s:%s:root@pam:", r.cfg.NodeName, pid, ProcessStart(pid), r.clock.Now().Unix(), typ, id)
 	r.UPID = upid

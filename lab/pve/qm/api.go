@@ -174,7 +174,7 @@ func (r *VMs) apiSnapshots(p schema.Params) (any, error) {
 	}
 
 	running := 0
-	if r.Running(p["vmid"]) != 0 {
+	if r.RunningPID(p["vmid"]) != 0 {
 		running = 1
 	}
 	current := map[string]any{"name": "current", "description": "You are here!", "digest": c.digest, "running": running}

@@ -33,7 +33,7 @@ func (r *VMs) DumpToStorage(p schema.Params) error {
 	if err != nil {
 		return err
 	}
-	if !s.Holds("backup") {
+	if !s.SupportsContent("backup") {
 		return fail.With(255, "can't use storage '%s' for backups - wrong content type", s.ID)
 	}
 
@@ -56,7 +56,7 @@ func (r *VMs) DumpToStorage(p schema.Params) error {
 
 // findRunningOS returns the process of a VM's operating system, or 0 if there is none or it is frozen.
 func (r *VMs) findRunningOS(vmid string) int {
-	kvm := r.Running(vmid)
+	kvm := r.RunningPID(vmid)
 	files, _ := filepath.Glob("/proc/[0-9]*/stat")
 	for _, file := range files {
 		text, _ := os.ReadFile(file) // the process may have ended
@@ -193,7 +193,7 @@ func (r *VMs) restoreDrives(vmid, dir, target string, c *conf) error {
 
 // checkRestore refuses a restore before its task begins.
 func (r *VMs) checkRestore(vmid string, force bool) error {
-	g, exists := r.WhereIs(vmid)
+	g, exists := r.LocateGuest(vmid)
 	if err := r.CheckQuorum(); err != nil || !exists {
 		return err
 	}
@@ -203,7 +203,7 @@ func (r *VMs) checkRestore(vmid string, force bool) error {
 		return fail.With(255, "unable to restore VM %s - VM %[1]s already exists on node '%s'", vmid, g.Node)
 	case old.main["protection"] == "1":
 		return fail.With(255, "unable to restore VM %s - protection mode enabled", vmid)
-	case r.Running(vmid) != 0:
+	case r.RunningPID(vmid) != 0:
 		return fail.With(255, "unable to restore VM %s - vm is running", vmid)
 	}
 	return old.checkLock()
@@ -211,7 +211,7 @@ func (r *VMs) checkRestore(vmid string, force bool) error {
 
 // clearForRestore frees the volumes of the existing VM that the backup replaces.
 func (r *VMs) clearForRestore(vmid string, saved section) error {
-	if _, exists := r.WhereIs(vmid); !exists {
+	if _, exists := r.LocateGuest(vmid); !exists {
 		return nil
 	}
 	old, err := r.loadConfig(vmid)
@@ -239,7 +239,7 @@ func (r *VMs) restoreDisk(vmid, storeID string, d *drive, file string) error {
 		return err
 	}
 	format := "raw"
-	if s.Files() && strings.HasSuffix(d.file, ".qcow2") {
+	if s.IsFileBased() && strings.HasSuffix(d.file, ".qcow2") {
 		format = "qcow2"
 	}
 

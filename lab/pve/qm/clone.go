@@ -48,7 +48,7 @@ func (r *VMs) checkClone(p schema.Params) (s section, full bool, err error) {
 		if err != nil {
 			return nil, false, err
 		}
-		if !target.Holds("images") {
+		if !target.SupportsContent("images") {
 			return nil, false, fail.BadParam(255, "storage", "storage '%s' does not support vm images", id)
 		}
 	}
@@ -78,7 +78,7 @@ func (r *VMs) checkClone(p schema.Params) (s section, full bool, err error) {
 			return nil, false, fail.With(2, "parameter '%s' not allowed for linked clones", k)
 		}
 	}
-	if _, taken := r.WhereIs(newid); taken {
+	if _, taken := r.LocateGuest(newid); taken {
 		return nil, false, fail.With(2, "unable to create VM %s: config file already exists", newid)
 	}
 	return s, full, r.checkCloneDisks(s, snap, full)
@@ -105,8 +105,8 @@ func (r *VMs) checkCloneTarget(s section, p schema.Params) error {
 	return nil
 }
 
-// handOver moves the configuration of a new clone to another node.
-func (r *VMs) handOver(vmid string, c *conf, target string) error {
+// moveConfigToNode moves the configuration of a new clone to another node.
+func (r *VMs) moveConfigToNode(vmid string, c *conf, target string) error {
 	other, err := r.NodeNamed(target)
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (r *VMs) checkCloneDisks(s section, snap string, full bool) error {
 			feature = "copy"
 			kind = "Full"
 		}
-		if !v.Has(feature, snap != "") {
+		if !v.HasFeature(feature, snap != "") {
 			of := ""
 			if snap != "" {
 				of = " a snapshot of"
@@ -155,7 +155,7 @@ func (r *VMs) cloneLocked(s section, p schema.Params, full bool) error {
 	if err := r.WritePVE(r.confName(newid), []byte("# qmclone temporary file\nlock: clone\n")); err != nil {
 		return err
 	}
-	r.Reached("clone reserved")
+	r.DieIfAt("clone reserved")
 	if err := r.cloneFirewall(vmid, newid); err != nil {
 		return err
 	}
@@ -169,10 +169,10 @@ func (r *VMs) cloneLocked(s section, p schema.Params, full bool) error {
 		err = r.storeConfig(newid, n)
 	}
 	if err == nil && p["target"] != "" {
-		err = r.handOver(newid, n, p["target"])
+		err = r.moveConfigToNode(newid, n, p["target"])
 	}
 	if err == nil {
-		r.Reached("clone done")
+		r.DieIfAt("clone done")
 		return cluster.JoinPool(r.Node, newid, p["pool"])
 	}
 
@@ -228,12 +228,12 @@ func (r *VMs) cloneDrives(s section, n *conf, p schema.Params, full bool) (creat
 			return m, err
 		}
 
-		r.Reached("clone copied")
+		r.DieIfAt("clone copied")
 		n.main[d.key] = d.String()
 		if err := r.storeConfig(p["newid"], n); err != nil {
 			return m, err
 		}
-		r.Reached("clone drive")
+		r.DieIfAt("clone drive")
 	}
 	return m, nil
 }
@@ -275,7 +275,7 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *createdVolumes) error {
 	}
 
 	format := p["format"]
-	if !target.Files() {
+	if !target.IsFileBased() {
 		format = "raw"
 	} else if format == "" {
 		format = src.Format
@@ -285,7 +285,7 @@ func (r *VMs) cloneFull(d *drive, p schema.Params, m *createdVolumes) error {
 	if d.cloudInit() {
 		name = "vm-" + p["newid"] + "-cloudinit"
 		size = disk.CloudInitSize
-		if target.Files() {
+		if target.IsFileBased() {
 			name += "." + format
 		}
 	}
@@ -330,13 +330,13 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	case base.Store.Type == "btrfs": // a snapshot of the subvolume, which does not name its base
 		full = newid + "/" + name + ".raw"
 		below = "../" + base.VMID + "/" + base.Name
-	case base.Store.Files():
+	case base.Store.IsFileBased():
 		name += ".qcow2"
 		below = "../" + base.VMID + "/" + base.Name
 		_, baseName := schema.SplitVolume(base.ID)
 		full = baseName + "/" + newid + "/" + name
 		r.Printf("clone %s: images, %s, %s to %s (base=%s)\n", baseName, name, newid, name, below)
-	case base.Store.Kind().Called == "zfs":
+	case base.Store.Kind().NameInErrors == "zfs":
 		full = base.Name + "/" + name
 	}
 	v, err := base.Store.Parse(full)
@@ -348,7 +348,7 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	}
 
 	size := r.VolumeSize(base)
-	r.Announce(base.Store, v, size, below)
+	r.AnnounceVolume(base.Store, v, size, below)
 	if err := os.MkdirAll(filepath.Dir(r.Path(v.Path())), 0o750); err != nil {
 		return err
 	}
@@ -374,7 +374,7 @@ func (r *VMs) template(p schema.Params) error {
 		return fail.With(255, "unable to create template, because VM contains snapshots")
 	case c.main["template"] == "1" && p["disk"] == "":
 		return fail.With(255, "you can't convert a template to a template")
-	case r.Running(vmid) != 0:
+	case r.RunningPID(vmid) != 0:
 		return fail.With(25, "you can't convert a VM to template if VM is running")
 	}
 
@@ -388,7 +388,7 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 	if err := r.storeConfig(vmid, c); err != nil {
 		return err
 	}
-	r.Reached("template marked")
+	r.DieIfAt("template marked")
 
 	for _, d := range c.main.drives() {
 		if wanted := only == "" || d.key == only; !wanted || d.isCDROM() {
@@ -398,7 +398,7 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 		if err != nil {
 			return err
 		}
-		if !v.Has("template", false) {
+		if !v.HasFeature("template", false) {
 			continue // thick LVM has no base volumes
 		}
 
@@ -409,7 +409,7 @@ func (r *VMs) templateLocked(vmid, only string, c *conf) error {
 			return err
 		}
 		r.AnnounceRename(v, &base)
-		r.Reached("template renamed")
+		r.DieIfAt("template renamed")
 
 		d.file = base.ID
 		c.main[d.key] = d.String()

@@ -259,7 +259,7 @@ func (c *conf) noteCloudInit(key, old, now string) {
 		return
 	}
 
-	added := strings.FieldsFunc(c.cloudinit["added"], schema.ListSeparator)
+	added := strings.FieldsFunc(c.cloudinit["added"], schema.IsListSeparator)
 	was, changed := c.cloudinit[key]
 	switch {
 	case changed && was == now:
@@ -319,7 +319,7 @@ func (r *VMs) cloudInitPending(p schema.Params) error {
 		return err
 	}
 
-	added := strings.FieldsFunc(c.cloudinit["added"], schema.ListSeparator)
+	added := strings.FieldsFunc(c.cloudinit["added"], schema.IsListSeparator)
 	for _, key := range ciKeys {
 		now, set := c.main[key]
 		was, changed := c.cloudinit[key]

@@ -186,7 +186,7 @@ func blockdevJSON(d drive, v *storage.Volume) string {
 	node := fmt.Sprintf("%08x%023x", crc32.ChecksumIEEE([]byte(d.file)), crc32.ChecksumIEEE([]byte(d.key)))
 	cache := map[string]any{"direct": !ro, "no-flush": false}
 	driver := "file"
-	if !v.Store.Files() {
+	if !v.Store.IsFileBased() {
 		driver = "host_device"
 	}
 
@@ -206,7 +206,7 @@ func blockdevJSON(d drive, v *storage.Volume) string {
 func bootIndexes(s section) map[string]int {
 	places := map[string]int{}
 	order, _ := strings.CutPrefix(s["boot"], "order=")
-	for i, dev := range strings.FieldsFunc(order, schema.ListSeparator) {
+	for i, dev := range strings.FieldsFunc(order, schema.IsListSeparator) {
 		places[dev] = 100 + i
 	}
 	return places

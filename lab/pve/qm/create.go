@@ -72,7 +72,7 @@ func (r *VMs) reserveVMID(vmid string) error {
 	if err := node.Refresh(r.Pmxcfs()); err != nil {
 		return err
 	}
-	if g, taken := r.WhereIs(vmid); taken {
+	if g, taken := r.LocateGuest(vmid); taken {
 		what := map[string]string{"qemu": "VM", "lxc": "CT"}[g.Type]
 		return fail.With(255, "unable to create VM %s - %s %s already exists on node '%s'", vmid, what, vmid, g.Node)
 	}
@@ -84,7 +84,7 @@ func (r *VMs) reserveVMID(vmid string) error {
 func (r *VMs) createDisksAndConfig(vmid string, p schema.Params) error {
 	values, m, _, err := r.createDisks(vmid, section{}, p)
 	if err == nil {
-		r.Reached("create disks")
+		r.DieIfAt("create disks")
 		err = r.writeNewConfig(vmid, p, values)
 	}
 	if err == nil {
@@ -101,7 +101,7 @@ func (r *VMs) createDisksAndConfig(vmid string, p schema.Params) error {
 var notStored = strings.Fields("vmid archive force live-restore pool start storage unique bwlimit delete revert digest skiplock background_delay import-working-storage ha-managed")
 
 func (r *VMs) writeNewConfig(vmid string, p schema.Params, drives section) error {
-	r.giveMACs(p)
+	r.assignMACs(p)
 	c := newConf()
 	for k, v := range p {
 		switch {

@@ -40,7 +40,7 @@ func (r *VMs) checkDestroy(vmid string, p schema.Params) error {
 			return err
 		}
 	}
-	if r.Running(vmid) != 0 {
+	if r.RunningPID(vmid) != 0 {
 		return fail.With(25, "VM %s is running - destroy failed", vmid)
 	}
 	return nil
@@ -55,7 +55,7 @@ func (r *VMs) destroyLocked(vmid string, p schema.Params) error {
 		return err
 	}
 	if c.main["lock"] != "suspended" {
-		if err := c.lockUnless(p.On("skiplock")); err != nil {
+		if err := c.checkLockUnless(p.On("skiplock")); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (r *VMs) freeUnreferenced(vmid string) {
 	}
 
 	for _, s := range list {
-		if _, err := r.UsableStorage(s.ID); err != nil || !s.Holds("images") {
+		if _, err := r.UsableStorage(s.ID); err != nil || !s.SupportsContent("images") {
 			continue
 		}
 		volumes, _ := r.GuestVolumes(s, vmid)

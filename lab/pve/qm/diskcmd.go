@@ -35,7 +35,7 @@ func (r *VMs) resizeLocked(p schema.Params) error {
 	if d := p["digest"]; d != "" && d != c.digest {
 		return fail.With(255, "checksum mismatch (file change by other user?)")
 	}
-	if err := c.lockUnless(p.On("skiplock")); err != nil {
+	if err := c.checkLockUnless(p.On("skiplock")); err != nil {
 		return err
 	}
 
@@ -87,10 +87,10 @@ func (r *VMs) growVolume(vmid string, d drive, v *storage.Volume, want int64) er
 	if err := r.Grow(v, want); err != nil {
 		return err
 	}
-	if r.Running(vmid) != 0 {
+	if r.RunningPID(vmid) != 0 {
 		return r.sendDeviceCommand(vmid, "block_resize", map[string]any{"node-name": "drive-" + d.key, "size": want})
 	}
-	if v.Store.Files() {
+	if v.Store.IsFileBased() {
 		r.Printf("Image resized.\n")
 	}
 	return nil
@@ -215,7 +215,7 @@ func (r *VMs) rescanVM(vmid string, dry bool) error {
 		return err
 	}
 	for _, s := range list {
-		if _, err := r.UsableStorage(s.ID); err != nil || !s.Holds("images") {
+		if _, err := r.UsableStorage(s.ID); err != nil || !s.SupportsContent("images") {
 			continue
 		}
 		volumes, err := r.GuestVolumes(s, vmid)

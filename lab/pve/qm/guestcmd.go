@@ -20,14 +20,14 @@ func (r *VMs) withAgent(vmid, command string, arguments any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.Running(vmid) == 0 {
+	if r.RunningPID(vmid) == 0 {
 		return nil, fail.With(2, "VM %s is not running", vmid)
 	}
 	if !agentEnabled(c.main) {
 		return nil, fail.With(255, "No QEMU guest agent configured")
 	}
 
-	raw, err := r.callGuestAgent(vmid, 10*r.Limits().Agent, command, arguments)
+	raw, err := r.callGuestAgent(vmid, 10*r.Timeouts().Agent, command, arguments)
 	var q *qmpError
 	switch {
 	case errors.As(err, &q) && strings.ContainsFunc(q.Desc, func(c rune) bool { return c > 255 }):
@@ -197,7 +197,7 @@ func (r *VMs) sendKey(p schema.Params) error {
 	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
-	if r.Running(vmid) == 0 {
+	if r.RunningPID(vmid) == 0 {
 		return fail.With(255, "VM %s not running", vmid)
 	}
 
@@ -230,7 +230,7 @@ func (r *VMs) hmp(p schema.Params) error {
 		if line == "quit" || line == "q" {
 			return nil
 		}
-		if r.Running(vmid) == 0 {
+		if r.RunningPID(vmid) == 0 {
 			r.Printf("ERROR: VM %s not running\n", vmid)
 			continue
 		}
@@ -253,7 +253,7 @@ func (r *VMs) terminal(p schema.Params) error {
 	if _, err := r.loadConfig(p["vmid"]); err != nil {
 		return err
 	}
-	if r.Running(p["vmid"]) == 0 {
+	if r.RunningPID(p["vmid"]) == 0 {
 		return fail.With(2, "VM %s not running", p["vmid"])
 	}
 	return fail.NotSimulated("serial terminals")

@@ -88,7 +88,7 @@ func (c *conf) hotUSB() bool {
 	return c.hotFeature("usb") && (os == "l26" || slices.Contains([]string{"win8", "win10", "win11"}, os))
 }
 
-func atOnce(opt string) bool {
+func appliesImmediately(opt string) bool {
 	return slices.Contains(immediate, opt) || slices.Contains(ciKeys, opt) || schema.BusOf(opt) == "ipconfig"
 }
 
@@ -102,7 +102,7 @@ func needsRestart(hotplug string) bool {
 // the next start.
 func (r *VMs) hotDelete(vmid string, c *conf, opt string) (done bool, err error) {
 	switch bus := schema.BusOf(opt); {
-	case atOnce(opt):
+	case appliesImmediately(opt):
 		return true, nil
 	case opt == "hotplug":
 		return !needsRestart(c.main[opt]), nil
@@ -125,7 +125,7 @@ func (r *VMs) hotDelete(vmid string, c *conf, opt string) (done bool, err error)
 // hotSet gives a running VM a setting. done is false for what has to wait for the next start.
 func (r *VMs) hotSet(vmid string, c *conf, opt, value string) (done bool, err error) {
 	switch bus := schema.BusOf(opt); {
-	case atOnce(opt):
+	case appliesImmediately(opt):
 		return true, nil
 	case opt == "hotplug":
 		return !needsRestart(c.main[opt]) && !needsRestart(value), nil
@@ -161,7 +161,7 @@ func sameAgent(old, now string) bool {
 func (r *VMs) hotSetNIC(vmid string, c *conf, opt, value string) (bool, error) {
 	now := nics(section{opt: value})[0]
 	bridge := now.opts["bridge"]
-	if why := r.PlugRefusal(bridge, now.opts["tag"], now.opts["trunks"]); why != "" && c.hotFeature("network") {
+	if why := r.WhyCannotPlug(bridge, now.opts["tag"], now.opts["trunks"]); why != "" && c.hotFeature("network") {
 		return false, errors.New(why)
 	}
 

@@ -68,7 +68,7 @@ func (r *VMs) vmStatus(vmid string, c *conf, full bool) map[string]any {
 		s["qmpstatus"] = "stopped"
 	}
 
-	pid := r.Running(vmid)
+	pid := r.RunningPID(vmid)
 	if pid == 0 {
 		return s
 	}
@@ -107,7 +107,7 @@ func (r *VMs) processAge(pid int) int {
 // configuration.
 func (r *VMs) bootDiskSize(s section) int64 {
 	order, _ := strings.CutPrefix(s["boot"], "order=")
-	for _, key := range strings.FieldsFunc(order, schema.ListSeparator) {
+	for _, key := range strings.FieldsFunc(order, schema.IsListSeparator) {
 		if v, ok := s[key]; ok && schema.IsDrive(key) {
 			d := parseDrive(key, v)
 			if d.isCDROM() {
@@ -133,7 +133,7 @@ func (r *VMs) status(p schema.Params) error {
 	}
 
 	state := "stopped"
-	if r.Running(vmid) != 0 {
+	if r.RunningPID(vmid) != 0 {
 		state = r.qmpStatus(vmid)
 	}
 	r.Printf("status: %s\n", state)

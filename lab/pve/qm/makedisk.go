@@ -45,7 +45,7 @@ func (r *VMs) checkAccess(p schema.Params) error {
 			id := cmp.Or(m[1], p["storage"])
 			if s, err := r.FindStorage(id); err != nil {
 				return err
-			} else if !s.Holds("images") {
+			} else if !s.SupportsContent("images") {
 				return fail.BadParam(255, "storage", "storage '%s' does not support vm images", id)
 			}
 		case id == "" && strings.HasPrefix(d.file, "/"):
@@ -173,7 +173,7 @@ func (r *VMs) makeCloudInit(vmid string, cur section, d *drive, m *createdVolume
 	}
 	name := "vm-" + vmid + "-cloudinit"
 	format := "raw"
-	if s.Files() {
+	if s.IsFileBased() {
 		format = d.opts["format"]
 		if format == "" && s.Type == "btrfs" {
 			format = "raw"
@@ -264,7 +264,7 @@ func (r *VMs) importFrom(vmid string, d *drive, m *createdVolumes) error {
 		path = v.Path()
 		fromVolume = true
 		r.Printf("create full clone of drive (%s)\n", src)
-		if s, err := r.FindStorage(store); err == nil && format == "" && s.Files() && v.Store.Files() {
+		if s, err := r.FindStorage(store); err == nil && format == "" && s.IsFileBased() && v.Store.IsFileBased() {
 			format = v.Format
 		}
 	} else if st, err := os.Stat(r.Path(path)); err != nil || !st.Mode().IsRegular() {

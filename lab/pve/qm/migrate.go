@@ -35,7 +35,7 @@ func (r *VMs) migrate(p schema.Params) error {
 
 	targets := cluster.ReplicationTargets(r.Node, vmid)
 	_, replicated := targets[target]
-	switch running := r.Running(vmid) != 0; {
+	switch running := r.RunningPID(vmid) != 0; {
 	case running && !p.On("online"):
 		return fail.With(2, "can't migrate running VM without --online")
 	case running && len(targets) > 0 && !replicated && !p.On("force"):
@@ -108,7 +108,7 @@ func (r *VMs) checkStorageMap(text string) error {
 		if err != nil {
 			return err
 		}
-		if !s.Holds("images") {
+		if !s.SupportsContent("images") {
 			return fail.With(255, "storage '%s' does not support vm images", id)
 		}
 	}
@@ -132,7 +132,7 @@ func (m *migration) run() error {
 	if err != nil {
 		return err
 	}
-	m.running = m.Running(m.vmid) != 0
+	m.running = m.RunningPID(m.vmid) != 0
 	m.Printf("starting migration of VM %s to node '%s' (%s)\n", m.vmid, m.there.Config().NodeName, m.there.Config().Address)
 	local, err := m.checkPreconditions(c)
 	if err != nil {
@@ -140,7 +140,7 @@ func (m *migration) run() error {
 	}
 
 	if m.running {
-		if err := m.stopKVM(m.vmid, stopOptions{force: true, timeout: seconds("", m.Limits().QMPQuit)}); err != nil {
+		if err := m.stopKVM(m.vmid, stopOptions{force: true, timeout: seconds("", m.Timeouts().QMPQuit)}); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (m *migration) allocateTarget(src localVolume) (*storage.Volume, error) {
 	format := src.Format
 	name := "" // the first name that is free
 	if m.running && src.attached {
-		if !to.Files() {
+		if !to.IsFileBased() {
 			format = "raw"
 		}
 	} else if err := src.checkExchange(to); err != nil {
@@ -227,7 +227,7 @@ func (m *migration) allocateTarget(src localVolume) (*storage.Volume, error) {
 	}
 	if src.drive.cloudInit() {
 		name = "vm-" + m.vmid + "-cloudinit"
-		if to.Files() {
+		if to.IsFileBased() {
 			name += "." + format
 		}
 	}

@@ -155,7 +155,7 @@ func (m *migration) scanOne(v *localVolume) (copied bool, err error) {
 	switch {
 	case err != nil:
 		return false, err
-	case !to.Holds(v.Content):
+	case !to.SupportsContent(v.Content):
 		return false, fmt.Errorf("content type '%s' is not available on storage '%s'", v.Content, id)
 	case v.Store.Shared():
 		return false, nil
@@ -172,7 +172,7 @@ func (m *migration) checkLocal(v *localVolume) error {
 		return fmt.Errorf("owned by other VM (owner = VM %s)", v.VMID)
 	case v.snapshots && m.running && !(m.replicated && zfs):
 		return errors.New("online storage migration not possible if non-replicated snapshot exists")
-	case v.snapshots && !zfs && (v.Format != "qcow2" || v.Store.Chained()):
+	case v.snapshots && !zfs && (v.Format != "qcow2" || v.Store.UsesVolumeChain()):
 		return errors.New("non-migratable snapshot exists")
 	case v.attached && m.running && !m.params.On("with-local-disks"):
 		return errors.New("can't live migrate attached local disks without with-local-disks option")
@@ -183,7 +183,7 @@ func (m *migration) checkLocal(v *localVolume) error {
 // checkExchange refuses a volume that one storage cannot export in a form that the other imports.
 func (v localVolume) checkExchange(to *storage.Storage) error {
 	switch from := v.Store.Type; {
-	case v.Format != "raw" && !to.Files():
+	case v.Format != "raw" && !to.IsFileBased():
 		return fmt.Errorf("unsupported format '%s' for storage type %s", v.Format, to.Type)
 	case (from == "zfspool") != (to.Type == "zfspool"):
 		return fmt.Errorf("cannot migrate from storage type '%s' to '%s'", from, to.Type)

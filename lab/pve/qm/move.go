@@ -55,7 +55,7 @@ func (r *VMs) moveStorage(p schema.Params) error {
 	if target.ID == v.Store.ID && (p["format"] == "" || p["format"] == v.Format) {
 		return fail.With(255, "you can't move to the same storage with same format")
 	}
-	if !target.Holds("images") {
+	if !target.SupportsContent("images") {
 		return fail.BadParam(255, "storage", "storage '%s' does not support vm images", target.ID)
 	}
 	inSnapshot := func(v localVolume) bool { return v.drive.file == d.file && v.snapshots }
@@ -64,11 +64,11 @@ func (r *VMs) moveStorage(p schema.Params) error {
 	}
 
 	return r.runLockedTask("qmmove", vmid, func(t *VMs) error {
-		if t.Running(vmid) == 0 {
+		if t.RunningPID(vmid) == 0 {
 			return t.moveLocked(c, d, v, p)
 		}
 		// The lab's guest starts again on the new disk, where the real one goes on.
-		if err := t.stopKVM(vmid, stopOptions{force: true, timeout: seconds("", t.Limits().QMPQuit)}); err != nil {
+		if err := t.stopKVM(vmid, stopOptions{force: true, timeout: seconds("", t.Timeouts().QMPQuit)}); err != nil {
 			return err
 		}
 		err := t.moveLocked(c, d, v, p)
@@ -123,10 +123,10 @@ func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {
 	vmid := p["vmid"]
 	to := p["target-vmid"]
 	key := p["disk"]
-	if _, ok := r.WhereIs(vmid); !ok {
+	if _, ok := r.LocateGuest(vmid); !ok {
 		return nil, nil, fail.With(255, "could not find VM %s", vmid)
 	}
-	g, ok := r.WhereIs(to)
+	g, ok := r.LocateGuest(to)
 	switch {
 	case !ok:
 		return nil, nil, fail.With(255, "could not find target VM %s", to)
@@ -176,9 +176,9 @@ func (r *VMs) checkReassign(p schema.Params) (src, dst *conf, err error) {
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case !v.Has("rename", false):
+	case !v.HasFeature("rename", false):
 		return nil, nil, fail.With(255, "Storage does not support moving of this disk to another VM")
-	case r.Running(vmid) != 0 && !schema.UnusedKey.MatchString(key):
+	case r.RunningPID(vmid) != 0 && !schema.UnusedKey.MatchString(key):
 		return nil, nil, fail.With(255, "Cannot move disk to another VM while the source VM is running - detach first")
 	}
 	return src, dst, nil
@@ -199,13 +199,13 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 		return err
 	}
 
-	r.Reached("reassign begun")
+	r.DieIfAt("reassign begun")
 	r.Printf("reassign disk '%s' from VM '%s' as '%s' to VM '%s'\n", key, vmid, slot, to)
-	if v.Store.Chained() && disk.Chained(r.Path(v.Path())) != "" {
+	if v.Store.UsesVolumeChain() && disk.NewestInChain(r.Path(v.Path())) != "" {
 		return fail.With(255, "we can't rename volume if a snapshot backed by a volume-chain exists")
 	}
 	name := r.FreeVolumeName(v.Store, to, "disk")
-	if v.Store.Files() {
+	if v.Store.IsFileBased() {
 		name = to + "/" + name + "." + v.Format
 	}
 	moved, err := v.Store.Parse(v.OnBase(name))
@@ -214,7 +214,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	}
 
 	if gone, err := r.ExistingVolume(d.file); err != nil {
-		if gone != nil && v.Store.Kind().Called == "lvm" {
+		if gone != nil && v.Store.Kind().NameInErrors == "lvm" {
 			vg := filepath.Base(filepath.Dir(v.Path()))
 			return fail.With(255, "lvrename '%s/%s' to '%s' error:   Existing logical volume %[2]q not found in volume group %[1]q", vg, v.Name, moved.Name)
 		}
@@ -227,7 +227,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 		return fmt.Errorf("rename '%s' to '%s' failed - %w", v.Path(), moved.Path(), err)
 	}
 	r.AnnounceRename(v, moved)
-	r.Reached("reassign renamed")
+	r.DieIfAt("reassign renamed")
 
 	r.Printf("removing disk '%s' from VM '%s' config\n", key, vmid)
 	delete(src.main, key)
@@ -239,7 +239,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	if err := r.storeConfig(vmid, src); err != nil {
 		return err
 	}
-	r.Reached("reassign removed")
+	r.DieIfAt("reassign removed")
 
 	d.file = moved.ID
 	if schema.UnusedKey.MatchString(slot) {

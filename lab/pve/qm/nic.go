@@ -60,7 +60,7 @@ func (r *VMs) nicMTU(nic map[string]string) int {
 }
 
 // assignMACs generates a MAC for each NIC of p that has none.
-func (r *VMs) giveMACs(p schema.Params) {
+func (r *VMs) assignMACs(p schema.Params) {
 	for key, value := range p {
 		if schema.BusOf(key) != "net" {
 			continue

@@ -39,7 +39,7 @@ type qmpError struct {
 func (e *qmpError) Error() string { return e.Desc }
 
 // errNoAnswer means that a socket sent no greeting or answer in time: another client is connected, or the process hangs.
-var errMute = errors.New("no answer")
+var errNoAnswer = errors.New("no answer")
 
 // jsonConn is a QMP or guest-agent connection.
 type jsonConn struct {
@@ -57,7 +57,7 @@ func (c *jsonConn) call(command string, arguments any) (json.RawMessage, error) 
 		return nil, err
 	}
 	if _, err := c.Write(append(data, '\n')); err != nil {
-		return nil, errMute
+		return nil, errNoAnswer
 	}
 
 	for {
@@ -67,7 +67,7 @@ func (c *jsonConn) call(command string, arguments any) (json.RawMessage, error) 
 			Event  string          `json:"event"`
 		}
 		if err := c.dec.Decode(&reply); err != nil {
-			return nil, errMute
+			return nil, errNoAnswer
 		}
 		switch {
 		case reply.Error != nil:
@@ -83,7 +83,7 @@ func (c *jsonConn) call(command string, arguments any) (json.RawMessage, error) 
 func (r *VMs) qmp(vmid string, limit time.Duration, command string, arguments any) (json.RawMessage, error) {
 	conn, err := dialSocket(r.RunFile(vmid, "qmp"), limit)
 	if err != nil {
-		return nil, errMute
+		return nil, errNoAnswer
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(limit))
@@ -91,7 +91,7 @@ func (r *VMs) qmp(vmid string, limit time.Duration, command string, arguments an
 	c := &jsonConn{Conn: conn, dec: json.NewDecoder(bufio.NewReader(conn))}
 	var greeting map[string]json.RawMessage
 	if err := c.dec.Decode(&greeting); err != nil || greeting["QMP"] == nil {
-		return nil, errMute
+		return nil, errNoAnswer
 	}
 	if _, err := c.call("qmp_capabilities", nil); err != nil {
 		return nil, err
@@ -101,10 +101,10 @@ func (r *VMs) qmp(vmid string, limit time.Duration, command string, arguments an
 
 // monitor sends a QMP command for a verb of qm, with the errors that one gives.
 func (r *VMs) monitor(vmid, command string, arguments any) (json.RawMessage, error) {
-	if r.Running(vmid) == 0 {
+	if r.RunningPID(vmid) == 0 {
 		return nil, fail.With(2, "VM %s not running", vmid)
 	}
-	got, err := r.qmp(vmid, r.Limits().QMPConnect, command, arguments)
+	got, err := r.qmp(vmid, r.Timeouts().QMPConnect, command, arguments)
 	var q *qmpError
 	switch {
 	case errors.As(err, &q):
@@ -118,7 +118,7 @@ func (r *VMs) monitor(vmid, command string, arguments any) (json.RawMessage, err
 // sendDeviceCommand sends a QMP command that plugs or unplugs. The simulated kvm need not
 // know devices: a command it does not have is as good as done.
 func (r *VMs) sendDeviceCommand(vmid, command string, arguments any) error {
-	_, err := r.qmp(vmid, r.Limits().QMPConnect, command, arguments)
+	_, err := r.qmp(vmid, r.Timeouts().QMPConnect, command, arguments)
 	var q *qmpError
 	if errors.As(err, &q) && q.Class == "CommandNotFound" {
 		return nil
@@ -135,7 +135,7 @@ func (r *VMs) sendDeviceCommand(vmid, command string, arguments any) error {
 // qmpStatus returns QEMU's run state, or "running" when it does not answer in time,
 // as qm status says.
 func (r *VMs) qmpStatus(vmid string) string {
-	got, err := r.qmp(vmid, r.Limits().QMPStatus, "query-status", nil)
+	got, err := r.qmp(vmid, r.Timeouts().QMPStatus, "query-status", nil)
 	var s struct {
 		Status string `json:"status"`
 	}
@@ -149,13 +149,13 @@ func (r *VMs) qmpStatus(vmid string) string {
 func (r *VMs) callGuestAgent(vmid string, limit time.Duration, command string, arguments any) (json.RawMessage, error) {
 	conn, err := dialSocket(r.RunFile(vmid, "qga"), limit)
 	if err != nil {
-		return nil, errMute
+		return nil, errNoAnswer
 	}
 	defer conn.Close()
 	c := &jsonConn{Conn: conn, dec: json.NewDecoder(bufio.NewReader(conn))}
-	_ = conn.SetDeadline(time.Now().Add(min(limit, r.Limits().Agent)))
+	_ = conn.SetDeadline(time.Now().Add(min(limit, r.Timeouts().Agent)))
 	if _, err := c.call("guest-ping", nil); err != nil {
-		return nil, errMute
+		return nil, errNoAnswer
 	}
 	_ = conn.SetDeadline(time.Now().Add(limit))
 	return c.call(command, arguments)

@@ -22,7 +22,7 @@ func (r *VMs) set(p schema.Params) error {
 		return fail.With(2, "no options specified")
 	}
 
-	r.Reached("set begun")
+	r.DieIfAt("set begun")
 	if err := checkKeys(p); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *VMs) setLocked(vmid string, p, options schema.Params) error {
 	if d := p["digest"]; d != "" && d != c.digest {
 		return fail.With(255, "checksum mismatch (file change by other user?)")
 	}
-	if err := c.lockUnless(p.On("skiplock")); err != nil {
+	if err := c.checkLockUnless(p.On("skiplock")); err != nil {
 		return err
 	}
 	if err := checkBalloon(c, p); err != nil {
@@ -134,7 +134,7 @@ func formatSetParams(p schema.Params) string {
 // updateConfig makes the changes of p to a configuration that was read under the
 // lock: first all into [PENDING], written, then what can be applied now.
 func (r *VMs) updateConfig(vmid string, c *conf, p schema.Params) error {
-	running := r.Running(vmid) != 0
+	running := r.RunningPID(vmid) != 0
 	if err := r.registerDeletes(vmid, c, p); err != nil {
 		return err
 	}
@@ -149,9 +149,9 @@ func (r *VMs) updateConfig(vmid string, c *conf, p schema.Params) error {
 		r.freeOrWarn(m...)
 		return err
 	}
-	r.Reached("set disks")
+	r.DieIfAt("set disks")
 
-	r.giveMACs(p)
+	r.assignMACs(p)
 	for k, v := range p {
 		if slices.Contains(notStored, k) {
 			continue
@@ -189,7 +189,7 @@ func (r *VMs) updateConfig(vmid string, c *conf, p schema.Params) error {
 
 // registerDeletes notes what is to be deleted; unusedN volumes go at once.
 func (r *VMs) registerDeletes(vmid string, c *conf, p schema.Params) error {
-	for opt := range strings.FieldsFuncSeq(p["delete"], schema.ListSeparator) {
+	for opt := range strings.FieldsFuncSeq(p["delete"], schema.IsListSeparator) {
 		_, set := c.main[opt]
 		if r.dropPending(vmid, c, opt) && !set {
 			continue

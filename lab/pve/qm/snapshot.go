@@ -64,7 +64,7 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(volumes, func(v *storage.Volume) bool { return !v.Has("snapshot", false) }) {
+	if slices.ContainsFunc(volumes, func(v *storage.Volume) bool { return !v.HasFeature("snapshot", false) }) {
 		return fail.With(255, "snapshot feature is not available")
 	}
 
@@ -77,7 +77,7 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 		snap["description"] = d
 	}
 
-	running := r.Running(vmid) != 0
+	running := r.RunningPID(vmid) != 0
 	if running && p.On("vmstate") {
 		if err := r.saveState(vmid, name, c.main, snap); err != nil {
 			return err
@@ -89,11 +89,11 @@ func (r *VMs) snapshotLocked(vmid, name string, p schema.Params) error {
 		r.Printf("snapshotting 'drive-%s' (%s)\n", disks[i].key, disks[i].file)
 		take := disk.Snapshot
 		kind := "internal"
-		if v.Store.Chained() {
+		if v.Store.UsesVolumeChain() {
 			take = disk.ChainSnapshot
 			kind = "external"
 		}
-		if running && v.Store.Files() {
+		if running && v.Store.IsFileBased() {
 			r.Printf("%s qemu snapshot\n", kind)
 		}
 		if v.Store.Type == "lvmthin" {
@@ -128,7 +128,7 @@ func snapshotOf(s section) section {
 func (r *VMs) saveState(vmid, name string, s, to section) error {
 	store := cmp.Or(s["vmstatestorage"], "local")
 	file := "vm-" + vmid + "-state-" + name
-	if st, err := r.FindStorage(store); err == nil && st.Files() {
+	if st, err := r.FindStorage(store); err == nil && st.IsFileBased() {
 		file += ".raw"
 	}
 	v, err := r.AllocVolume(store, vmid, "raw", file, (memoryMiB(s)*2+500)<<20)
@@ -175,7 +175,7 @@ func (r *VMs) delSnapshot(p schema.Params) error {
 		}
 		for _, v := range volumes {
 			drop := disk.DropSnapshot
-			if v.Store.Chained() {
+			if v.Store.UsesVolumeChain() {
 				drop = disk.ChainDrop
 			}
 			if err := drop(t.Path(v.Path()), name); err != nil {
@@ -227,19 +227,19 @@ func (r *VMs) rollbackLocked(vmid, name string) error {
 		return err
 	}
 	for _, v := range volumes {
-		if v.Store.Chained() && disk.Chained(r.Path(v.Path())) != filepath.Base(disk.ChainFile(v.Path(), name)) {
+		if v.Store.UsesVolumeChain() && disk.NewestInChain(r.Path(v.Path())) != filepath.Base(disk.ChainFile(v.Path(), name)) {
 			return fail.With(255, "can't rollback, '%s' is not most recent snapshot on '%s'", name, v.ID)
 		}
 	}
 
-	if r.Running(vmid) != 0 {
+	if r.RunningPID(vmid) != 0 {
 		if err := r.stopKVM(vmid, stopOptions{force: true, timeout: 5 * time.Second}); err != nil {
 			return err
 		}
 	}
 	for _, v := range volumes {
 		back := disk.Rollback
-		if v.Store.Chained() {
+		if v.Store.UsesVolumeChain() {
 			back = disk.ChainRollback
 		}
 		if err := back(r.Path(v.Path()), name); err != nil {
@@ -284,7 +284,7 @@ func (r *VMs) suspendToDisk(p schema.Params) error {
 		if err != nil {
 			return err
 		}
-		if err := c.lockUnless(p.On("skiplock")); err != nil {
+		if err := c.checkLockUnless(p.On("skiplock")); err != nil {
 			return err
 		}
 
@@ -324,7 +324,7 @@ func (r *VMs) resumeSuspended(vmid string, c *conf) error {
 	c.main = main
 	if err := r.storeConfig(vmid, c); err != nil {
 		// A guest whose configuration still says suspended must not run.
-		if pid := r.Running(vmid); pid != 0 {
+		if pid := r.RunningPID(vmid); pid != 0 {
 			_ = node.Terminate(pid, syscall.SIGKILL)
 		}
 		return err

@@ -40,13 +40,13 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 	if c.main["template"] == "1" {
 		return fail.With(255, "you can't start a vm if it's a template")
 	}
-	if r.Running(vmid) != 0 {
+	if r.RunningPID(vmid) != 0 {
 		// A running VM under backup is resumed, and nothing said.
 		if c.main["lock"] == "backup" && !skiplock {
 			_, err := r.monitor(vmid, "cont", nil)
 			return err
 		}
-		if err := c.lockUnless(skiplock); err != nil {
+		if err := c.checkLockUnless(skiplock); err != nil {
 			return err
 		}
 		return fail.With(255, "VM %s already running", vmid)
@@ -55,7 +55,7 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 	if c.main["lock"] == "suspended" {
 		return r.resumeSuspended(vmid, c)
 	}
-	if err := c.lockUnless(skiplock); err != nil {
+	if err := c.checkLockUnless(skiplock); err != nil {
 		return err
 	}
 
@@ -76,7 +76,7 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 	return r.boot(vmid, c.main)
 }
 
-func (c *conf) lockUnless(skiplock bool) error {
+func (c *conf) checkLockUnless(skiplock bool) error {
 	if skiplock {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (r *VMs) boot(vmid string, s section) error {
 	if err := r.runHookscript(vmid, s["hookscript"], "pre-start"); err != nil {
 		return err
 	}
-	if why := r.kvmRefusal(vmid, s); why != "" {
+	if why := r.whyKVMFails(vmid, s); why != "" {
 		r.Printf("%s\n", why)
 		return fail.With(255, "start failed: QEMU exited with code 1")
 	}
@@ -132,7 +132,7 @@ func (r *VMs) boot(vmid string, s section) error {
 	if err != nil {
 		return errors.Join(err, r.RemoveTaps(vmid))
 	}
-	if err := r.OwnTaps(vmid, pid); err != nil {
+	if err := r.SetTapOwner(vmid, pid); err != nil {
 		return err
 	}
 	return r.runHookscript(vmid, s["hookscript"], "post-start")
@@ -140,7 +140,7 @@ func (r *VMs) boot(vmid string, s section) error {
 
 // whyKVMFails returns the error text that QEMU or the network script would print for the VM. The simulated kvm cannot find
 // these errors, because it has no hardware.
-func (r *VMs) kvmRefusal(vmid string, s section) string {
+func (r *VMs) whyKVMFails(vmid string, s section) string {
 	if memoryMiB(s)<<20 > r.Config().MemoryBytes {
 		return "kvm: cannot set up guest memory 'pc.ram': Cannot allocate memory"
 	}
@@ -154,7 +154,7 @@ func (r *VMs) kvmRefusal(vmid string, s section) string {
 		if r.TapOwner(tap, vmid) != 0 {
 			return netdev + fmt.Sprintf("could not configure /dev/net/tun (%s): Device or resource busy", tap)
 		}
-		if why := r.PlugRefusal(nic.opts["bridge"], nic.opts["tag"], nic.opts["trunks"]); why != "" {
+		if why := r.WhyCannotPlug(nic.opts["bridge"], nic.opts["tag"], nic.opts["trunks"]); why != "" {
 			return why + "\n" + netdev + "network script /usr/libexec/qemu-server/pve-bridge failed with status 65280"
 		}
 	}
@@ -177,7 +177,7 @@ func (r *VMs) freeScope(vmid string) error {
 		_ = exec.CommandContext(r.Context(), "systemctl", verb, scope).Run() // mostly there is none
 	}
 
-	deadline := r.Now().Add(r.Limits().ScopeGone)
+	deadline := r.Now().Add(r.Timeouts().ScopeGone)
 	for {
 		state, err := exec.CommandContext(r.Context(), "systemctl", "show", "--property=LoadState", "--value", scope).Output()
 		if err != nil {
@@ -230,7 +230,7 @@ func (r *VMs) execKVM(vmid string, args []string) (pid int, err error) {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 
-	deadline := time.Now().Add(r.Limits().KVMReady)
+	deadline := time.Now().Add(r.Timeouts().KVMReady)
 	for {
 		select {
 		case err := <-ended:
@@ -245,7 +245,7 @@ func (r *VMs) execKVM(vmid string, args []string) (pid int, err error) {
 		case <-time.After(2 * time.Millisecond):
 		}
 
-		if pid := r.Running(vmid); pid != 0 {
+		if pid := r.RunningPID(vmid); pid != 0 {
 			if _, err := r.qmp(vmid, time.Second, "query-status", nil); err == nil {
 				return pid, nil
 			}

@@ -49,7 +49,7 @@ func seconds(v string, otherwise time.Duration) time.Duration {
 
 // stopKVM stops a VM's kvm, as PVE::QemuServer's vm_stop does.
 func (r *VMs) stopKVM(vmid string, o stopOptions) error {
-	pid := r.Running(vmid)
+	pid := r.RunningPID(vmid)
 	c, err := r.loadConfig(vmid)
 	if err != nil {
 		return err
@@ -60,13 +60,13 @@ func (r *VMs) stopKVM(vmid string, o stopOptions) error {
 		}
 		return nil
 	}
-	if err := c.lockUnless(o.skiplock); err != nil {
+	if err := c.checkLockUnless(o.skiplock); err != nil {
 		return err
 	}
 
-	asked := r.askToEnd(vmid, c, o)
+	asked := r.requestStop(vmid, c, o)
 	if asked == nil {
-		if err := r.waitEnd(pid, vmid, o.timeout); err != nil {
+		if err := r.waitForExit(pid, vmid, o.timeout); err != nil {
 			return err
 		}
 	}
@@ -85,17 +85,17 @@ func (r *VMs) stopKVM(vmid string, o stopOptions) error {
 	return r.RemoveRunFiles(vmid)
 }
 
-// askToEnd has the guest shut down, or QEMU quit.
-func (r *VMs) askToEnd(vmid string, c *conf, o stopOptions) error {
+// requestStop has the guest shut down, or QEMU quit.
+func (r *VMs) requestStop(vmid string, c *conf, o stopOptions) error {
 	command := "quit"
 	if o.shutdown {
 		command = "system_powerdown"
 		if agentEnabled(c.main) {
-			_, err := r.callGuestAgent(vmid, r.Limits().Agent, "guest-ping", nil)
+			_, err := r.callGuestAgent(vmid, r.Timeouts().Agent, "guest-ping", nil)
 			if err == nil {
 				// The guest goes down before it can answer.
-				_, err = r.callGuestAgent(vmid, r.Limits().Agent, "guest-shutdown", map[string]any{"mode": "powerdown"})
-				if err == nil || errors.Is(err, errMute) {
+				_, err = r.callGuestAgent(vmid, r.Timeouts().Agent, "guest-shutdown", map[string]any{"mode": "powerdown"})
+				if err == nil || errors.Is(err, errNoAnswer) {
 					return nil
 				}
 			}
@@ -103,15 +103,15 @@ func (r *VMs) askToEnd(vmid string, c *conf, o stopOptions) error {
 		}
 	}
 
-	_, err := r.qmp(vmid, r.Limits().QMPQuit, command, nil)
-	if err != nil && !r.IsKVM(r.Running(vmid), vmid) {
+	_, err := r.qmp(vmid, r.Timeouts().QMPQuit, command, nil)
+	if err != nil && !r.IsKVM(r.RunningPID(vmid), vmid) {
 		return nil // QEMU was gone before its answer
 	}
 	return err
 }
 
 // waitForExit waits until a kvm process has exited, for at most limit.
-func (r *VMs) waitEnd(pid int, vmid string, limit time.Duration) error {
+func (r *VMs) waitForExit(pid int, vmid string, limit time.Duration) error {
 	start := r.Now()
 	for r.IsKVM(pid, vmid) && r.Now().Sub(start) < limit {
 		if err := r.Sleep(pollStopped); err != nil {
@@ -131,7 +131,7 @@ func (r *VMs) killKVM(pid int, vmid string, asked error) error {
 	if err := node.Terminate(pid, syscall.SIGTERM); err != nil {
 		return err
 	}
-	if err := r.waitEnd(pid, vmid, 10*time.Second); err != nil {
+	if err := r.waitForExit(pid, vmid, 10*time.Second); err != nil {
 		return err
 	}
 	if !r.IsKVM(pid, vmid) {
@@ -142,7 +142,7 @@ func (r *VMs) killKVM(pid int, vmid string, asked error) error {
 	if err := node.Terminate(pid, syscall.SIGKILL); err != nil {
 		return err
 	}
-	return r.waitEnd(pid, vmid, 10*time.Second)
+	return r.waitForExit(pid, vmid, 10*time.Second)
 }
 
 // shutdown implements qm shutdown.
@@ -151,7 +151,7 @@ func (r *VMs) shutdown(p schema.Params) error {
 	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
-	if r.Running(vmid) != 0 && r.qmpStatus(vmid) == "paused" {
+	if r.RunningPID(vmid) != 0 && r.qmpStatus(vmid) == "paused" {
 		if !p.On("forceStop") {
 			return fail.With(29, "VM is paused - cannot shutdown")
 		}
@@ -166,7 +166,7 @@ func (r *VMs) shutdown(p schema.Params) error {
 // reboot implements qm reboot: a shutdown and a start, with pending changes applied.
 func (r *VMs) reboot(p schema.Params) error {
 	vmid := p["vmid"]
-	if err := r.mustRun(vmid); err != nil {
+	if err := r.checkRunning(vmid); err != nil {
 		return fail.With(2, "%v\n\n%v", err, err)
 	}
 
@@ -182,12 +182,12 @@ func (r *VMs) reboot(p schema.Params) error {
 	})
 }
 
-// mustRun refuses a VM that is not there or does not run.
-func (r *VMs) mustRun(vmid string) error {
+// checkRunning refuses a VM that is not there or does not run.
+func (r *VMs) checkRunning(vmid string) error {
 	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
-	if r.Running(vmid) == 0 {
+	if r.RunningPID(vmid) == 0 {
 		return fail.With(2, "VM %s not running", vmid)
 	}
 	return nil
@@ -202,7 +202,7 @@ func (r *VMs) runQMPTask(vmid, typ, command string, skiplock bool, allowed ...st
 			return err
 		}
 		if !slices.Contains(allowed, c.main["lock"]) {
-			if err := c.lockUnless(skiplock); err != nil {
+			if err := c.checkLockUnless(skiplock); err != nil {
 				return err
 			}
 		}
@@ -213,7 +213,7 @@ func (r *VMs) runQMPTask(vmid, typ, command string, skiplock bool, allowed ...st
 
 // reset implements qm reset.
 func (r *VMs) reset(p schema.Params) error {
-	if err := r.mustRun(p["vmid"]); err != nil {
+	if err := r.checkRunning(p["vmid"]); err != nil {
 		return err
 	}
 	return r.runQMPTask(p["vmid"], "qmreset", "system_reset", p.On("skiplock"))
@@ -222,7 +222,7 @@ func (r *VMs) reset(p schema.Params) error {
 // suspend implements qm suspend.
 func (r *VMs) suspend(p schema.Params) error {
 	vmid := p["vmid"]
-	if err := r.mustRun(vmid); err != nil {
+	if err := r.checkRunning(vmid); err != nil {
 		return err
 	}
 	if p.On("todisk") {
@@ -241,7 +241,7 @@ func (r *VMs) resume(p schema.Params) error {
 	if c.main["lock"] == "suspended" {
 		return r.runLockedTask("qmresume", vmid, func(t *VMs) error { return t.resumeSuspended(vmid, c) })
 	}
-	if err := r.mustRun(vmid); err != nil {
+	if err := r.checkRunning(vmid); err != nil {
 		return err
 	}
 	return r.runQMPTask(vmid, "qmresume", "cont", p.On("skiplock"), "backup")
@@ -253,13 +253,13 @@ func (r *VMs) waitStopped(p schema.Params) error {
 	if _, err := r.loadConfig(vmid); err != nil {
 		return err
 	}
-	pid := r.Running(vmid)
+	pid := r.RunningPID(vmid)
 	if pid == 0 {
 		return nil
 	}
 
 	r.Printf("waiting until VM %s stops (PID %d)\n", vmid, pid)
-	if err := r.waitEnd(pid, vmid, seconds(p["timeout"], 24*time.Hour)); err != nil {
+	if err := r.waitForExit(pid, vmid, seconds(p["timeout"], 24*time.Hour)); err != nil {
 		return err
 	}
 	if r.IsKVM(pid, vmid) {

@@ -41,7 +41,7 @@ func Verbs() []string { return slices.Sorted(maps.Keys(New(nil).Commands())) }
 
 // runTask runs work as a task of a VM.
 func (r *VMs) runTask(typ, vmid string, work func(*VMs) error) error {
-	return r.Call.Task(typ, vmid, func(t *node.Call) error { return work(New(t)) })
+	return r.Call.RunAsTask(typ, vmid, func(t *node.Call) error { return work(New(t)) })
 }
 
 // runLockedTask runs work as a task that holds the VM's lock file.
@@ -53,7 +53,7 @@ func (r *VMs) runLockedTask(typ, vmid string, work func(*VMs) error) error {
 
 // runQuietly drops the output of work: a rebooted VM is started by qmeventd.
 func (r *VMs) runQuietly(work func(*VMs) error) error {
-	return r.Call.Quietly(func(q *node.Call) error { return work(New(q)) })
+	return r.Call.WithoutOutput(func(q *node.Call) error { return work(New(q)) })
 }
 
 // haRequest hands the start or stop of a VM that HA manages to HA: done says

@@ -148,7 +148,9 @@ func isVolumeOrPath(v string) bool { return strings.HasPrefix(v, "/") || isVolum
 
 func isMedium(v string) bool { return v == "none" || v == "cdrom" || isVolumeOrPath(v) }
 
-func isContent(v string) bool { return v == "none" || slices.Contains(strings.Fields(Everything), v) }
+func isContent(v string) bool {
+	return v == "none" || slices.Contains(strings.Fields(AllContentTypes), v)
+}
 
 func isBootDevice(v string) bool {
 	if IsDrive(v) {
@@ -221,5 +223,5 @@ func pairFault(check func(string) string) func(string) string {
 	}
 }
 
-// Everything lists the types of content of storages.
-const Everything = "images rootdir iso vztmpl snippets import backup"
+// AllContentTypes lists the types of content of storages.
+const AllContentTypes = "images rootdir iso vztmpl snippets import backup"

@@ -8,7 +8,7 @@ import (
 )
 
 // SplitList splits a list of words as Proxmox does.
-func SplitList(s string) []string { return strings.FieldsFunc(s, ListSeparator) }
+func SplitList(s string) []string { return strings.FieldsFunc(s, IsListSeparator) }
 
 // IntOr reads a number, or gives another one when there is none.
 func IntOr(v string, otherwise int64) int64 {
@@ -18,8 +18,8 @@ func IntOr(v string, otherwise int64) int64 {
 	return otherwise
 }
 
-// ListSeparator reports whether a character separates the words of a list.
-func ListSeparator(r rune) bool { return r == ',' || r == ';' || r == ' ' || r == 0 }
+// IsListSeparator reports whether a character separates the words of a list.
+func IsListSeparator(r rune) bool { return r == ',' || r == ';' || r == ' ' || r == 0 }
 
 // EncodeText percent-encodes what PVE::Tools::encode_text does.
 func EncodeText(s string) string {

@@ -24,7 +24,7 @@ const (
 	usedFolder     = ".used"     // exists once extents were given back
 )
 
-func (s *Storage) isLVM() bool { return s.Kind().Called == "lvm" }
+func (s *Storage) isLVM() bool { return s.Kind().NameInErrors == "lvm" }
 
 func (s *Storage) thinPool() string { return s.get("vgname") + "/" + s.get("thinpool") }
 

@@ -66,7 +66,7 @@ func (r *Storages) pvesmStatus(p schema.Params) error {
 	for _, s := range list {
 		// A storage of other nodes is shown as a disabled one, unless content is asked for.
 		usable := !s.isDisabled() && s.OnNode(r.Config().NodeName)
-		hasContent := usable && slices.ContainsFunc(schema.SplitList(p["content"]), s.Holds)
+		hasContent := usable && slices.ContainsFunc(schema.SplitList(p["content"]), s.SupportsContent)
 		switch {
 		case p["storage"] != "" && s.ID != p["storage"],
 			p.On("enabled") && s.isDisabled(),
@@ -135,7 +135,7 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 		list = append(list, c)
 	}
 
-	if s.Holds("images") {
+	if s.SupportsContent("images") {
 		volumes, err := r.GuestVolumes(s, "")
 		if err != nil {
 			return nil, err
@@ -146,7 +146,7 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 	}
 
 	for typ := range contentFile {
-		if !s.Files() || !s.Holds(typ) {
+		if !s.IsFileBased() || !s.SupportsContent(typ) {
 			continue
 		}
 		entries, err := os.ReadDir(r.Path(s.contentDir(typ)))
@@ -253,7 +253,7 @@ func (r *Storages) pvesmFree(p schema.Params) error {
 		id = v.VMID + "@" + v.Store.ID
 	}
 
-	err = r.Task("imgdel", id, func(t *node.Call) error {
+	err = r.RunAsTask("imgdel", id, func(t *node.Call) error {
 		if err := New(t).FreeVolume(v.ID); err != nil {
 			return err
 		}
@@ -326,7 +326,7 @@ func (r *Storages) pvesmSet(p schema.Params) error {
 			return nil, fail.With(255, "update storage failed: detected modified configuration - file changed by other user? Try again.")
 		}
 
-		for k := range strings.FieldsFuncSeq(p["delete"], schema.ListSeparator) {
+		for k := range strings.FieldsFuncSeq(p["delete"], schema.IsListSeparator) {
 			list[i].unset(k)
 		}
 		for _, k := range slices.Sorted(maps.Keys(p)) {

@@ -54,8 +54,8 @@ func (s *Storage) content() []string {
 	return strings.Fields(s.Kind().defaultContent)
 }
 
-// Holds reports whether the storage is for a type of content.
-func (s *Storage) Holds(content string) bool { return slices.Contains(s.content(), content) }
+// SupportsContent reports whether the storage is for a type of content.
+func (s *Storage) SupportsContent(content string) bool { return slices.Contains(s.content(), content) }
 
 func (s *Storage) isDisabled() bool {
 	v, ok := s.values["disable"]

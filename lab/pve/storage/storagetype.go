@@ -20,7 +20,7 @@ type Type struct {
 	// files says that volumes are files below images/VMID, else they are devices.
 	files bool
 	// NameInErrors is the type's name in the error about an invalid volume name.
-	Called string
+	NameInErrors string
 	// need lists the required settings.
 	need []string
 	// content is what it supports. defaultContent applies where storage.cfg names none.
@@ -38,27 +38,27 @@ var (
 
 // storageTypes are the types that the lab simulates.
 var storageTypes = map[string]Type{
-	"dir": {files: true, Called: "directory", need: []string{"path"}, content: schema.Everything, defaultContent: "images rootdir", formats: "raw qcow2 vmdk subvol", can: fileFeatures},
+	"dir": {files: true, NameInErrors: "directory", need: []string{"path"}, content: schema.AllContentTypes, defaultContent: "images rootdir", formats: "raw qcow2 vmdk subvol", can: fileFeatures},
 	// Its subvolumes are simulated as raw files.
-	"btrfs":   {files: true, Called: "directory", need: []string{"path"}, content: schema.Everything, defaultContent: "images rootdir", formats: "raw subvol", can: thinFeatures},
-	"nfs":     {files: true, Called: "directory", need: []string{"server", "export"}, content: schema.Everything, defaultContent: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
-	"cifs":    {files: true, Called: "directory", need: []string{"server", "share"}, content: schema.Everything, defaultContent: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
-	"lvmthin": {Called: "lvm", need: []string{"vgname", "thinpool"}, content: "images rootdir", defaultContent: "images rootdir", formats: "raw", can: thinFeatures},
+	"btrfs":   {files: true, NameInErrors: "directory", need: []string{"path"}, content: schema.AllContentTypes, defaultContent: "images rootdir", formats: "raw subvol", can: thinFeatures},
+	"nfs":     {files: true, NameInErrors: "directory", need: []string{"server", "export"}, content: schema.AllContentTypes, defaultContent: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
+	"cifs":    {files: true, NameInErrors: "directory", need: []string{"server", "share"}, content: schema.AllContentTypes, defaultContent: "images", formats: "raw qcow2 vmdk", can: fileFeatures},
+	"lvmthin": {NameInErrors: "lvm", need: []string{"vgname", "thinpool"}, content: "images rootdir", defaultContent: "images rootdir", formats: "raw", can: thinFeatures},
 	// Thick LVM has no base volumes, so no linked clones; snapshots need
 	// snapshot-as-volume-chain, which is not simulated here.
-	"lvm": {Called: "lvm", need: []string{"vgname"}, content: "images rootdir", defaultContent: "images", formats: "raw", can: map[string]string{"copy": "current", "rename": "current"}},
-	"zfspool": {Called: "zfs", need: []string{"pool"}, content: "images rootdir", defaultContent: "images rootdir", formats: "raw subvol",
+	"lvm": {NameInErrors: "lvm", need: []string{"vgname"}, content: "images rootdir", defaultContent: "images", formats: "raw", can: map[string]string{"copy": "current", "rename": "current"}},
+	"zfspool": {NameInErrors: "zfs", need: []string{"pool"}, content: "images rootdir", defaultContent: "images rootdir", formats: "raw subvol",
 		can: map[string]string{"snapshot": "current", "clone": "base", "template": "current", "copy": "base current", "rename": "current"}},
 	// ZFS over iSCSI. Its volumes cannot be renamed.
-	"zfs": {Called: "zfs", need: []string{"pool", "portal", "target"}, content: "images", defaultContent: "images", formats: "raw",
+	"zfs": {NameInErrors: "zfs", need: []string{"pool", "portal", "target"}, content: "images", defaultContent: "images", formats: "raw",
 		can: map[string]string{"snapshot": "current", "clone": "base", "template": "current", "copy": "base current"}},
 }
 
 // Kind returns what the plugin of the storage can do.
 func (s *Storage) Kind() Type { return storageTypes[s.Type] }
 
-// Files reports whether the storage's volumes are files.
-func (s *Storage) Files() bool { return s.Kind().files }
+// IsFileBased reports whether the storage's volumes are files.
+func (s *Storage) IsFileBased() bool { return s.Kind().files }
 
 // Shared reports whether all nodes see the same volumes.
 func (s *Storage) Shared() bool {
@@ -70,13 +70,13 @@ func (s *Storage) Shared() bool {
 func (v *Volume) Base() string { return v.base[strings.LastIndex(v.base, "/")+1:] }
 
 // UsesVolumeChain reports whether snapshots are backing volumes of the current volume.
-func (s *Storage) Chained() bool {
+func (s *Storage) UsesVolumeChain() bool {
 	on, _ := schema.ParseBool(s.get("snapshot-as-volume-chain"))
-	return on && s.Files()
+	return on && s.IsFileBased()
 }
 
-// Has reports whether the volume, or a snapshot of it, has a feature.
-func (v *Volume) Has(feature string, ofSnapshot bool) bool {
+// HasFeature reports whether the volume, or a snapshot of it, has a feature.
+func (v *Volume) HasFeature(feature string, ofSnapshot bool) bool {
 	state := "current"
 	switch {
 	case ofSnapshot:
@@ -125,11 +125,11 @@ func (r *Storages) activate(s *Storage) error {
 
 	m := s.mountpoint()
 	switch {
-	case s.Kind().Called == "":
+	case s.Kind().NameInErrors == "":
 		return fail.NotSimulated("storages of type %s", s.Type)
 	case s.Type == "dir" && m != "" && !slices.Contains(r.Config().Mounts, m):
 		return notMounted(s)
-	case s.Files() && stall.Hangs(r.Path(s.baseDir()), stall.ShortTimeout):
+	case s.IsFileBased() && stall.Hangs(r.Path(s.baseDir()), stall.ShortTimeout):
 		return unreachableError(s)
 	case s.Type == "lvmthin" && !r.hasDevices(s):
 		return noThinPool(s)
@@ -167,7 +167,7 @@ func (r *Storages) removedStorageError(s *Storage) error {
 		return nil
 	}
 	switch {
-	case s.Kind().Called == "zfs":
+	case s.Kind().NameInErrors == "zfs":
 		return noPool(s)
 	case s.Type == "lvmthin":
 		return noThinPool(s)
@@ -185,7 +185,7 @@ func unreachableError(s *Storage) error {
 
 // SetOffline moves a storage and its volumes out of the host's root, or moves them back.
 // changed is false if the storage was already in that state.
-func (r *Storages) Take(id string, off bool) (changed bool, err error) {
+func (r *Storages) SetOffline(id string, off bool) (changed bool, err error) {
 	s, err := r.FindStorage(id)
 	if err != nil {
 		return false, err
@@ -198,7 +198,7 @@ func (r *Storages) Take(id string, off bool) (changed bool, err error) {
 	}
 
 	here := r.Path(s.baseDir())
-	there := r.Outside("away", id)
+	there := r.OutsidePath("away", id)
 	if err := os.MkdirAll(filepath.Dir(there), 0o755); err != nil {
 		return false, err
 	}

@@ -70,12 +70,12 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 
 	if name == "" {
 		name = r.FreeVolumeName(s, vmid, "disk")
-		if s.Files() {
+		if s.IsFileBased() {
 			name += "." + format
 		}
 	}
 	full := name
-	if s.Files() {
+	if s.IsFileBased() {
 		full = vmid + "/" + name
 	}
 	v, err := s.Parse(full)
@@ -87,7 +87,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 		return nil, err
 	}
 	if _, err := os.Lstat(r.volumeFile(v)); err == nil {
-		switch s.Kind().Called {
+		switch s.Kind().NameInErrors {
 		case "directory":
 			return nil, fail.With(25, "disk image '%s' already exists", v.Path())
 		case "zfs":
@@ -106,7 +106,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 		return nil, err
 	}
 
-	r.Announce(s, v, size, "")
+	r.AnnounceVolume(s, v, size, "")
 	if format == "qcow2" && r.usage(s).Free() == 0 {
 		return nil, fail.With(2, "unable to create image: qemu-img: %s: Could not write qcow2 header: No space left on device", v.Path())
 	}
@@ -146,15 +146,15 @@ func (r *Storages) Grow(v *Volume, want int64) error {
 	return disk.Resize(r.volumeFile(v), want)
 }
 
-// Announce prints what the storage's own program says when it makes a volume.
-func (r *Storages) Announce(s *Storage, v *Volume, size int64, backing string) {
+// AnnounceVolume prints what the storage's own program says when it makes a volume.
+func (r *Storages) AnnounceVolume(s *Storage, v *Volume, size int64, backing string) {
 	switch {
-	case s.Kind().Called == "lvm":
+	case s.Kind().NameInErrors == "lvm":
 		r.AnnounceLV(s, v.Name, size)
 		if s.Type == "lvmthin" {
 			r.Printf("  Logical volume %s changed.\n", v.logicalVolumeName())
 		}
-	case !s.Files():
+	case !s.IsFileBased():
 	case v.Format == "raw":
 		r.Printf("Formatting '%s', fmt=raw size=%d preallocation=off\n", v.Path(), size)
 	case backing != "":
@@ -173,7 +173,7 @@ func (r *Storages) FreeVolumeName(s *Storage, vmid, kind string) string {
 	list, _ := r.GuestVolumes(s, vmid)
 	for _, v := range list {
 		name := strings.TrimSuffix(v.Name, filepath.Ext(v.Name))
-		if !s.Files() {
+		if !s.IsFileBased() {
 			name = v.Name
 		}
 		taken[strings.TrimPrefix(strings.TrimPrefix(name, "vm-"), "base-")] = true
@@ -213,23 +213,23 @@ func (r *Storages) freeLocked(v *Volume) error {
 		return fail.With(255, "zfs error: cannot destroy snapshot %s: it's being held. Run 'zfs holds -r %[1]s' to see holders.", held)
 	}
 
-	snapshots := disk.Chained(r.Path(v.Path()))
+	snapshots := disk.NewestInChain(r.Path(v.Path()))
 	err := disk.Remove(r.Path(v.Path()))
 	if errors.Is(err, fs.ErrNotExist) {
 		r.Warnf("%s\n", v.notFoundMessage())
 		return nil
 	}
 
-	if err == nil && v.Store.Kind().Called == "lvm" {
+	if err == nil && v.Store.Kind().NameInErrors == "lvm" {
 		r.Printf("  Logical volume \"%s\" successfully removed.\n", v.Name)
 	}
 	if err == nil && v.Store.Type == "lvm" {
 		err = os.MkdirAll(r.Path(v.Store.baseDir(), usedFolder), 0o755)
 	}
-	if err == nil && v.Store.Chained() {
+	if err == nil && v.Store.UsesVolumeChain() {
 		err = disk.ChainRemove(r.Path(v.Path()), snapshots)
 	}
-	if v.Content == "images" && v.Store.Files() {
+	if v.Content == "images" && v.Store.IsFileBased() {
 		_ = os.Remove(filepath.Dir(r.Path(v.Path()))) // only when it is empty
 	}
 	return err
@@ -237,7 +237,7 @@ func (r *Storages) freeLocked(v *Volume) error {
 
 // notFoundMessage returns the storage's message for a volume that is not there.
 func (v *Volume) notFoundMessage() string {
-	switch v.Store.Kind().Called {
+	switch v.Store.Kind().NameInErrors {
 	case "zfs":
 		return fmt.Sprintf("cannot open '%s/%s': dataset does not exist", v.Store.get("pool"), v.Name)
 	case "lvm":
@@ -253,7 +253,7 @@ func (r *Storages) HasClones(base *Volume) (bool, error) {
 		return false, err
 	}
 	want := base.Name
-	if base.Store.Files() {
+	if base.Store.IsFileBased() {
 		want = base.VMID + "/" + base.Name
 	}
 	return slices.ContainsFunc(list, func(v *Volume) bool { return v.base == want }), nil
@@ -277,7 +277,7 @@ func (r *Storages) CopyFile(v *Volume, file, src, srcFormat string) error {
 	p.print(0)
 	err = disk.Fill(r.Context(), r.Path(v.Path()), file, free, p.print)
 
-	var full *disk.Full
+	var full *disk.NoSpaceError
 	convert := fmt.Sprintf("copy failed: command '/usr/bin/qemu-img convert -p -n -f %s -O %s %s zeroinit:%s' failed: ",
 		srcFormat, v.Format, src, v.Path())
 	switch {

@@ -82,7 +82,7 @@ var contentFile = map[string]*regexp.Regexp{
 // Parse takes the name of a volume apart, as the storage's plugin does.
 func (s *Storage) Parse(name string) (*Volume, error) {
 	v := &Volume{Store: s, ID: s.ID + ":" + name, Content: "images", Name: name, Format: "raw"}
-	if !s.Files() {
+	if !s.IsFileBased() {
 		return s.parseDevice(v)
 	}
 
@@ -142,7 +142,7 @@ func (s *Storage) parseContent(v *Volume) (*Volume, error) {
 }
 
 func (s *Storage) parseDevice(v *Volume) (*Volume, error) {
-	if s.Kind().Called == "zfs" {
+	if s.Kind().NameInErrors == "zfs" {
 		if m := zfsClone.FindStringSubmatch(v.Name); m != nil {
 			v.base = m[1]
 			v.Name = m[2]
@@ -152,7 +152,7 @@ func (s *Storage) parseDevice(v *Volume) (*Volume, error) {
 	}
 	m := deviceName.FindStringSubmatch(v.Name)
 	if m == nil || (s.Type == "lvm" && m[1] == "base") {
-		return nil, fail.With(255, "unable to parse %s volume name '%s'", s.Kind().Called, v.Name)
+		return nil, fail.With(255, "unable to parse %s volume name '%s'", s.Kind().NameInErrors, v.Name)
 	}
 	v.VMID = m[2]
 	return v, nil
@@ -162,7 +162,7 @@ func (s *Storage) parseDevice(v *Volume) (*Volume, error) {
 func (v *Volume) Path() string {
 	s := v.Store
 	switch {
-	case !s.Files():
+	case !s.IsFileBased():
 		return filepath.Join(s.baseDir(), v.Name)
 	case v.Content == "images":
 		return filepath.Join(s.contentDir("images"), v.VMID, v.Name)
@@ -189,7 +189,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 		}
 	}
 
-	if !s.Files() {
+	if !s.IsFileBased() {
 		entries, err := os.ReadDir(r.Path(s.baseDir()))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -200,7 +200,7 @@ func (r *Storages) GuestVolumes(s *Storage, vmid string) ([]*Volume, error) {
 				continue
 			}
 			// With ZFS, a clone's name includes its base volume. With LVM it does not.
-			if b := disk.Backing(r.Path(s.baseDir(), e.Name())); b != "" && s.Kind().Called == "zfs" {
+			if b := disk.Backing(r.Path(s.baseDir(), e.Name())); b != "" && s.Kind().NameInErrors == "zfs" {
 				add(b + "/" + e.Name())
 			} else {
 				add(e.Name())

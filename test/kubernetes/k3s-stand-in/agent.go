@@ -18,7 +18,7 @@ const (
 	serversFile = agentDir + "/etc/k3s-agent-load-balancer.json"
 )
 
-func (m *member) startAgent(ctx context.Context) error {
+func (m *nodeProcess) startAgent(ctx context.Context) error {
 	node, err := m.identity()
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func (m *member) startAgent(ctx context.Context) error {
 }
 
 // startProxyOnly lets a machine that is no Node reach Services. k3s has no such command.
-func (m *member) startProxyOnly(ctx context.Context) error {
+func (m *nodeProcess) startProxyOnly(ctx context.Context) error {
 	if err := m.startBalancer(ctx, nodeIdentity{}); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (m *member) startProxyOnly(ctx context.Context) error {
 }
 
 // startBalancer waits until a server accepts this node. From then on, balancedAPI leads to a server that answers.
-func (m *member) startBalancer(ctx context.Context, node nodeIdentity) error {
+func (m *nodeProcess) startBalancer(ctx context.Context, node nodeIdentity) error {
 	host, cluster, err := m.findServer(ctx, node)
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (m *member) startBalancer(ctx context.Context, node nodeIdentity) error {
 }
 
 // findServer asks all known servers at once, and returns the first that answers. Like k3s's agent, it never gives up.
-func (m *member) findServer(ctx context.Context, node nodeIdentity) (string, clusterInfo, error) {
+func (m *nodeProcess) findServer(ctx context.Context, node nodeIdentity) (string, clusterInfo, error) {
 	type answer struct {
 		host    string
 		cluster clusterInfo
@@ -94,7 +94,7 @@ func (m *member) findServer(ctx context.Context, node nodeIdentity) (string, clu
 }
 
 // forwardTo forwards connections to a server while it answers, and notes its list of servers. Then it closes them.
-func (m *member) forwardTo(ctx context.Context, host string) error {
+func (m *nodeProcess) forwardTo(ctx context.Context, host string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	listener, err := net.Listen("tcp", balancedAPI)

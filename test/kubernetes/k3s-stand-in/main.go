@@ -49,11 +49,11 @@ func run(ctx context.Context, args []string) error {
 		}
 		return err
 	case args[0] == "server":
-		return runNode(ctx, c, (*member).startServer)
+		return runNode(ctx, c, (*nodeProcess).startServer)
 	case args[0] == "agent":
-		return runNode(ctx, c, (*member).startAgent)
+		return runNode(ctx, c, (*nodeProcess).startAgent)
 	case args[0] == "proxy":
-		return runNode(ctx, c, (*member).startProxyOnly)
+		return runNode(ctx, c, (*nodeProcess).startProxyOnly)
 	}
 	return fmt.Errorf("the stand-in has no command %s", args[0])
 }

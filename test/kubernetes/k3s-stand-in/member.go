@@ -16,17 +16,17 @@ import (
 )
 
 // nodeProcess is a running server or agent. As in k3s, which is one process, all parts stop when one part stops.
-type member struct {
+type nodeProcess struct {
 	config
 	ca    authority
 	parts *errgroup.Group
 }
 
 // runNode starts a node's parts, tells systemd that it is ready, and waits for their end.
-func runNode(ctx context.Context, c config, start func(*member, context.Context) error) error {
+func runNode(ctx context.Context, c config, start func(*nodeProcess, context.Context) error) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error {
-		if err := start(&member{config: c, parts: parts}, ctx); err != nil {
+		if err := start(&nodeProcess{config: c, parts: parts}, ctx); err != nil {
 			return err
 		}
 		_, err := daemon.SdNotify(false, daemon.SdNotifyReady)
@@ -46,7 +46,7 @@ func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 }
 
 // spawn runs a program as a part of the node.
-func (m *member) spawn(ctx context.Context, program string, args ...string) {
+func (m *nodeProcess) spawn(ctx context.Context, program string, args ...string) {
 	m.parts.Go(func() error {
 		if err := command(ctx, program, args...).Run(); err != nil {
 			return fmt.Errorf("%s exited: %w", program, err)

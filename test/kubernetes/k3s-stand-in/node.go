@@ -26,7 +26,7 @@ const podNetwork = `{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type":
 	"hairpinMode": true, "ipam": {"type": "host-local", "subnet": "10.42.%d.0/24"}}, {"type": "portmap", "capabilities": {"portMappings": true}}]}`
 
 // startNode starts containerd, the kubelet and kube-proxy, for the API server at endpoint.
-func (m *member) startNode(ctx context.Context, endpoint string) error {
+func (m *nodeProcess) startNode(ctx context.Context, endpoint string) error {
 	const kubeconfig, settings = agentDir + "/kubelet.kubeconfig", agentDir + "/etc/kubelet.conf.d"
 	err := errors.Join(
 		writeFileAtomically(agentDir+"/client-ca.crt", m.ca.Cert),
@@ -62,7 +62,7 @@ func (m *member) startNode(ctx context.Context, endpoint string) error {
 
 // markNode sets the labels of node-label and records the arguments, as k3s does at each start. Only a new Node gets the
 // taints of node-taint.
-func (m *member) markNode(ctx context.Context, kubeconfig string) error {
+func (m *nodeProcess) markNode(ctx context.Context, kubeconfig string) error {
 	mark := func(verb string, pairs ...string) error {
 		if len(pairs) == 0 {
 			return nil
@@ -74,7 +74,7 @@ func (m *member) markNode(ctx context.Context, kubeconfig string) error {
 }
 
 // startContainerd also imports the archives in agent/images. containerd ends with the stand-in, and its pods run on.
-func (m *member) startContainerd(ctx context.Context) error {
+func (m *nodeProcess) startContainerd(ctx context.Context) error {
 	const file = agentDir + "/etc/containerd/config.toml"
 	if err := errors.Join(writeFileAtomically(file, containerdConfig), writeFileAtomically(agentDir+"/etc/crictl.yaml", crictlConfig)); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (m *member) startContainerd(ctx context.Context) error {
 	return nil
 }
 
-func (m *member) startProxy(ctx context.Context, endpoint string) error {
+func (m *nodeProcess) startProxy(ctx context.Context, endpoint string) error {
 	const kubeconfig = agentDir + "/kubeproxy.kubeconfig"
 	if err := m.ca.issueKubeconfig(kubeconfig, endpoint, agentDir+"/client-kube-proxy", userSubject("system:kube-proxy")); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 const localAPI = "127.0.0.1:6443"
 
 // startServer starts etcd, the control plane, the supervisor and the server's own Node.
-func (m *member) startServer(ctx context.Context) (err error) {
+func (m *nodeProcess) startServer(ctx context.Context) (err error) {
 	if m.ca, err = m.findAuthority(ctx); err != nil {
 		return err
 	}
@@ -49,7 +49,7 @@ func (m *member) startServer(ctx context.Context) (err error) {
 	return m.startNode(ctx, localAPI)
 }
 
-func (m *member) findAuthority(ctx context.Context) (authority, error) {
+func (m *nodeProcess) findAuthority(ctx context.Context) (authority, error) {
 	switch {
 	case exists(caName + ".crt"):
 		return loadAuthority()
@@ -60,7 +60,7 @@ func (m *member) findAuthority(ctx context.Context) (authority, error) {
 	return cluster.CA, err
 }
 
-func (m *member) writeCredentials() error {
+func (m *nodeProcess) writeCredentials() error {
 	hosts := append([]string{"127.0.0.1", "10.43.0.1", m.Address.String()}, m.flags["tls-san"]...)
 	token := fmt.Sprintf("K10%s::server:%s\n", hash(m.ca.Cert), m.password)
 	return errors.Join(
@@ -74,7 +74,7 @@ func (m *member) writeCredentials() error {
 }
 
 // writeAgentToken writes the token for agents. By default, that file is a link to the token for servers.
-func (m *member) writeAgentToken() error {
+func (m *nodeProcess) writeAgentToken() error {
 	const file = serverDir + "/agent-token"
 	if m.agentPassword == m.password {
 		return errors.Join(os.RemoveAll(file), os.Symlink(serverDir+"/token", file))
@@ -82,7 +82,7 @@ func (m *member) writeAgentToken() error {
 	return writeFileAtomically(file, fmt.Sprintf("K10%s::node:%s\n", hash(m.ca.Cert), m.agentPassword))
 }
 
-func (m *member) startControlPlane(ctx context.Context) (api, error) {
+func (m *nodeProcess) startControlPlane(ctx context.Context) (api, error) {
 	m.spawn(ctx, "kube-apiserver", "--advertise-address="+m.Address.String(), "--service-cluster-ip-range=10.43.0.0/16",
 		"--etcd-servers=https://127.0.0.1:2379", "--etcd-cafile="+etcdTLS.TrustedCAFile, "--etcd-certfile="+etcdTLS.CertFile, "--etcd-keyfile="+etcdTLS.KeyFile,
 		"--tls-cert-file="+tlsDir+"/serving-kube-apiserver.crt", "--tls-private-key-file="+tlsDir+"/serving-kube-apiserver.key",
@@ -114,7 +114,7 @@ const serverMarks = `{"metadata": {
 	"annotations": {"etcd.k3s.cattle.io/node-name": %q, "etcd.k3s.cattle.io/node-address": %q}}}`
 
 // markServer gives the server's Node its roles and its password. As in k3s, a wrong password stops no server.
-func (m *member) markServer(ctx context.Context, kube api, etcdName string) error {
+func (m *nodeProcess) markServer(ctx context.Context, kube api, etcdName string) error {
 	node, err := m.identity()
 	if err != nil {
 		return err

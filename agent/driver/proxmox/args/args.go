@@ -137,9 +137,9 @@ func FreeDetached(vmid int32, slot, digest string) Call {
 	return qm(vmid, "set", "--delete", slot, "--digest", digest)
 }
 
-// Describe sets the VM's description if the configuration still has the digest (Proxmox's
+// SetDescription sets the VM's description if the configuration still has the digest (Proxmox's
 // compare-and-swap). The driver claims a VM by rewriting its unchanged description.
-func Describe(vmid int32, description, digest string) Call {
+func SetDescription(vmid int32, description, digest string) Call {
 	return qm(vmid, "set", "--description", description, "--digest", digest)
 }
 
@@ -151,8 +151,8 @@ func Rename(vmid int32, name, description, digest string) (Call, error) {
 	return qm(vmid, "set", "--name", name, "--description", description, "--digest", digest), nil
 }
 
-// BootFrom sets a VM's boot order.
-func BootFrom(vmid int32, devices []string, digest string) Call {
+// SetBootOrder sets a VM's boot order.
+func SetBootOrder(vmid int32, devices []string, digest string) Call {
 	return qm(vmid, "set", "--boot", "order="+strings.Join(devices, ";"), "--digest", digest)
 }
 
@@ -172,11 +172,11 @@ func AttachVolume(vmid int32, slot, value, digest string) Call {
 
 // Resize sets a disk's size to bytes, rounded up to a KiB.
 func Resize(vmid int32, slot string, bytes int64) Call {
-	return qm(vmid, "disk resize", slot, Size(bytes))
+	return qm(vmid, "disk resize", slot, FormatSize(bytes))
 }
 
-// Remeasure sets a disk to the value that it has. Proxmox then writes the volume's real size into the configuration.
-func Remeasure(vmid int32, slot, value, digest string) Call {
+// RefreshDiskSize sets a disk to the value that it has. Proxmox then writes the volume's real size into the configuration.
+func RefreshDiskSize(vmid int32, slot, value, digest string) Call {
 	return qm(vmid, "set", "--"+slot, value, "--digest", digest)
 }
 
@@ -188,9 +188,9 @@ type CPUs struct {
 	Plugged int32
 }
 
-// Set changes the CPUs and memory if the configuration still has the digest. A zero value is left
+// SetCPUsAndMemory changes the CPUs and memory if the configuration still has the digest. A zero value is left
 // unchanged.
-func Set(vmid int32, cpus CPUs, memoryBytes int64, digest string) Call {
+func SetCPUsAndMemory(vmid int32, cpus CPUs, memoryBytes int64, digest string) Call {
 	var rest []string
 	for _, o := range []struct {
 		name  string
@@ -230,8 +230,8 @@ func ChangePool(vmid int32, from, to string) Call {
 	return call
 }
 
-// Permit grants roles on one VM to users, groups and API tokens.
-func Permit(vmid int32, users, groups, tokens, roles []string, propagate bool) Call {
+// GrantRoles grants roles on one VM to users, groups and API tokens.
+func GrantRoles(vmid int32, users, groups, tokens, roles []string, propagate bool) Call {
 	argv := []string{"set", "/access/acl", "--path", fmt.Sprintf("/vms/%d", vmid), "--roles", strings.Join(roles, ",")}
 	for _, who := range []struct {
 		option string
@@ -263,30 +263,30 @@ func GuestExecStatus(vmid int32, pid int64) Call {
 	return qm(vmid, "guest exec-status", strconv.FormatInt(pid, 10))
 }
 
-// Storages lists the status and space of all storages.
-func Storages() Call { return pvesm("status") }
+// ListStorages lists the status and space of all storages.
+func ListStorages() Call { return pvesm("status") }
 
 // SetContent sets the content types of a storage, if storage.cfg still has the digest.
 func SetContent(storage string, content []string, digest string) Call {
 	return pvesm("set", storage, "--content", strings.Join(content, ","), "--digest", digest)
 }
 
-// Volumes lists the volumes of a VMID (or all, if vmid is 0) on a storage.
-func Volumes(storage string, vmid int32) Call {
+// ListVolumes lists the volumes of a VMID (or all, if vmid is 0) on a storage.
+func ListVolumes(storage string, vmid int32) Call {
 	if vmid == 0 {
 		return pvesm("list", storage)
 	}
 	return Call{Program: "pvesm", Args: []string{"list", storage, "--vmid", strconv.Itoa(int(vmid))}, VMID: vmid}
 }
 
-// Free removes one volume, by name.
-func Free(volid string, vmid int32) Call {
+// FreeVolume removes one volume, by name.
+func FreeVolume(volid string, vmid int32) Call {
 	return Call{Program: "pvesm", Args: []string{"free", volid}, VMID: vmid}
 }
 
-// Size formats a size for Proxmox. It rounds up to whole KiB, and uses the largest unit that
+// FormatSize formats a size for Proxmox. It rounds up to whole KiB, and uses the largest unit that
 // divides the result.
-func Size(bytes int64) string {
+func FormatSize(bytes int64) string {
 	k := (bytes + 1023) / 1024
 	switch {
 	case k%(1<<20) == 0:
@@ -301,9 +301,9 @@ func mebibytes(bytes int64) int64 { return (bytes + 1<<20 - 1) >> 20 }
 
 func gibibytes(bytes int64) int64 { return (bytes + 1<<30 - 1) >> 30 }
 
-// reading lists the read-only calls by their first words. Every other call counts as mutating. "qm
+// readOnlyCalls lists the read-only calls by their first words. Every other call counts as mutating. "qm
 // guest" is listed because only the caller knows what its command does.
-var reading = map[string]bool{
+var readOnlyCalls = map[string]bool{
 	"qm config": true, "qm pending": true, "qm status": true, "qm list": true, "qm listsnapshot": true,
 	"qm showcmd": true, "qm help": true, "qm cloudinit dump": true, "qm cloudinit pending": true,
 	"qm agent": true, "qm guest": true, "qm wait": true,
@@ -311,11 +311,11 @@ var reading = map[string]bool{
 	"pvesh get": true, "pvesh ls": true, "pvesh usage": true, "pvesh help": true,
 }
 
-// Mutating reports whether a call counts as a change, even if it fails. No other code classifies
+// IsMutating reports whether a call counts as a change, even if it fails. No other code classifies
 // calls.
-func (c Call) Mutating() bool {
+func (c Call) IsMutating() bool {
 	for n := min(2, len(c.Args)); n > 0; n-- {
-		if reading[c.Program+" "+strings.Join(c.Args[:n], " ")] {
+		if readOnlyCalls[c.Program+" "+strings.Join(c.Args[:n], " ")] {
 			return false
 		}
 	}

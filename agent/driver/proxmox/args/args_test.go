@@ -183,8 +183,8 @@ func drawCalls(t *rapid.T) []args.Call {
 	all := []args.Call{
 		args.Start(id), args.Stop(id), args.Shutdown(id, int(n%1000)), args.Unlock(id), args.Destroy(id, false),
 		args.StopOverruling(id), args.Reset(id), args.Resume(id), args.MoveDisk(id, "scsi1", "d", id+1, "scsi1", "e"),
-		args.GuestExecStatus(id, n), args.Volumes("local", 0), args.Describe(id, text, "d"), args.Resize(id, "scsi0", n), args.Set(id, args.CPUs{Cores: int32(n % 100)}, n, "d"),
-		args.Storages(), args.Volumes("local", id), args.Free("local:"+text, id), args.GuestExec(id, 5, true, []string{"sh", "-c", "x"}),
+		args.GuestExecStatus(id, n), args.ListVolumes("local", 0), args.SetDescription(id, text, "d"), args.Resize(id, "scsi0", n), args.SetCPUsAndMemory(id, args.CPUs{Cores: int32(n % 100)}, n, "d"),
+		args.ListStorages(), args.ListVolumes("local", id), args.FreeVolume("local:"+text, id), args.GuestExec(id, 5, true, []string{"sh", "-c", "x"}),
 	}
 
 	r := fullRequest()
@@ -193,7 +193,7 @@ func drawCalls(t *rapid.T) []args.Call {
 	if err != nil {
 		t.Fatal(err)
 	}
-	placeholder, err := args.CreateHolder(&driverv1.CreateHolderRequest{Identity: r.Identity, Name: "hl-holder-x"})
+	placeholder, err := args.CreatePlaceholder(&driverv1.CreateHolderRequest{Identity: r.Identity, Name: "hl-holder-x"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func drawCalls(t *rapid.T) []args.Call {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return append(all, create, placeholder, template, clone, args.Template(id), args.TemplateDisk(id, "scsi0"), args.Configure(r, "local:1/x.raw", "d"))
+	return append(all, create, placeholder, template, clone, args.ConvertToTemplate(id), args.ConvertDiskToTemplate(id, "scsi0"), args.Configure(r, "local:1/x.raw", "d"))
 }
 
 func cloneRequest(linked bool) *driverv1.CreateRequest {
@@ -238,7 +238,7 @@ func TestCloneGetsSameSettingsAsCreate(t *testing.T) {
 		if got != want {
 			t.Errorf("clone args = %v, want %v", got, want)
 		}
-		if !clone.Mutating() {
+		if !clone.IsMutating() {
 			t.Error("clone mutating = false, want true")
 		}
 		if got, want := clone.VMIDs(), []int32{201, 9000}; !slices.Equal(got, want) {
@@ -313,7 +313,7 @@ func TestTemplateHasOneDiskAndNoNetwork(t *testing.T) {
 	if got != want {
 		t.Errorf("arguments = %v, want %v", got, want)
 	}
-	if !args.Template(9000).Mutating() {
+	if !args.ConvertToTemplate(9000).IsMutating() {
 		t.Error("qm template counts as read-only, want mutating")
 	}
 
@@ -326,7 +326,7 @@ func TestTemplateHasOneDiskAndNoNetwork(t *testing.T) {
 func TestPlaceholderVMHasNeitherDisksNorNetwork(t *testing.T) {
 	id := fullRequest().GetIdentity()
 	id.Mark = "hl1:home:holder@k3s-1:2:00ff"
-	call, err := args.CreateHolder(&driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-k3s-1"})
+	call, err := args.CreatePlaceholder(&driverv1.CreateHolderRequest{Identity: id, Name: "hl-holder-k3s-1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,10 +336,10 @@ func TestPlaceholderVMHasNeitherDisksNorNetwork(t *testing.T) {
 	if got != want {
 		t.Errorf("command = %v, want %v", got, want)
 	}
-	if !call.Mutating() {
+	if !call.IsMutating() {
 		t.Error("call mutating = false, want true")
 	}
-	if _, err := args.CreateHolder(&driverv1.CreateHolderRequest{Identity: id, Name: "a_b"}); !errors.Is(err, errdefs.ErrInvalid) {
+	if _, err := args.CreatePlaceholder(&driverv1.CreateHolderRequest{Identity: id, Name: "a_b"}); !errors.Is(err, errdefs.ErrInvalid) {
 		t.Errorf("a bad name: %v", err)
 	}
 }
@@ -350,22 +350,22 @@ func TestMoveNamesBothVMsAndDigests(t *testing.T) {
 	if want := "disk move 201 scsi1 --target-vmid 203 --target-disk scsi1 --digest aa --target-digest bb"; got != want {
 		t.Errorf("call args = %q, want %q", got, want)
 	}
-	if !call.Mutating() {
+	if !call.IsMutating() {
 		t.Error("call mutating = false, want true")
 	}
 	if got, want := call.VMIDs(), []int32{201, 203}; !slices.Equal(got, want) {
 		t.Errorf("call VMIDs = %v, want %v", got, want)
 	}
-	if args.GuestExecStatus(201, 7).Mutating() {
+	if args.GuestExecStatus(201, 7).IsMutating() {
 		t.Error("qm guest exec-status counts as mutating, want read-only")
 	}
-	if !args.Reset(201).Mutating() {
+	if !args.Reset(201).IsMutating() {
 		t.Error("qm reset counts as read-only, want mutating")
 	}
-	if !args.Resume(201).Mutating() {
+	if !args.Resume(201).IsMutating() {
 		t.Error("qm resume counts as read-only, want mutating")
 	}
-	if !args.StopOverruling(201).Mutating() {
+	if !args.StopOverruling(201).IsMutating() {
 		t.Error("qm stop counts as read-only, want mutating")
 	}
 }
@@ -408,7 +408,7 @@ func TestMutatingCalls(t *testing.T) {
 		"pvesm status": false, "pvesm list local": false, "pvesh get /x": false, "qm": true,
 	} {
 		f := strings.Fields(text)
-		if got := (args.Call{Program: f[0], Args: f[1:]}).Mutating(); got != want {
+		if got := (args.Call{Program: f[0], Args: f[1:]}).IsMutating(); got != want {
 			t.Errorf("%s: Mutating = %v, want %v", text, got, want)
 		}
 	}
@@ -433,7 +433,7 @@ func TestSecretsAreMasked(t *testing.T) {
 
 func TestSizesAreWrittenInTheLargestUnit(t *testing.T) {
 	for bytes, want := range map[int64]string{40 << 30: "40G", 1088 << 20: "1088M", 98 << 10: "98K", 1: "1K", (1 << 30) + 1: "1048577K"} {
-		if got := args.Size(bytes); got != want {
+		if got := args.FormatSize(bytes); got != want {
 			t.Errorf("%d: Size = %v, want %v", bytes, got, want)
 		}
 	}

@@ -282,7 +282,7 @@ func (c *change) setOption(name string) error {
 	if err := checkOption(name, value); err != nil || name == Pool {
 		return err
 	}
-	if value != "" && allocates.MatchString(value) && c.have[name] != "" {
+	if value != "" && allocatingValue.MatchString(value) && c.have[name] != "" {
 		return nil // the volume already exists
 	}
 	c.put(name, value)
@@ -291,15 +291,15 @@ func (c *change) setOption(name string) error {
 
 var (
 	optionName = regexp.MustCompile(`^[a-z][a-z0-9_-]*$`)
-	// allocates matches a value that makes Proxmox create a volume, such as
+	// allocatingValue matches a value that makes Proxmox create a volume, such as
 	// local-lvm:1,version=v2.0.
-	allocates = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:\d+(,|$)`)
-	// identifying matches the settings that identify a VM or control access to it.
-	identifying = regexp.MustCompile(`^(description|smbios1|name|digest|delete|revert|force|skiplock|lock|template|cicustom|ciuser|cipassword|sshkeys|vmid)$`)
+	allocatingValue = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]*:\d+(,|$)`)
+	// identitySetting matches the settings that identify a VM or control access to it.
+	identitySetting = regexp.MustCompile(`^(description|smbios1|name|digest|delete|revert|force|skiplock|lock|template|cicustom|ciuser|cipassword|sshkeys|vmid)$`)
 )
 
 func checkOption(name, value string) error {
-	if !optionName.MatchString(name) || identifying.MatchString(name) || strings.ContainsAny(value, "\r\n\x00") {
+	if !optionName.MatchString(name) || identitySetting.MatchString(name) || strings.ContainsAny(value, "\r\n\x00") {
 		return errdefs.Errorf(errdefs.ErrInvalid, "%s=%q cannot be changed", name, value)
 	}
 	return nil

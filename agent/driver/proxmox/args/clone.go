@@ -37,7 +37,7 @@ func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 		"--ostype", "l26",
 		"--cores", "1",
 		"--memory", "512",
-		"--scsihw", controller,
+		"--scsihw", scsiController,
 		"--"+SystemSlot, fmt.Sprintf("%s:0,import-from=%s,discard=on,backup=0", req.GetStorage(), req.GetImagePath()),
 		"--boot", "order="+SystemSlot,
 		"--serial0", "socket",
@@ -46,12 +46,12 @@ func CreateTemplate(req *driverv1.CreateTemplateRequest) (Call, error) {
 	), nil
 }
 
-// Template turns a stopped VM into a template. Proxmox renames its volumes.
-func Template(vmid int32) Call { return qm(vmid, "template") }
+// ConvertToTemplate turns a stopped VM into a template. Proxmox renames its volumes.
+func ConvertToTemplate(vmid int32) Call { return qm(vmid, "template") }
 
-// TemplateDisk finishes a conversion to a template that was interrupted before the volume in slot
+// ConvertDiskToTemplate finishes a conversion to a template that was interrupted before the volume in slot
 // was renamed.
-func TemplateDisk(vmid int32, slot string) Call { return qm(vmid, "template", "--disk", slot) }
+func ConvertDiskToTemplate(vmid int32, slot string) Call { return qm(vmid, "template", "--disk", slot) }
 
 // Clone creates a VM from a template, with the new VM's mark as its description. Configure applies
 // the other settings. storage is the target for a full clone's disk; a linked clone stays on the

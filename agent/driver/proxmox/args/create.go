@@ -82,7 +82,7 @@ func newVMArgs(req *driverv1.CreateRequest, system string) []string {
 		"--cpu", "host",
 		"--cores", strconv.Itoa(int(hw.GetCpus())),
 		"--memory", strconv.FormatInt(mebibytes(hw.GetMemoryBytes()), 10),
-		"--scsihw", controller,
+		"--scsihw", scsiController,
 		"--" + slot, system + driveProperties(hw, hw.GetSystemDisk()),
 	}
 
@@ -181,13 +181,13 @@ func tagsValue(list []string) string {
 	return strings.Join(slices.Compact(tags), ";")
 }
 
-// controller is the SCSI controller of all our VMs, so a disk that moves between them keeps its
+// scsiController is the SCSI controller of all our VMs, so a disk that moves between them keeps its
 // controller type.
-const controller = "virtio-scsi-single"
+const scsiController = "virtio-scsi-single"
 
-// CreateHolder creates a VM that only holds disks temporarily. It has no disks yet, no network and
+// CreatePlaceholder creates a VM that only holds disks temporarily. It has no disks yet, no network and
 // the minimum memory that Proxmox allows, and does not start at boot.
-func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
+func CreatePlaceholder(req *driverv1.CreateHolderRequest) (Call, error) {
 	id := req.GetIdentity()
 	faults := namedVMFaults(id, req.GetName())
 	if len(faults) > 0 {
@@ -201,7 +201,7 @@ func CreateHolder(req *driverv1.CreateHolderRequest) (Call, error) {
 		"--ostype", "l26",
 		"--cores", "1",
 		"--memory", "16",
-		"--scsihw", controller,
+		"--scsihw", scsiController,
 		"--onboot", "0",
 	), nil
 }
@@ -224,22 +224,22 @@ func identityFaults(id *homelabv1.Identity) []string {
 	if !uuidText.MatchString(id.GetUuid()) {
 		faults = append(faults, fmt.Sprintf("uuid %q", id.GetUuid()))
 	}
-	if !Mark(id.GetMark()) {
+	if !IsValidMark(id.GetMark()) {
 		faults = append(faults, fmt.Sprintf("mark %q", id.GetMark()))
 	}
 	return faults
 }
 
-// Mark reports whether text can be written into a description as a mark.
-func Mark(text string) bool {
+// IsValidMark reports whether text can be written into a description as a mark.
+func IsValidMark(text string) bool {
 	return strings.HasPrefix(text, "hl1:") && strings.IndexFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }) < 0
 }
 
-// Slot reports whether text is a disk slot, such as scsi1.
-func Slot(text string) bool { return diskSlot.MatchString(text) }
+// IsDiskSlot reports whether text is a disk slot, such as scsi1.
+func IsDiskSlot(text string) bool { return diskSlot.MatchString(text) }
 
-// UnusedSlot reports whether text is the slot of a detached disk, such as unused0.
-func UnusedSlot(text string) bool { return unusedSlot.MatchString(text) }
+// IsUnusedSlot reports whether text is the slot of a detached disk, such as unused0.
+func IsUnusedSlot(text string) bool { return unusedSlot.MatchString(text) }
 
 func nicValue(n *homelabv1.Nic) string {
 	p := newProperties("virtio=" + n.GetMac() + ",bridge=" + n.GetBridge())

@@ -16,7 +16,7 @@ import (
 
 // hostileTexts would inject a property, an argument, a file or a line if they were put between commas, after an option or
 // into a path.
-var hostile = []string{
+var hostileTexts = []string{
 	"x,import-from=/etc/shadow", "x,romfile=../../../etc/shadow", "x,file=/dev/sda", "--delete", "-x", "a b", "a\nb", "a\x00b", "$(id)", "a;rm -rf /", "../../x", "/x", "..",
 	"local:snippets/../../x", "local:snippets/a/b", "local:100/vm-100-disk-0.raw", "a\x1b[2J",
 }
@@ -45,7 +45,7 @@ func TestHostileTextNeverBecomesArgument(t *testing.T) {
 		"uuid":         func(r *driverv1.CreateRequest, s string) { r.Identity.Uuid = s },
 		"mark":         func(r *driverv1.CreateRequest, s string) { r.Identity.Mark = s },
 	} {
-		for _, text := range hostile {
+		for _, text := range hostileTexts {
 			r := fullRequest()
 			put(r, text)
 			call, err := args.Create(r)
@@ -72,7 +72,7 @@ func TestHostileTextNeverBecomesArgument(t *testing.T) {
 
 // FuzzCreate checks that any request results in exactly the expected options, each with one value, and that no text injects a property.
 func FuzzCreate(f *testing.F) {
-	for _, text := range hostile {
+	for _, text := range hostileTexts {
 		f.Add(text, "0000:b3:00.0,pcie=1", "k3s")
 	}
 	f.Add("k3s-1", "mapping=gpu", "local:snippets/hook.sh")

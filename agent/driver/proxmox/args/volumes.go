@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// StoragesFor lists the status and space of the storages that allow one of the content types, and contacts no other.
+// ListStoragesFor lists the status and space of the storages that allow one of the content types, and contacts no other.
 // With --storage, pvesm would contact all storages and only filter its output (PVE/API2/Storage/Status.pm).
-func StoragesFor(content []string) Call {
+func ListStoragesFor(content []string) Call {
 	return pvesm("status", "--content", strings.Join(content, ","))
 }
 
@@ -19,7 +19,7 @@ func VolumePath(volid string) Call {
 
 // AllocSmall allocates a raw volume of the size of a cloud-init drive.
 func AllocSmall(storage string, vmid int32, name string) Call {
-	return pvesm("alloc", storage, strconv.Itoa(int(vmid)), name, Size(CloudInitBytes), "--format", "raw")
+	return pvesm("alloc", storage, strconv.Itoa(int(vmid)), name, FormatSize(CloudInitBytes), "--format", "raw")
 }
 
 // EjectCloudInit empties a cloud-init drive. Proxmox frees its volume.

@@ -16,10 +16,10 @@ type cache[T any] struct {
 	parse func([]byte) T
 
 	mu    sync.Mutex
-	files map[string]*parsed[T]
+	files map[string]*cacheEntry[T]
 }
 
-type parsed[T any] struct {
+type cacheEntry[T any] struct {
 	mtime time.Time
 	size  int64
 	inode uint64
@@ -28,7 +28,7 @@ type parsed[T any] struct {
 }
 
 func newCache[T any](parse func([]byte) T) *cache[T] {
-	return &cache[T]{parse: parse, files: map[string]*parsed[T]{}}
+	return &cache[T]{parse: parse, files: map[string]*cacheEntry[T]{}}
 }
 
 // read returns the parsed file, from the cache if it is unchanged.
@@ -56,7 +56,7 @@ func (c *cache[T]) read(path string) (T, error) {
 	}
 	// If the file was replaced between Stat and ReadFile, it is cached with the old metadata, and
 	// the next call reads it again.
-	p := &parsed[T]{mtime: info.ModTime(), size: info.Size(), inode: inode, value: c.parse(text), used: true}
+	p := &cacheEntry[T]{mtime: info.ModTime(), size: info.Size(), inode: inode, value: c.parse(text), used: true}
 	c.files[path] = p
 	return p.value, nil
 }
@@ -92,19 +92,19 @@ func (c *cache[T]) sweep() {
 func (h *Host) CachedVM(node string, vmid int32) (*parse.Config, error) {
 	name := fmt.Sprintf("%d.conf", vmid)
 	if node == "" {
-		return h.configs.read(h.PVE("qemu-server", name))
+		return h.configs.read(h.PVEPath("qemu-server", name))
 	}
-	return h.configs.read(h.PVE("nodes", node, "qemu-server", name))
+	return h.configs.read(h.PVEPath("nodes", node, "qemu-server", name))
 }
 
 // CachedContainer returns the configuration of a container on a node, cached like CachedVM.
 func (h *Host) CachedContainer(node string, vmid int32) (parse.Container, error) {
-	return h.containers.read(h.PVE("nodes", node, "lxc", fmt.Sprintf("%d.conf", vmid)))
+	return h.containers.read(h.PVEPath("nodes", node, "lxc", fmt.Sprintf("%d.conf", vmid)))
 }
 
 // SweepCache evicts the cached files that were not read since its last call.
-func (h *Host) Sweep() {
+func (h *Host) SweepCache() {
 	h.configs.sweep()
 	h.containers.sweep()
-	h.ended.sweep()
+	h.endedTasks.sweep()
 }

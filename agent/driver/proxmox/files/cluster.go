@@ -15,7 +15,7 @@ import (
 // Members reads /etc/pve/.members, which pmxcfs always provides. If it is missing, /etc/pve is an
 // empty mount point: pmxcfs is down, and the state of the VMs is unknown.
 func (h *Host) Members() (parse.Members, error) {
-	text, err := os.ReadFile(h.PVE(".members"))
+	text, err := os.ReadFile(h.PVEPath(".members"))
 	if err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return parse.Members{}, errdefs.Errorf(errdefs.ErrUnavailable, "/etc/pve is empty: pve-cluster is not running (systemctl status pve-cluster)")
@@ -29,11 +29,11 @@ func (h *Host) Members() (parse.Members, error) {
 	return m, nil
 }
 
-// Quorate returns an error unless /etc/pve is writable and up to date with the other nodes. If a
+// CheckQuorum returns an error unless /etc/pve is writable and up to date with the other nodes. If a
 // node has a corosync.conf but .members names no cluster, corosync is down.
-func (h *Host) Quorate(m parse.Members) error {
+func (h *Host) CheckQuorum(m parse.Members) error {
 	if m.Cluster == "" {
-		if _, err := os.Stat(h.PVE("corosync.conf")); err == nil {
+		if _, err := os.Stat(h.PVEPath("corosync.conf")); err == nil {
 			return errdefs.Errorf(errdefs.ErrUnavailable, "/etc/pve has no quorum: corosync is not running (systemctl status corosync)")
 		}
 		return nil
@@ -46,7 +46,7 @@ func (h *Host) Quorate(m parse.Members) error {
 
 // VMList reads the VMIDs of the whole PVE cluster.
 func (h *Host) VMList() ([]parse.ClusterGuest, error) {
-	text, err := os.ReadFile(h.PVE(".vmlist"))
+	text, err := os.ReadFile(h.PVEPath(".vmlist"))
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve: %w", err)
 	}
@@ -60,7 +60,7 @@ func (h *Host) VMList() ([]parse.ClusterGuest, error) {
 // HAManaged returns the VMIDs that Proxmox HA manages. A host without HA has no resources.cfg,
 // which is not an error.
 func (h *Host) HAManaged() (map[int32]parse.HAState, error) {
-	text, err := os.ReadFile(h.PVE("ha/resources.cfg"))
+	text, err := os.ReadFile(h.PVEPath("ha/resources.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -70,9 +70,9 @@ func (h *Host) HAManaged() (map[int32]parse.HAState, error) {
 	return parse.HAManaged(text), nil
 }
 
-// Replicated returns the replication jobs, by VMID.
-func (h *Host) Replicated() (map[int32][]parse.ReplicationJob, error) {
-	text, err := os.ReadFile(h.PVE("replication.cfg"))
+// ReplicationJobs returns the replication jobs, by VMID.
+func (h *Host) ReplicationJobs() (map[int32][]parse.ReplicationJob, error) {
+	text, err := os.ReadFile(h.PVEPath("replication.cfg"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -88,7 +88,7 @@ func (h *Host) Replicated() (map[int32][]parse.ReplicationJob, error) {
 
 // VMIDs lists this host's VMs from their configuration files.
 func (h *Host) VMIDs() ([]int32, error) {
-	entries, err := os.ReadDir(h.PVE("qemu-server"))
+	entries, err := os.ReadDir(h.PVEPath("qemu-server"))
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +114,7 @@ func (h *Host) Config(vmid int32) (*parse.Config, error) {
 
 // ConfigText reads the text of a VM's configuration, with the errors of Config.
 func (h *Host) ConfigText(vmid int32) ([]byte, error) {
-	text, err := os.ReadFile(h.PVE("qemu-server", strconv.Itoa(int(vmid))+".conf"))
+	text, err := os.ReadFile(h.PVEPath("qemu-server", strconv.Itoa(int(vmid))+".conf"))
 	if err == nil {
 		return text, nil
 	}
@@ -124,7 +124,7 @@ func (h *Host) ConfigText(vmid int32) ([]byte, error) {
 	if _, err := h.Members(); err != nil {
 		return nil, err
 	}
-	if _, err := os.ReadDir(h.PVE("qemu-server")); err != nil {
+	if _, err := os.ReadDir(h.PVEPath("qemu-server")); err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "list the VMs of this host: %w", err)
 	}
 	return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no VM %d on this host", vmid)
@@ -146,7 +146,7 @@ func (h *Host) ClusterConfig(vmid int32) (c *parse.Config, node string, err erro
 		if g.VMID != vmid || g.Type != "qemu" {
 			continue
 		}
-		switch c, err := readVMUncached(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", vmid))); {
+		switch c, err := readVMUncached(h.PVEPath("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", vmid))); {
 		case err == nil:
 			return c, g.Node, nil
 		case !errors.Is(err, fs.ErrNotExist):
@@ -156,9 +156,9 @@ func (h *Host) ClusterConfig(vmid int32) (c *parse.Config, node string, err erro
 	return nil, "", missing
 }
 
-// Elsewhere describes the container or the VM on another node that uses the VMID. It is empty when
+// DescribeOtherGuest describes the container or the VM on another node that uses the VMID. It is empty when
 // there is none.
-func (h *Host) Elsewhere(vmid int32) (string, error) {
+func (h *Host) DescribeOtherGuest(vmid int32) (string, error) {
 	m, err := h.Members()
 	if err != nil {
 		return "", err

@@ -22,7 +22,7 @@ type Host struct {
 
 	configs    *cache[*parse.Config]
 	containers *cache[parse.Container]
-	ended      *cache[[]parse.EndedTask]
+	endedTasks *cache[[]parse.EndedTask]
 	visible    sync.Map // the last listing of each storage
 }
 
@@ -33,7 +33,7 @@ func New(root, proc string) *Host {
 		root: root, proc: proc,
 		configs:    newCache(parse.VM),
 		containers: newCache(parse.LXC),
-		ended:      newCache(parse.EndedTasks),
+		endedTasks: newCache(parse.EndedTasks),
 	}
 }
 
@@ -42,23 +42,23 @@ func (h *Host) Path(elem ...string) string {
 	return filepath.Join(append([]string{h.root}, elem...)...)
 }
 
-// PVE returns a path under /etc/pve.
-func (h *Host) PVE(elem ...string) string {
+// PVEPath returns a path under /etc/pve.
+func (h *Host) PVEPath(elem ...string) string {
 	return filepath.Join(append([]string{h.root, "etc/pve"}, elem...)...)
 }
 
-// Run returns the path of a VM's file in /run/qemu-server.
-func (h *Host) Run(vmid int32, suffix string) string {
+// RunPath returns the path of a VM's file in /run/qemu-server.
+func (h *Host) RunPath(vmid int32, suffix string) string {
 	return h.Path("run/qemu-server", strconv.Itoa(int(vmid))+"."+suffix)
 }
 
-// Proc returns a path under /proc.
-func (h *Host) Proc(elem ...string) string {
+// ProcPath returns a path under /proc.
+func (h *Host) ProcPath(elem ...string) string {
 	return filepath.Join(append([]string{h.proc}, elem...)...)
 }
 
-// Alive reports whether the process with that PID and start time (in clock ticks) still runs.
-func (h *Host) Alive(pid, start int64) bool {
+// IsProcessAlive reports whether the process with that PID and start time (in clock ticks) still runs.
+func (h *Host) IsProcessAlive(pid, start int64) bool {
 	if pid <= 0 {
 		return false
 	}
@@ -69,7 +69,7 @@ func (h *Host) Alive(pid, start int64) bool {
 // StartTime returns when a process started, in clock ticks since boot. It returns false if the
 // process has exited.
 func (h *Host) StartTime(pid int64) (int64, bool) {
-	stat, err := os.ReadFile(h.Proc(strconv.FormatInt(pid, 10), "stat"))
+	stat, err := os.ReadFile(h.ProcPath(strconv.FormatInt(pid, 10), "stat"))
 	if err != nil {
 		return 0, false
 	}

@@ -10,15 +10,15 @@ import (
 // listTimeout is how long an observation waits for a storage's folder to be listed.
 const listTimeout = 500 * time.Millisecond
 
-// AllVisible lists the volumes that appear as files or devices. For a folder that hangs, it repeats the last answer.
-func (h *Host) AllVisible(storages []parse.StorageConfig) (all []parse.ListedVolume) {
+// ListAllVisibleVolumes lists the volumes that appear as files or devices. For a folder that hangs, it repeats the last answer.
+func (h *Host) ListAllVisibleVolumes(storages []parse.StorageConfig) (all []parse.ListedVolume) {
 	for _, s := range storages {
 		path, _ := Folder(s)
 		if path == "" || !s.Allows("images") {
 			continue
 		}
 		_ = stall.Do(h.Path(path), listTimeout, func() error {
-			volumes, err := h.Visible(s, 0)
+			volumes, err := h.ListVisibleVolumes(s, 0)
 			h.visible.Store(s.Name, volumes)
 			return err
 		})
@@ -50,7 +50,7 @@ func (h *Host) Leftovers(storages []parse.StorageConfig, configs map[int32]*pars
 			// The volumes of a running or interrupted create are reported as a half-built VM instead.
 			halfBuilt := configs[v.VMID] != nil && configs[v.VMID].Unfinished()
 			ofOtherNode := shared[parse.Storage(v.Volid)] && elsewhere[v.VMID]
-			if !halfBuilt && !ofOtherNode && !named.Has(v.Volid) && !parse.OfKubernetes(v.Volid) {
+			if !halfBuilt && !ofOtherNode && !named.Has(v.Volid) && !parse.IsCSIVolume(v.Volid) {
 				ids = append(ids, v.VMID)
 			}
 		}

@@ -66,14 +66,14 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*parse.Con
 
 		var volumes, paths []string
 		if g.Type == "lxc" {
-			ct, err := readContainer(h.PVE("nodes", g.Node, "lxc", fmt.Sprintf("%d.conf", g.VMID)))
+			ct, err := readContainer(h.PVEPath("nodes", g.Node, "lxc", fmt.Sprintf("%d.conf", g.VMID)))
 			if err != nil {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read the configuration of container %d: %w", g.VMID, err)
 			}
 			volumes = ct.Volumes
 			paths = ct.Paths
 		} else {
-			c, err := readVM(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", g.VMID)))
+			c, err := readVM(h.PVEPath("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", g.VMID)))
 			if err != nil {
 				return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read the configuration of VM %d: %w", g.VMID, err)
 			}
@@ -97,7 +97,7 @@ func (h *Host) readReferences(except int32, readVM func(path string) (*parse.Con
 // Has reports whether any configuration references the volume: by its id, by its longer name as a
 // linked clone, through another storage with the same folder, pool or volume group, or by its path.
 func (r *References) Has(volid string) bool {
-	if r.volumes[volid] || NamedAs(r.volumes, volid) || r.hasPathOf(volid) {
+	if r.volumes[volid] || HasLinkedCloneName(r.volumes, volid) || r.hasPathOf(volid) {
 		return true
 	}
 	here, name, _ := strings.Cut(volid, ":")
@@ -105,7 +105,7 @@ func (r *References) Has(volid string) bool {
 		if other == here || !mayShareVolumes(r.storages[here], r.storages[other]) {
 			continue
 		}
-		if same := other + ":" + name; r.volumes[same] || NamedAs(r.volumes, same) {
+		if same := other + ":" + name; r.volumes[same] || HasLinkedCloneName(r.volumes, same) {
 			return true
 		}
 	}
@@ -140,9 +140,9 @@ func mayShareVolumes(a, b parse.StorageConfig) bool {
 	return a.Type == b.Type
 }
 
-// NamedAs reports whether named contains the volume under its name as a linked clone. For example,
+// HasLinkedCloneName reports whether named contains the volume under its name as a linked clone. For example,
 // local:9/base-9-disk-0.raw/201/vm-201-disk-0.qcow2 is local:201/vm-201-disk-0.qcow2.
-func NamedAs(named map[string]bool, volid string) bool {
+func HasLinkedCloneName(named map[string]bool, volid string) bool {
 	storage, name, _ := strings.Cut(volid, ":")
 	for n := range named {
 		if strings.HasPrefix(n, storage+":") && strings.HasSuffix(n, "/"+name) && parse.Base(n) != "" {
@@ -187,7 +187,7 @@ func (h *Host) readClones(vmid int32, bases map[string]bool, read func(path stri
 		if g.Type != "qemu" || g.VMID == vmid {
 			continue
 		}
-		other, err := read(h.PVE("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", g.VMID)))
+		other, err := read(h.PVEPath("nodes", g.Node, "qemu-server", fmt.Sprintf("%d.conf", g.VMID)))
 		if err != nil {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "look for linked clones of VM %d: %w", vmid, err)
 		}

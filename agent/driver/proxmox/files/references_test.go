@@ -13,7 +13,7 @@ import (
 func TestReferencesIncludeVMThatMovesDuringRead(t *testing.T) {
 	h := New(t.TempDir(), "")
 	write := func(name, text string) {
-		if err := errors.Join(os.MkdirAll(filepath.Dir(h.PVE(name)), 0o700), os.WriteFile(h.PVE(name), []byte(text), 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(h.PVEPath(name)), 0o700), os.WriteFile(h.PVEPath(name), []byte(text), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -41,7 +41,7 @@ func (h *Host) RemoveDrive(vmid int32, slot, volid string) error {
 		}
 	}
 
-	path := h.PVE("qemu-server", fmt.Sprintf("%d.conf", vmid))
+	path := h.PVEPath("qemu-server", fmt.Sprintf("%d.conf", vmid))
 	beside := fmt.Sprintf("%s.tmp.%d", path, os.Getpid())
 	if err = os.WriteFile(beside, []byte(rest.String()), 0o640); err == nil {
 		err = os.Rename(beside, path)

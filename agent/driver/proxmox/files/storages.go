@@ -19,13 +19,13 @@ import (
 // Storages returns the storages in storage.cfg that are enabled for the node.
 func (h *Host) Storages(node string) ([]parse.StorageConfig, error) {
 	all, err := h.AllStorages()
-	return slices.DeleteFunc(all, func(s parse.StorageConfig) bool { return !s.For(node) }), err
+	return slices.DeleteFunc(all, func(s parse.StorageConfig) bool { return !s.IsEnabledOn(node) }), err
 }
 
 // AllStorages returns all storages in storage.cfg, including those that are disabled or restricted
 // to other nodes.
 func (h *Host) AllStorages() ([]parse.StorageConfig, error) {
-	text, err := os.ReadFile(h.PVE("storage.cfg"))
+	text, err := os.ReadFile(h.PVEPath("storage.cfg"))
 	if err != nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "read /etc/pve/storage.cfg: %w", err)
 	}
@@ -53,8 +53,8 @@ func Folder(s parse.StorageConfig) (path string, nested bool) {
 	return "", false
 }
 
-// Hangs reports whether a storage has a folder that does not answer.
-func (h *Host) Hangs(s parse.StorageConfig) bool {
+// IsStorageHung reports whether a storage has a folder that does not answer.
+func (h *Host) IsStorageHung(s parse.StorageConfig) bool {
 	return s.Path != "" && stall.Hangs(h.Path(s.Path), stall.ShortTimeout)
 }
 
@@ -63,8 +63,8 @@ func (h *Host) Stat(s parse.StorageConfig, content, name string) (os.FileInfo, e
 	return stall.Call(h.Path(s.Path), stall.LongTimeout, func() (os.FileInfo, error) { return os.Stat(h.Path(s.Folder(content), name)) })
 }
 
-// Visible lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.
-func (h *Host) Visible(s parse.StorageConfig, vmid int32) ([]parse.ListedVolume, error) {
+// ListVisibleVolumes lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.
+func (h *Host) ListVisibleVolumes(s parse.StorageConfig, vmid int32) ([]parse.ListedVolume, error) {
 	path, nested := Folder(s)
 	if !nested {
 		return h.listVolumesIn(s, path, "", vmid)
@@ -162,9 +162,9 @@ func (h *Host) IsMissing(volid string, storages []parse.StorageConfig) bool {
 	switch {
 	case strings.HasPrefix(volid, "/dev/"):
 		file = volid
-	case i < 0 || h.Hangs(storages[i]):
+	case i < 0 || h.IsStorageHung(storages[i]):
 		return false
-	case parse.ISO(volid):
+	case parse.IsISO(volid):
 		file = filepath.Join(storages[i].Folder("iso"), parse.VolumeName(volid))
 	default:
 		file = filepath.Join(storages[i].Folder("images"), fmt.Sprint(parse.Owner(volid)), parse.VolumeName(volid))

@@ -25,16 +25,16 @@ func (h *Host) Tasks() ([]parse.UPID, error) {
 	}
 	var alive []parse.UPID
 	for _, u := range parse.ActiveTasks(text) {
-		if !u.Console() && h.Alive(u.PID, u.PStart) {
+		if !u.IsConsole() && h.IsProcessAlive(u.PID, u.PStart) {
 			alive = append(alive, u)
 		}
 	}
 	return alive, nil
 }
 
-// Locked reports whether a program holds the VM's lock file. It takes a shared lock and releases it
+// IsLocked reports whether a program holds the VM's lock file. It takes a shared lock and releases it
 // at once. That is harmless, because Proxmox waits ten seconds for the lock.
-func (h *Host) Locked(vmid int32) bool {
+func (h *Host) IsLocked(vmid int32) bool {
 	f, err := os.Open(h.Path("var/lock/qemu-server", fmt.Sprintf("lock-%d.conf", vmid)))
 	if err != nil {
 		return false
@@ -47,10 +47,10 @@ func (h *Host) Locked(vmid int32) bool {
 	return false
 }
 
-// LastStops sets each stopped VM's LastStop to the task that stopped it. The task index grows with
+// FillLastStops sets each stopped VM's LastStop to the task that stopped it. The task index grows with
 // every task on the host, so it is read only if a VM is stopped and the index has changed. An
 // unreadable index is ignored.
-func (h *Host) LastStops(vms []*homelabv1.VirtualMachine) {
+func (h *Host) FillLastStops(vms []*homelabv1.VirtualMachine) {
 	var last map[int32]parse.EndedTask
 	for _, vm := range vms {
 		if vm.GetPower() != homelabv1.Power_POWER_STOPPED || vm.GetTemplate() {
@@ -58,8 +58,8 @@ func (h *Host) LastStops(vms []*homelabv1.VirtualMachine) {
 		}
 		if last == nil {
 			// Proxmox renames the index when it gets long.
-			old, _ := h.ended.read(h.Path("var/log/pve/tasks/index.1"))
-			now, _ := h.ended.read(h.Path("var/log/pve/tasks/index"))
+			old, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index.1"))
+			now, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index"))
 			last = parse.LastStops(old, now)
 		}
 		if t, ok := last[vm.GetVmid()]; ok {

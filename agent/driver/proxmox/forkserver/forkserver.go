@@ -33,23 +33,23 @@ import (
 var script string
 
 const (
-	// idle is how long the Perl process waits for a command before it exits.
-	idle = time.Minute
+	// idleTimeout is how long the Perl process waits for a command before it exits.
+	idleTimeout = time.Minute
 	// readyTimeout is the timeout for forking a command's process. Loading the modules was seen to
 	// take up to 2 s.
 	readyTimeout = 30 * time.Second
-	// pause is how long programs are started directly after the Perl process has failed.
-	pause = 10 * time.Minute
+	// pauseAfterFailure is how long programs are started directly after the Perl process has failed.
+	pauseAfterFailure = 10 * time.Minute
 )
 
 // hugePages makes glibc ask for transparent huge pages for Perl's heap. A fork then copies far fewer page table
 // entries, and Proxmox forks several times for each command. server.pl hides the variable from the commands.
 const hugePages = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"
 
-// watched lists the paths that reveal a change of Proxmox's packages, in addition to the loaded
+// watchedPaths lists the paths that reveal a change of Proxmox's packages, in addition to the loaded
 // modules. dpkg writes to "updates" before it replaces a file. "Custom" holds optional storage
 // plugins that Proxmox loads.
-var watched = []string{"var/lib/dpkg/status", "var/lib/dpkg/updates", "usr/share/perl5/PVE/Storage/Custom"}
+var watchedPaths = []string{"var/lib/dpkg/status", "var/lib/dpkg/updates", "usr/share/perl5/PVE/Storage/Custom"}
 
 // Server starts one host's Proxmox programs through a preloaded Perl process.
 type Server struct {
@@ -59,16 +59,16 @@ type Server struct {
 	idle        time.Duration
 	log         *slog.Logger
 
-	mu     sync.Mutex
-	perl   *perl // the running Perl process, or nil
-	failed time.Time
-	told   []string // failure reasons that were already logged
-	closed bool
+	mu             sync.Mutex
+	perl           *perl // the running Perl process, or nil
+	failed         time.Time
+	loggedFailures []string // failure reasons that were already logged
+	closed         bool
 }
 
 // New returns a Server that creates folder on demand. Commands run with the given environment.
 func New(host *files.Host, folder string, environment []string, log *slog.Logger) *Server {
-	return &Server{host: host, folder: folder, environment: environment, idle: idle, log: log}
+	return &Server{host: host, folder: folder, environment: environment, idle: idleTimeout, log: log}
 }
 
 // Command is a process that the fork server started.
@@ -88,8 +88,8 @@ func (s *Server) Start(program string, args []string, std [3]*os.File) *Command 
 	if err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if !slices.Contains(s.told, err.Error()) {
-			s.told = append(s.told, err.Error())
+		if !slices.Contains(s.loggedFailures, err.Error()) {
+			s.loggedFailures = append(s.loggedFailures, err.Error())
 			s.log.Warn("Proxmox's programs are started one by one, which takes longer", "program", program, "reason", err)
 		}
 	}
@@ -187,7 +187,7 @@ func (s *Server) ensureRunning(interpreter string) (*perl, error) {
 	}
 
 	switch {
-	case s.closed, time.Since(s.failed) < pause:
+	case s.closed, time.Since(s.failed) < pauseAfterFailure:
 		return nil, nil
 	case s.perl != nil && s.perl.interpreter != interpreter:
 		return nil, fmt.Errorf("one program is run by %q, another by %q", s.perl.interpreter, interpreter)
@@ -237,7 +237,7 @@ func (s *Server) launch(interpreter string) (*perl, error) {
 		argv = append(argv, option)
 	}
 	argv = append(argv, "-e", script, "--", fmt.Sprint(int(s.idle.Seconds())))
-	for _, path := range watched {
+	for _, path := range watchedPaths {
 		argv = append(argv, s.host.Path(path))
 	}
 
@@ -341,7 +341,7 @@ func (c *Command) Wait() (syscall.WaitStatus, error) {
 	if _, err := fmt.Fscanf(c.lines, "ended %d\n", &status); err == nil {
 		return syscall.WaitStatus(status), nil
 	}
-	for c.host.Alive(c.PID, c.start) {
+	for c.host.IsProcessAlive(c.PID, c.start) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	return 0, errors.New("the process that waited for it was killed")

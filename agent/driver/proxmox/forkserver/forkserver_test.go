@@ -357,7 +357,7 @@ func TestLostExitCodeIsReportedAfterCommandEnds(t *testing.T) {
 	if err == nil {
 		t.Error("Wait: got no error, want one")
 	}
-	if c.host.Alive(c.PID, c.start) {
+	if c.host.IsProcessAlive(c.PID, c.start) {
 		t.Error("the command still runs, want Wait to return after its end")
 	}
 }

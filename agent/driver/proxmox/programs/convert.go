@@ -37,7 +37,7 @@ func (r *Runner) Convert(ctx context.Context, c Conversion, report func(*homelab
 
 	ended := make(chan error, 1)
 	go func() { ended <- runLimited(cmd, uint64(c.MaxBytes)) }()
-	tick := time.NewTicker(tellProgress)
+	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -77,7 +77,7 @@ func (r *Runner) runningRecords(vmid int32) []record {
 		if vmid != 0 && !slices.Contains(rec.vmids(), vmid) {
 			continue
 		}
-		if r.host.Alive(rec.PID, rec.Start) {
+		if r.host.IsProcessAlive(rec.PID, rec.Start) {
 			alive = append(alive, rec)
 		}
 	}
@@ -97,7 +97,7 @@ func (r *Runner) sweepCalls() {
 		if base, ok := strings.CutSuffix(path, ".run"); ok {
 			data, err := os.ReadFile(path)
 			var rec record
-			if err == nil && json.Unmarshal(data, &rec) == nil && !r.host.Alive(rec.PID, rec.Start) {
+			if err == nil && json.Unmarshal(data, &rec) == nil && !r.host.IsProcessAlive(rec.PID, rec.Start) {
 				(&process{base: base}).removeFiles()
 			}
 			continue

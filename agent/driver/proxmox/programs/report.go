@@ -43,7 +43,7 @@ func reportCall(call args.Call, out Output, err error, report func(*homelabv1.Ev
 		Kind: homelabv1.EventKind_EVENT_KIND_CALL,
 		Call: &homelabv1.Call{
 			Program: call.Program, Args: call.Masked(), Exit: int32(out.Exit),
-			Took: durationpb.New(out.took), Mutating: call.Mutating(),
+			Took: durationpb.New(out.took), Mutating: call.IsMutating(),
 		},
 	}
 	if err != nil {

@@ -43,8 +43,8 @@ type Runner struct {
 	swept   sync.Once
 	seq     int64
 
-	ending chan struct{} // closed by BeginShutdown
-	end    sync.Once
+	shuttingDown chan struct{} // closed by BeginShutdown
+	shutdownOnce sync.Once
 }
 
 // New returns a Runner that keeps its files in the folder state. The folder is created on demand,
@@ -53,18 +53,18 @@ func New(host *files.Host, state string, log *slog.Logger) *Runner {
 	return &Runner{
 		host: host, calls: filepath.Join(state, "calls"), log: log,
 		forks:   forkserver.New(host, filepath.Join(state, "forkserver"), environment, log),
-		working: map[int32]*process{}, ending: make(chan struct{}),
+		working: map[int32]*process{}, shuttingDown: make(chan struct{}),
 	}
 }
 
-// ErrEnding is the cause with which waiting calls are canceled when the agent shuts down.
-var ErrEnding = errors.New("the host agent is shutting down")
+// ErrShuttingDown is the cause with which waiting calls are canceled when the agent shuts down.
+var ErrShuttingDown = errors.New("the host agent is shutting down")
 
 // BeginShutdown prevents new programs from starting, and cancels the contexts from WithShutdown. Run still
 // waits for running programs. BeginShutdown is idempotent.
-func (r *Runner) End() {
-	r.end.Do(func() {
-		close(r.ending)
+func (r *Runner) BeginShutdown() {
+	r.shutdownOnce.Do(func() {
+		close(r.shuttingDown)
 		r.forks.Close()
 	})
 }
@@ -74,8 +74,8 @@ func (r *Runner) WithShutdown(ctx context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
 		select {
-		case <-r.ending:
-			cancel(ErrEnding)
+		case <-r.shuttingDown:
+			cancel(ErrShuttingDown)
 		case <-ctx.Done():
 		}
 	}()
@@ -98,10 +98,10 @@ var environment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8",
 const maxOutputBytes = 1 << 20
 
 const (
-	// tailEvery is the interval for reading a running program's output.
-	tailEvery = 200 * time.Millisecond
-	// tellProgress is the minimum interval between progress reports of a disk copy.
-	tellProgress = 500 * time.Millisecond
+	// tailInterval is the interval for reading a running program's output.
+	tailInterval = 200 * time.Millisecond
+	// progressInterval is the minimum interval between progress reports of a disk copy.
+	progressInterval = 500 * time.Millisecond
 )
 
 // Output is the result of a finished program.
@@ -124,8 +124,8 @@ func (o Output) Reason() string { return parse.Reason(o.Stdout, o.Stderr) }
 // prove success: the caller must check the resulting state.
 func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report func(*homelabv1.Event)) (Output, error) {
 	select {
-	case <-r.ending:
-		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not started: %w", call.Command(), ErrEnding)
+	case <-r.shuttingDown:
+		return Output{}, errdefs.Errorf(errdefs.ErrUnavailable, "%s was not started: %w", call.Command(), ErrShuttingDown)
 	default:
 	}
 	if ctx.Err() != nil {
@@ -140,7 +140,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 		return Output{}, err
 	}
 
-	tail := time.NewTicker(tailEvery)
+	tail := time.NewTicker(tailInterval)
 	defer tail.Stop()
 	var told time.Time
 	var toldText string
@@ -154,7 +154,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 			reportCall(call, p.out, err, report)
 			return p.out, err
 		case <-over:
-			if errors.Is(context.Cause(ctx), ErrEnding) {
+			if errors.Is(context.Cause(ctx), ErrShuttingDown) {
 				over = nil // the agent limits how long shutdown waits
 				continue
 			}
@@ -162,7 +162,7 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 			reportCall(call, Output{Exit: -1, took: time.Since(began)}, err, report)
 			return Output{}, err
 		case <-tail.C:
-			if text := lastProgress(p.stdout); text != "" && text != toldText && time.Since(told) >= tellProgress {
+			if text := lastProgress(p.stdout); text != "" && text != toldText && time.Since(told) >= progressInterval {
 				told = time.Now()
 				toldText = text
 				report(Progress(phaseOf(call), text, 0))
@@ -210,7 +210,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 		return nil, err
 	}
 	p.start, _ = r.host.StartTime(p.pid)
-	if call.VMID != 0 && call.Mutating() {
+	if call.VMID != 0 && call.IsMutating() {
 		p.writeRecord()
 		r.mu.Lock()
 		for _, id := range call.VMIDs() {
@@ -230,7 +230,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 			p.out.Stderr += fmt.Sprintf("killed by signal %d (%s)\n", status.Signal(), status.Signal())
 		}
 		r.log.Info("ran", "program", call.Program, "args", strings.Join(call.Masked(), " "), "exit", p.out.Exit,
-			"took", p.out.took.Round(time.Millisecond), "mutating", call.Mutating(), "error", errorText(p.out))
+			"took", p.out.took.Round(time.Millisecond), "mutating", call.IsMutating(), "error", errorText(p.out))
 
 		p.removeFiles()
 		r.mu.Lock()

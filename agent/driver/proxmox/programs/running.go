@@ -75,7 +75,7 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 		}
 	}
 
-	if r.host.Locked(vmid) {
+	if r.host.IsLocked(vmid) {
 		return Worker{Text: "another program holds its lock file"}, nil
 	}
 	return Worker{}, nil

@@ -64,9 +64,9 @@ type Probe struct {
 const (
 	// probeAge is the maximum age of a cached probe in an observation.
 	probeAge = 10 * time.Second
-	// silenceAge replaces probeAge if QEMU did not answer. It may only have been busy for a moment,
+	// unreachableProbeAge replaces probeAge if QEMU did not answer. It may only have been busy for a moment,
 	// or serving pvestatd.
-	silenceAge = time.Second
+	unreachableProbeAge = time.Second
 	// agentStart is the time after a VM's start in which its guest agent cannot answer yet. It outlasts
 	// qm start. Until bootTime the agent may come up at any moment, so it is probed more often.
 	agentStart = 2 * time.Second
@@ -76,7 +76,7 @@ const (
 // PID returns the VM's kvm process, or 0. Like Proxmox, it reads the pid file and checks that the
 // process's command line names that file. It therefore ignores a stale pid file and a reused PID.
 func (v *VMs) PID(vmid int32) (pid int, err error) {
-	text, err := os.ReadFile(v.host.Run(vmid, "pid"))
+	text, err := os.ReadFile(v.host.RunPath(vmid, "pid"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
@@ -88,11 +88,11 @@ func (v *VMs) PID(vmid int32) (pid int, err error) {
 		return 0, nil
 	}
 
-	cmdline, err := os.ReadFile(v.host.Proc(strconv.Itoa(pid), "cmdline"))
+	cmdline, err := os.ReadFile(v.host.ProcPath(strconv.Itoa(pid), "cmdline"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ESRCH) {
 		return 0, err
 	}
-	if !parse.KVM(cmdline, vmid) {
+	if !parse.IsKVMProcess(cmdline, vmid) {
 		return 0, nil
 	}
 	return pid, nil
@@ -106,7 +106,7 @@ func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 		return pid, false, err
 	}
 
-	entries, err := os.ReadDir(v.host.Proc())
+	entries, err := os.ReadDir(v.host.ProcPath())
 	if err != nil {
 		return 0, false, err
 	}
@@ -117,8 +117,8 @@ func (v *VMs) AnyPID(vmid int32) (pid int, stray bool, err error) {
 			continue
 		}
 		// An unreadable process has exited.
-		cmdline, _ := os.ReadFile(v.host.Proc(e.Name(), "cmdline"))
-		if strings.HasPrefix(string(cmdline), kvm) && parse.KVM(cmdline, vmid) {
+		cmdline, _ := os.ReadFile(v.host.ProcPath(e.Name(), "cmdline"))
+		if strings.HasPrefix(string(cmdline), kvm) && parse.IsKVMProcess(cmdline, vmid) {
 			return pid, true, nil
 		}
 	}
@@ -135,7 +135,7 @@ func (v *VMs) State(ctx context.Context, vmid int32) State {
 		return State{Power: homelabv1.Power_POWER_STOPPED, Process: fact.Nof("the VM has no QEMU process")}
 	}
 
-	status, err := queryStatus(ctx, v.host.Run(vmid, "qmp"))
+	status, err := queryStatus(ctx, v.host.RunPath(vmid, "qmp"))
 	if err != nil {
 		return State{PID: pid, Process: fact.Yes(""), Reason: fmt.Sprintf("process %d is running, but QEMU does not report its state: %v", pid, err)}
 	}
@@ -148,7 +148,7 @@ func (v *VMs) State(ctx context.Context, vmid int32) State {
 // isRecent reports whether an observation may still use a cached probe.
 func (p Probe) isRecent(stillBoots bool) bool {
 	if p.State.Power == homelabv1.Power_POWER_UNSPECIFIED || stillBoots {
-		return time.Since(p.at) < silenceAge
+		return time.Since(p.at) < unreachableProbeAge
 	}
 	return time.Since(p.at) < probeAge
 }
@@ -164,7 +164,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 	stillBoots := last.pid != 0 && fact.IsNo(last.Agent) && v.age(last.ticks) < bootTime
 	sameProcess := err == nil && asked && last.pid == pid
 	recent := pid == 0 || last.isRecent(stillBoots)
-	if !fresh && sameProcess && recent && (last.Agent != nil) == config.Agent() {
+	if !fresh && sameProcess && recent && (last.Agent != nil) == config.HasGuestAgent() {
 		return last
 	}
 
@@ -174,7 +174,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 		p.ticks, p.Started = v.startTime(p.pid, last)
 	}
 	switch {
-	case !config.Agent():
+	case !config.HasGuestAgent():
 	case p.State.Power == homelabv1.Power_POWER_STOPPED:
 		p.Agent = fact.Nof("the VM is not running")
 	case p.State.Power == homelabv1.Power_POWER_PAUSED:
@@ -190,7 +190,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 			p.waited = last.waited
 		}
 
-		if p.Addresses, err = queryAgent(ctx, v.host.Run(vmid, "qga"), patience); err != nil {
+		if p.Addresses, err = queryAgent(ctx, v.host.RunPath(vmid, "qga"), patience); err != nil {
 			p.Agent = fact.Nof("%v", err)
 		} else {
 			p.Agent = fact.Yes("")
@@ -206,8 +206,8 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 	return p
 }
 
-// Forget drops the cached probes of VMs that are not in configs.
-func (v *VMs) Forget(configs map[int32]*parse.Config) {
+// PruneCache drops the cached probes of VMs that are not in configs.
+func (v *VMs) PruneCache(configs map[int32]*parse.Config) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for id := range v.probes {
@@ -228,7 +228,7 @@ func (v *VMs) startTime(pid int, last Probe) (ticks int64, at time.Time) {
 		return ticks, last.Started
 	}
 
-	stat, err := os.ReadFile(v.host.Proc("stat"))
+	stat, err := os.ReadFile(v.host.ProcPath("stat"))
 	if err != nil {
 		return ticks, time.Time{}
 	}
@@ -241,7 +241,7 @@ func (v *VMs) startTime(pid int, last Probe) (ticks int64, at time.Time) {
 
 // age returns how long ago a process started, or the maximum duration if that is unknown.
 func (v *VMs) age(ticks int64) time.Duration {
-	text, _ := os.ReadFile(v.host.Proc("uptime"))
+	text, _ := os.ReadFile(v.host.ProcPath("uptime"))
 	first, _, _ := strings.Cut(string(text), " ")
 	up, err := strconv.ParseFloat(first, 64)
 	if err != nil || ticks == 0 {

@@ -26,9 +26,9 @@ const repeatTimeout = 40 * time.Millisecond
 // lateAnswerTimeout is how long a connection stays open to drain a late answer from QEMU.
 const lateAnswerTimeout = 5 * time.Second
 
-// socketPath is the longest socket path that dial uses directly. The kernel's limit is 107
+// maxSocketPath is the longest socket path that dial uses directly. The kernel's limit is 107
 // characters.
-const socketPath = 100
+const maxSocketPath = 100
 
 // maxConversationBytes is the maximum number of bytes read in one exchange. The guest controls its agent, and
 // must not be able to exhaust the host's memory.
@@ -38,7 +38,7 @@ const maxConversationBytes = 1 << 20
 // the socket's folder.
 func dial(ctx context.Context, path string) (net.Conn, error) {
 	var d net.Dialer
-	if len(path) > socketPath {
+	if len(path) > maxSocketPath {
 		dir, err := unix.Open(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return nil, err
@@ -81,15 +81,15 @@ func plainError(err error) error {
 type conversation struct {
 	conn net.Conn
 	in   *bufio.Reader
-	// owed is true if QEMU has not yet answered a command.
-	owed bool
+	// answerPending is true if QEMU has not yet answered a command.
+	answerPending bool
 }
 
 // close closes the connection, after draining any outstanding answer in the background. A busy QEMU
 // would otherwise send that answer to its next client, and Proxmox's command would fail with
 // "received response without command id".
 func (c *conversation) close() {
-	if !c.owed {
+	if !c.answerPending {
 		_ = c.conn.Close()
 		return
 	}
@@ -173,7 +173,7 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 		if err = c.query("qmp_capabilities", nil); err == nil {
 			err = c.query("query-status", &answer)
 		}
-		c.owed = errors.Is(err, os.ErrDeadlineExceeded)
+		c.answerPending = errors.Is(err, os.ErrDeadlineExceeded)
 		status = answer.Status
 		if err == nil && status == "" {
 			return errors.New("its answer has no status")
@@ -186,10 +186,10 @@ func queryStatus(ctx context.Context, path string) (status string, err error) {
 // queryAgent pings the guest agent, and returns the guest's addresses except those of the loopback
 // interface and link-local ones. It is not an error if the agent answers but reports no addresses.
 // timeout limits the wait for the first answer.
-func queryAgent(ctx context.Context, path string, patience time.Duration) (addresses []string, err error) {
+func queryAgent(ctx context.Context, path string, timeout time.Duration) (addresses []string, err error) {
 	err = withConversation(ctx, path, func(c *conversation) error {
 		began := time.Now()
-		_ = c.conn.SetReadDeadline(began.Add(patience))
+		_ = c.conn.SetReadDeadline(began.Add(timeout))
 
 		// The channel may still hold the answer to another client's abandoned request. It is in
 		// sync once our id comes back.

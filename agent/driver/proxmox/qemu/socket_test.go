@@ -67,24 +67,24 @@ func serveQMP(t *testing.T, answer func(c net.Conn)) (path string) {
 }
 
 // Seen with ten real VMs that started at once: qm start got our answer, and failed.
-func TestOurLateAnswerIsTaken(t *testing.T) {
-	givenUp := make(chan struct{})
+func TestLateAnswerToOurQueryIsDrained(t *testing.T) {
+	timedOut := make(chan struct{})
 	written := make(chan error)
 	path := serveQMP(t, func(c net.Conn) {
-		<-givenUp
+		<-timedOut
 		_, err := fmt.Fprintln(c, `{"return": {}}`)
 		written <- err
 	})
 	if status, err := queryStatus(t.Context(), path); err == nil {
 		t.Fatalf("status %q without an answer", status)
 	}
-	close(givenUp)
+	close(timedOut)
 	if err := <-written; err != nil {
 		t.Errorf("the answer goes to the next client: %v", err)
 	}
 }
 
-func TestProxmoxsLateAnswerIsSkipped(t *testing.T) {
+func TestLateAnswerToProxmoxIsSkipped(t *testing.T) {
 	path := serveQMP(t, func(c net.Conn) {
 		fmt.Fprintln(c, `{"return": {"status": "running"}}`+"\n"+`{"return": {"status": "prelaunch"}, "id": "4711:1"}`)
 	})

@@ -33,8 +33,8 @@ type State struct {
 	Members         []*homelabv1.EtcdMember
 	Voters          int // members that are not learners
 	Healthy         int // voters seen to be healthy
-	// Had is the number of voters that a server without quorum reports; 0 if no server does.
-	Had int
+	// LastKnownVoters is the number of voters that a server without quorum reports; 0 if no server does.
+	LastKnownVoters int
 	// Lost says why the cluster can never answer again, and what to type. The caller sets it.
 	Lost string
 	// KubeVIPInterfaces are the interfaces that KubeVIPs need.
@@ -48,8 +48,8 @@ type State struct {
 	SplitServers []string
 	// Rejected are the servers of the cluster that a person discards with hlctl k3s rejoin.
 	Rejected []string
-	// Found lists the guests that have k3s data or a running k3s. Any entry means that a cluster exists.
-	Found []string
+	// GuestsWithK3s lists the guests that have k3s data or a running k3s. Any entry means that a cluster exists.
+	GuestsWithK3s []string
 	// TokenID identifies the server token; empty if unknown. Rotated is true if a server is configured with
 	// another token.
 	TokenID string
@@ -59,7 +59,7 @@ type State struct {
 	Alarms []string
 	// VIPAnswers is yes when a server reached the API at the virtual IP, and nil if none tried. VIPOwner is a guest that has the virtual IP.
 	VIPAnswers *homelabv1.Fact
-	VIPHolder  string
+	VIPOwner   string
 	// KubeVIPs are the user's own kube-vips; see NodesView.kube_vips.
 	KubeVIPs map[string]string
 
@@ -82,11 +82,11 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	}
 
 	if existing != nil {
-		answers = append(slices.Clone(answers), Answer{Who: "the existing server", Look: existing})
+		answers = append(slices.Clone(answers), Answer{Who: "the existing server", Probe: existing})
 	}
 	for _, a := range answers {
-		if hasK3s(a.Look) {
-			c.Found = append(c.Found, a.Who)
+		if hasK3s(a.Probe) {
+			c.GuestsWithK3s = append(c.GuestsWithK3s, a.Who)
 		}
 	}
 
@@ -94,7 +94,7 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	members := map[string]*homelabv1.EtcdMember{}
 	for _, a := range answers {
 		c.addDatastore(a)
-		c.mergeAnswer(a.Who, a.Look, members)
+		c.mergeAnswer(a.Who, a.Probe, members)
 	}
 	if !fact.IsYes(c.Etcd) && fact.IsYes(existing.GetNodes().GetKnown()) {
 		c.inferEtcdMembers(existing.GetNodes().GetNodes(), members)
@@ -102,14 +102,14 @@ func Of(answers []Answer, existing *homelabv1.K3SLook, ownCNI bool) *State {
 	c.finish(members)
 
 	for _, a := range answers {
-		ownServer := a.Look != existing && fact.IsYes(a.Look.GetServerData())
-		c.Rotated = c.Rotated || (ownServer && k3s.TokenOutdated(a.Look.GetTokenId(), c.TokenID))
+		ownServer := a.Probe != existing && fact.IsYes(a.Probe.GetServerData())
+		c.Rotated = c.Rotated || (ownServer && k3s.TokenOutdated(a.Probe.GetTokenId(), c.TokenID))
 	}
 	return c
 }
 
 // IsVIPInUse reports whether a server holds the virtual IP, or has reached the API there.
-func (c *State) IsVIPInUse() bool { return c.VIPHolder != "" || fact.IsYes(c.VIPAnswers) }
+func (c *State) IsVIPInUse() bool { return c.VIPOwner != "" || fact.IsYes(c.VIPAnswers) }
 
 func hasK3s(k *homelabv1.K3SLook) bool {
 	hasData := fact.IsYes(k.GetServerData()) || fact.IsYes(k.GetAgentData())
@@ -135,12 +135,12 @@ func (c *State) mergeAnswer(who string, k *homelabv1.K3SLook, members map[string
 		c.KubeVIPInterfaces = k.GetNodes().GetKubeVipInterfaces()
 	}
 	if k.GetHoldsVip() {
-		c.VIPHolder = who
+		c.VIPOwner = who
 	}
 
 	mergeFact(&c.Etcd, k.GetEtcd().GetKnown(), who)
 	if !fact.IsYes(k.GetEtcd().GetKnown()) {
-		c.Had = max(c.Had, int(k.GetEtcd().GetVotersWithoutQuorum()))
+		c.LastKnownVoters = max(c.LastKnownVoters, int(k.GetEtcd().GetVotersWithoutQuorum()))
 		return
 	}
 
@@ -149,7 +149,7 @@ func (c *State) mergeAnswer(who string, k *homelabv1.K3SLook, members map[string
 	for _, e := range k.GetEtcd().GetMembers() {
 		old := members[e.GetId()]
 		if old == nil {
-			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: k3s.MemberHealth(e)}
+			old = &homelabv1.EtcdMember{Id: e.GetId(), Name: e.GetName(), PeerUrls: slices.Clone(e.GetPeerUrls()), Learner: e.GetLearner(), Healthy: k3s.EtcdMemberHealth(e)}
 			members[e.GetId()] = old
 			continue
 		}
@@ -157,8 +157,8 @@ func (c *State) mergeAnswer(who string, k *homelabv1.K3SLook, members map[string
 		if old.GetName() == "" {
 			old.Name = e.GetName()
 		}
-		if isWorse(old.GetHealthy(), k3s.MemberHealth(e)) {
-			old.Healthy = k3s.MemberHealth(e)
+		if isWorse(old.GetHealthy(), k3s.EtcdMemberHealth(e)) {
+			old.Healthy = k3s.EtcdMemberHealth(e)
 		}
 	}
 }
@@ -254,12 +254,12 @@ func (c *State) Servers() []*homelabv1.Node { return c.servers }
 // isStaleNode reports whether a Node belongs to a server that is no longer an etcd member, as after a snapshot
 // restore. Such a Node keeps its version, and stays Ready for a minute.
 func (c *State) isStaleNode(n *homelabv1.Node) bool {
-	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.Member(n.GetName(), nil) == nil
+	return n.GetEtcdName() != "" && fact.IsYes(c.Etcd) && c.EtcdMember(n.GetName(), nil) == nil
 }
 
-// Member returns the etcd member of the named Node, or nil. A member that never started has no name yet, and
+// EtcdMember returns the etcd member of the named Node, or nil. A member that never started has no name yet, and
 // matches if its peer address is in addresses.
-func (c *State) Member(node string, addresses []string) *homelabv1.EtcdMember {
+func (c *State) EtcdMember(node string, addresses []string) *homelabv1.EtcdMember {
 	var found *homelabv1.EtcdMember
 	for _, e := range c.Members {
 		if (Guest{Node: node, Addresses: addresses}).Owns(e) && (found == nil || found.GetLearner()) {
@@ -269,25 +269,25 @@ func (c *State) Member(node string, addresses []string) *homelabv1.EtcdMember {
 	return found
 }
 
-// Held returns a guest's Node and etcd member. Either may be nil.
-func (c *State) Held(g Guest) (*homelabv1.Node, *homelabv1.EtcdMember) {
+// NodeAndEtcdMember returns a guest's Node and etcd member. Either may be nil.
+func (c *State) NodeAndEtcdMember(g Guest) (*homelabv1.Node, *homelabv1.EtcdMember) {
 	node := c.Node(g.Node)
 	if !g.Server {
 		return node, nil
 	}
-	return node, c.Member(g.Node, g.Addresses)
+	return node, c.EtcdMember(g.Node, g.Addresses)
 }
 
 // HasQuorum reports whether the cluster answers and enough of its voters are healthy.
 func (c *State) HasQuorum() bool {
-	return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Tally().Holds()
+	return fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Tally().HasQuorum()
 }
 
 // Answers reports whether any server of the cluster answers.
 func (c *State) Answers() bool { return fact.IsYes(c.API) || fact.IsYes(c.Etcd) }
 
-// Counts returns a text such as "3 servers, 2 healthy".
-func (c *State) Counts() string {
+// CountsText returns a text such as "3 servers, 2 healthy".
+func (c *State) CountsText() string {
 	voters := "servers"
 	if c.Voters == 1 {
 		voters = "server"
@@ -297,7 +297,7 @@ func (c *State) Counts() string {
 
 // QuorumText returns a text such as "3 servers, 2 healthy, 2 needed".
 func (c *State) QuorumText() string {
-	return fmt.Sprintf("%s, %d needed", c.Counts(), c.Tally().Needed())
+	return fmt.Sprintf("%s, %d needed", c.CountsText(), c.Tally().Needed())
 }
 
 // MemberName returns an etcd member's name, or its id if it has no name yet.

@@ -43,9 +43,9 @@ func withEtcdViews(answers []Answer) []Answer {
 	answers = slices.Clone(answers)
 	for i, a := range answers {
 		// A guest that was not asked for the Nodes is no server of this cluster.
-		if view := EtcdOf(a.Look); view != a.Look.GetEtcd() && a.Look.GetNodes() != nil {
-			answers[i].Look = proto.CloneOf(a.Look)
-			answers[i].Look.Etcd = view
+		if view := EtcdOf(a.Probe); view != a.Probe.GetEtcd() && a.Probe.GetNodes() != nil {
+			answers[i].Probe = proto.CloneOf(a.Probe)
+			answers[i].Probe.Etcd = view
 		}
 	}
 	return answers
@@ -53,9 +53,9 @@ func withEtcdViews(answers []Answer) []Answer {
 
 // addDatastore notes a server's datastore. If the servers differ, etcd counts.
 func (c *State) addDatastore(a Answer) {
-	known := a.Look.GetDatastore() != homelabv1.Datastore_DATASTORE_UNSPECIFIED && a.Look.GetNodes() != nil
+	known := a.Probe.GetDatastore() != homelabv1.Datastore_DATASTORE_UNSPECIFIED && a.Probe.GetNodes() != nil
 	if known && c.Datastore != homelabv1.Datastore_DATASTORE_ETCD {
-		c.Datastore = a.Look.GetDatastore()
+		c.Datastore = a.Probe.GetDatastore()
 		c.datastoreOn = a
 	}
 }
@@ -86,39 +86,39 @@ func (c *State) CheckEtcd(work string) blocker.Reason {
 }
 
 // etcdConversionFix returns the fix that converts the datastore from SQLite to etcd.
-func (c *State) etcdConversionFix() remediation.Way {
+func (c *State) etcdConversionFix() remediation.Fix {
 	server := c.datastoreOn
-	if server.Look == nil {
+	if server.Probe == nil {
 		return remediation.Manual("run this command again while the server is reachable, to see how to convert the database")
 	}
-	if release, _, _ := strings.Cut(server.Look.GetVersion(), "+"); slices.Contains(k3s.FailsToConvert, release) {
+	if release, _, _ := strings.Cut(server.Probe.GetVersion(), "+"); slices.Contains(k3s.BrokenConversionReleases, release) {
 		return remediation.Manual("k3s " + release + " may fail to convert the database to etcd, so upgrade k3s to a later patch release first")
 	}
 
-	return c.scriptFixWithRestart("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversion)
+	return c.scriptFixWithRestart("to copy the database and convert it to etcd (one-way, and the Kubernetes API is down meanwhile)", k3s.PrepareConversionCommand)
 }
 
 // CheckConversion judges a server that has used SQLite. After a failed conversion, k3s starts from the incomplete etcd.
-func (c *State) CheckConversion(server string, look *homelabv1.K3SLook) {
-	if !look.GetHasSqliteFile() || look.GetDatastore() != homelabv1.Datastore_DATASTORE_ETCD {
+func (c *State) CheckConversion(server string, probe *homelabv1.K3SLook) {
+	if !probe.GetHasSqliteFile() || probe.GetDatastore() != homelabv1.Datastore_DATASTORE_ETCD {
 		return
 	}
 
-	c.datastoreOn = Answer{Who: server, Look: look}
+	c.datastoreOn = Answer{Who: server, Probe: probe}
 	failure := "the conversion from SQLite did not finish, so the etcd of " + server + " may lack Kubernetes objects"
 	c.FailedConversion = blocker.Refused("they are still in " + k3s.SQLite + ", and in the copy db-TIME that homelab's command makes beside the folder db").Below(failure).With(
-		c.scriptFixWithRestart("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversion))
+		c.scriptFixWithRestart("to go back to SQLite, remove cluster-init if you set it yourself", k3s.UndoConversionCommand))
 }
 
 // WarnOfNoSnapshot says that nothing saves the SQLite database before an upgrade.
 func (c *State) WarnOfNoSnapshot() blocker.Reason {
-	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.scriptFixWithRestart("to copy the database first", k3s.CopySQLite))
+	return blocker.Warning("no snapshot is taken before the upgrade, because the cluster uses SQLite").With(c.scriptFixWithRestart("to copy the database first", k3s.CopySQLiteCommand))
 }
 
 // scriptFixWithRestart returns the fix that runs a script that stops the server's k3s, and then starts k3s even if the script failed.
-func (c *State) scriptFixWithRestart(purpose string, script func(unit string) string) remediation.Way {
+func (c *State) scriptFixWithRestart(purpose string, script func(unit string) string) remediation.Fix {
 	server := c.datastoreOn
-	unit := cmp.Or(server.Look.GetInstallation().GetUnit(), k3s.Server.Unit())
+	unit := cmp.Or(server.Probe.GetInstallation().GetUnit(), k3s.Server.Unit())
 	return remediation.OnHost(server.Who, purpose, "sudo sh -ec '%s'", script(unit)).FollowedBy(
 		remediation.OnHost(server.Who, "then", "sudo systemctl restart %s", unit))
 }

@@ -17,8 +17,8 @@ import (
 
 // Answer is what one guest, or the server in k3s.existing, says about its k3s.
 type Answer struct {
-	Who  string
-	Look *homelabv1.K3SLook
+	Who   string
+	Probe *homelabv1.K3SLook
 	// Old is true if the records prove that the guest's data is not that of the fleet's cluster.
 	Old bool
 	// Rejoins is true if a person wants the guest to join again. That discards its cluster, if there are several.
@@ -36,8 +36,10 @@ func SelfName(k *homelabv1.K3SLook) string {
 	return v.GetSelfName()
 }
 
-// Lists reports whether the cluster has an etcd member of that name. It is false while there are several clusters.
-func (c *State) Lists(name string) bool { return c.Split == "" && hasEtcdMember(c.Members, name) }
+// HasEtcdMember reports whether the cluster has an etcd member of that name. It is false while there are several clusters.
+func (c *State) HasEtcdMember(name string) bool {
+	return c.Split == "" && hasEtcdMember(c.Members, name)
+}
 
 func hasEtcdMember(members []*homelabv1.EtcdMember, name string) bool {
 	return name != "" && slices.ContainsFunc(members, func(e *homelabv1.EtcdMember) bool { return e.GetName() == name })
@@ -48,9 +50,9 @@ type group []Answer
 
 // includes reports whether a server's data belongs to the group's cluster. Its etcd need not answer.
 func (g group) includes(a Answer) bool {
-	own := a.Look.GetEtcd()
+	own := a.Probe.GetEtcd()
 	return slices.ContainsFunc(g, func(b Answer) bool {
-		theirs := b.Look.GetEtcd()
+		theirs := b.Probe.GetEtcd()
 		switch {
 		case !fact.IsYes(own.GetKnown()):
 			return hasEtcdMember(theirs.GetMembers(), own.GetSelfName())
@@ -71,7 +73,7 @@ func (g group) names() (names []string) {
 // groupByCluster sorts the servers whose etcd answers by their cluster.
 func groupByCluster(answers []Answer) (all []group) {
 	for _, a := range answers {
-		if !fact.IsYes(a.Look.GetEtcd().GetKnown()) {
+		if !fact.IsYes(a.Probe.GetEtcd().GetKnown()) {
 			continue
 		}
 		if i := slices.IndexFunc(all, func(g group) bool { return g.includes(a) }); i >= 0 {
@@ -111,24 +113,26 @@ func (c *State) recordSplit(all []group) {
 	c.Split = fmt.Sprintf("the servers belong to %d etcd clusters (%s)", len(all), strings.Join(parts, ", "))
 }
 
-// WhySplit says that there are several clusters, and how a person chooses one.
-func (c *State) WhySplit() blocker.Reason {
-	return blocker.Refused(c.Split + ", and homelab cannot tell which cluster to keep").With(c.WaysFromSplit()...)
+// ExplainSplit says that there are several clusters, and how a person chooses one.
+func (c *State) ExplainSplit() blocker.Reason {
+	return blocker.Refused(c.Split + ", and homelab cannot tell which cluster to keep").With(c.SplitFixes()...)
 }
 
-// WaysFromSplit returns the fixes that choose one of several clusters.
-func (c *State) WaysFromSplit() []remediation.Way {
+// SplitFixes returns the fixes that choose one of several clusters.
+func (c *State) SplitFixes() []remediation.Fix {
 	s := c.SplitServers
 	if len(s) != 2 {
-		return []remediation.Way{remediation.K3sMembers.To("to see them").FollowedBy(remediation.Stop.To("stop the servers of the unwanted clusters until two clusters are left", "NAME"))}
+		return []remediation.Fix{remediation.K3sMembers.To("to see them").FollowedBy(remediation.Stop.To("stop the servers of the unwanted clusters until two clusters are left", "NAME"))}
 	}
-	return []remediation.Way{remediation.Rejoin.To("to keep the cluster of "+s[0], s[1]), remediation.Rejoin.To("to keep the cluster of "+s[1], s[0])}
+	return []remediation.Fix{remediation.Rejoin.To("to keep the cluster of "+s[0], s[1]), remediation.Rejoin.To("to keep the cluster of "+s[1], s[0])}
 }
 
-// StartOver returns the fixes for a cluster that cannot come back. before introduces the first, and may be empty.
-func StartOver(before string) []remediation.Way {
-	return []remediation.Way{remediation.RestoreSome(before + "to restore the cluster"), remediation.NewCluster.To("or, to create a new, empty cluster")}
+// StartOverFixes returns the fixes for a cluster that cannot come back. before introduces the first, and may be empty.
+func StartOverFixes(before string) []remediation.Fix {
+	return []remediation.Fix{remediation.RestoreSnapshot(before + "to restore the cluster"), remediation.NewCluster.To("or, to create a new, empty cluster")}
 }
 
-// WhyLost refuses everything that needs a cluster which is lost.
-func (c *State) WhyLost() blocker.Reason { return blocker.Refused(c.Lost).With(StartOver("")...) }
+// ExplainLost refuses everything that needs a cluster which is lost.
+func (c *State) ExplainLost() blocker.Reason {
+	return blocker.Refused(c.Lost).With(StartOverFixes("")...)
+}

@@ -15,9 +15,9 @@ type Guest struct {
 	Node      string // the name of its Node
 	Server    bool
 	Addresses []string // its known addresses, without prefix length
-	// HoldsK3s is true if the VM may be the machine that the cluster knows by this name. It is false if the VM
+	// MayHaveK3s is true if the VM may be the machine that the cluster knows by this name. It is false if the VM
 	// does not exist yet, or was seen without k3s data.
-	HoldsK3s bool
+	MayHaveK3s bool
 	// MachineID is the VM's observed machine-id; empty if unknown.
 	MachineID string
 	// Down is true if k3s was seen not to run. The Node's status is then stale.
@@ -31,7 +31,7 @@ func (g Guest) Owns(e *homelabv1.EtcdMember) bool {
 	if e.GetName() == "" {
 		return g.HasPeer(e)
 	}
-	return k3s.EtcdMemberOf(e.GetName(), g.Node)
+	return k3s.IsEtcdMemberOf(e.GetName(), g.Node)
 }
 
 // HasPeer reports whether a peer URL of the member has one of the guest's addresses.
@@ -62,21 +62,21 @@ func (c *State) Membership(g Guest) (Membership, string) {
 	if c.Lost != "" {
 		return Unknown, "the cluster is lost"
 	}
-	if _, etcd := c.Held(g); c.Full() && !fact.IsNo(etcd.GetHealthy()) {
+	if _, etcd := c.NodeAndEtcdMember(g); c.IsEtcdFull() && !fact.IsNo(etcd.GetHealthy()) {
 		return Unknown, "the node cannot post its status while etcd is full"
 	}
 	if !fact.IsYes(c.API) {
-		return Unknown, "the k3s API does not respond" + blocker.Because(c.API)
+		return Unknown, "the k3s API does not respond" + blocker.ReasonSuffix(c.API)
 	}
 	if c.Split != "" {
 		return Unknown, "membership unknown: " + c.Split
 	}
 	if g.Server && !fact.IsYes(c.Etcd) {
-		return Unknown, "etcd does not respond" + blocker.Because(c.Etcd)
+		return Unknown, "etcd does not respond" + blocker.ReasonSuffix(c.Etcd)
 	}
 
 	name := g.Node
-	node, etcd := c.Held(g)
+	node, etcd := c.NodeAndEtcdMember(g)
 	voter := etcd != nil && !etcd.GetLearner() && etcd.GetName() != ""
 	switch {
 	case node == nil && etcd != nil && !voter:
@@ -85,7 +85,7 @@ func (c *State) Membership(g Guest) (Membership, string) {
 		return None, ""
 	}
 
-	if !g.HoldsK3s {
+	if !g.MayHaveK3s {
 		what := "node " + name
 		if node == nil {
 			what = "etcd member " + etcd.GetName()
@@ -113,9 +113,9 @@ func judgeMembership(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) 
 	case fact.IsNo(node.GetReady()) && g.Joining:
 		return None, "node " + name + " did not finish joining, and is not Ready"
 	case fact.IsNo(node.GetReady()):
-		return Unhealthy, "node " + name + " is not Ready" + blocker.Because(node.GetReady())
+		return Unhealthy, "node " + name + " is not Ready" + blocker.ReasonSuffix(node.GetReady())
 	case !fact.IsYes(node.GetReady()):
-		return Unknown, "it is unknown whether node " + name + " is Ready" + blocker.Because(node.GetReady())
+		return Unknown, "it is unknown whether node " + name + " is Ready" + blocker.ReasonSuffix(node.GetReady())
 	case g.Down && g.Joining:
 		return None, "the node did not finish joining, and k3s is not running"
 	case g.Down:
@@ -123,7 +123,7 @@ func judgeMembership(g Guest, node *homelabv1.Node, etcd *homelabv1.EtcdMember) 
 	case etcd == nil || fact.IsYes(etcd.GetHealthy()):
 		return Healthy, ""
 	case fact.IsNo(etcd.GetHealthy()):
-		return Unhealthy, "etcd member " + etcd.GetName() + " is not healthy" + blocker.Because(etcd.GetHealthy())
+		return Unhealthy, "etcd member " + etcd.GetName() + " is not healthy" + blocker.ReasonSuffix(etcd.GetHealthy())
 	}
-	return Unknown, "it is unknown whether its etcd member " + etcd.GetName() + " is healthy" + blocker.Because(etcd.GetHealthy())
+	return Unknown, "it is unknown whether its etcd member " + etcd.GetName() + " is healthy" + blocker.ReasonSuffix(etcd.GetHealthy())
 }

@@ -12,35 +12,35 @@ import (
 )
 
 // CheckJoin returns the reason why no server or worker may join now, or the zero Reason.
-func (c *State) MayJoin() blocker.Reason {
+func (c *State) CheckJoin() blocker.Reason {
 	switch {
 	case c.Split != "":
-		return c.WhySplit()
+		return c.ExplainSplit()
 	case c.Lost != "":
-		return c.WhyLost()
+		return c.ExplainLost()
 	case c.CheckDatastore().Blocks():
 		return c.CheckDatastore()
-	case c.Full():
-		return c.MayWrite()
+	case c.IsEtcdFull():
+		return c.CheckWritable()
 	case !fact.IsYes(c.API):
-		return blocker.Skipped("the k3s API does not respond" + blocker.Because(c.API))
+		return blocker.Skipped("the k3s API does not respond" + blocker.ReasonSuffix(c.API))
 	case !fact.IsYes(c.Etcd):
-		return blocker.Skipped("etcd does not respond" + blocker.Because(c.Etcd))
-	case !c.Tally().Holds():
+		return blocker.Skipped("etcd does not respond" + blocker.ReasonSuffix(c.Etcd))
+	case !c.Tally().HasQuorum():
 		return blocker.Skipped("etcd has no quorum: " + c.QuorumText())
 	}
 	return blocker.Reason{}
 }
 
 // AwaitLearnerFix is the fix while etcd has a learner. k3s removes a learner that makes no progress.
-var AwaitLearner = remediation.Wait(time.Time{}, "run the command again in 5 minutes")
+var AwaitLearnerFix = remediation.Wait(time.Time{}, "run the command again in 5 minutes")
 
-// OtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
+// CheckOtherLearner returns a reason if another server is a learner. etcd allows one learner at a time, so g may
 // then neither join nor leave.
-func (c *State) OtherLearner(g Guest) blocker.Reason {
+func (c *State) CheckOtherLearner(g Guest) blocker.Reason {
 	for _, e := range c.Members {
 		if e.GetLearner() && !g.Owns(e) {
-			return blocker.Skipped(fmt.Sprintf("another server is joining (learner %s is still in etcd), and only one can join or leave at a time", MemberName(e))).With(AwaitLearner)
+			return blocker.Skipped(fmt.Sprintf("another server is joining (learner %s is still in etcd), and only one can join or leave at a time", MemberName(e))).With(AwaitLearnerFix)
 		}
 	}
 	return blocker.Reason{}
@@ -51,15 +51,15 @@ type Removal struct {
 	Node   *homelabv1.Node       // nil for none
 	Member *homelabv1.EtcdMember // nil for none
 	// Remaining counts the voters after the removal. QuorumText says that the quorum is kept, for a voter that may leave.
-	Left       Tally
-	Arithmetic string
-	// First is true if the guest is one of two healthy servers. Stopping it would lose the quorum that its removal
+	Remaining  Tally
+	QuorumText string
+	// LeavesBeforeStop is true if the guest is one of two healthy servers. Stopping it would lose the quorum that its removal
 	// needs, so its member is removed before its k3s stops.
-	First bool
-	// Only is true if the guest is the only voter, and so cannot leave.
-	Only bool
-	// old is true if no kubelet runs for the Node, whatever its status is.
-	old bool
+	LeavesBeforeStop bool
+	// IsOnlyVoter is true if the guest is the only voter, and so cannot leave.
+	IsOnlyVoter bool
+	// noKubelet is true if no kubelet runs for the Node, whatever its status is.
+	noKubelet bool
 }
 
 // Any reports whether the guest has a Node or an etcd member.
@@ -68,15 +68,15 @@ func (r Removal) Any() bool { return r.Node != nil || r.Member != nil }
 // Votes reports whether the guest is a voter.
 func (r Removal) Votes() bool { return r.Member != nil && !r.Member.GetLearner() }
 
-// Dead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
+// IsDead reports whether both the guest's Node and its etcd member are down or absent. An unknown state counts
 // as alive, unless the kubelet is known to be unreachable.
-func (r Removal) Dead() bool {
-	silent := r.Node == nil || r.old || fact.IsNo(r.Node.GetReady()) || blocker.CauseOf(r.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
-	return silent && (r.Member == nil || fact.IsNo(r.Member.GetHealthy()))
+func (r Removal) IsDead() bool {
+	unreachable := r.Node == nil || r.noKubelet || fact.IsNo(r.Node.GetReady()) || blocker.CauseOf(r.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+	return unreachable && (r.Member == nil || fact.IsNo(r.Member.GetHealthy()))
 }
 
-// What names the objects to remove, for messages.
-func (r Removal) What() string {
+// ObjectsText names the objects to remove, for messages.
+func (r Removal) ObjectsText() string {
 	var words []string
 	if r.Member != nil {
 		words = append(words, "etcd member")
@@ -93,64 +93,64 @@ func (r Removal) What() string {
 	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
 }
 
-// MayLeave checks whether a guest may leave the cluster. Its VM stops first, and counts as a voter until it
+// CheckLeave checks whether a guest may leave the cluster. Its VM stops first, and counts as a voter until it
 // has left. ofGuest reports whether an etcd member has the name of any guest.
-func (c *State) MayLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Removal, blocker.Reason) {
+func (c *State) CheckLeave(g Guest, ofGuest func(*homelabv1.EtcdMember) bool) (Removal, blocker.Reason) {
 	switch {
 	case c.Split != "":
-		return Removal{}, c.WhySplit()
+		return Removal{}, c.ExplainSplit()
 	case c.Lost != "":
-		return Removal{}, c.WhyLost()
+		return Removal{}, c.ExplainLost()
 	case fact.IsNo(c.Etcd):
 		return Removal{}, blocker.Refused(c.Etcd.GetReason() + "; without an etcd quorum, no node can be removed")
 	case !fact.IsYes(c.API):
-		return Removal{}, blocker.Skipped("the k3s API does not respond" + blocker.Because(c.API))
+		return Removal{}, blocker.Skipped("the k3s API does not respond" + blocker.ReasonSuffix(c.API))
 	case !fact.IsYes(c.Etcd) && (g.Server || c.Voters > 0):
-		return Removal{}, blocker.Skipped("etcd does not respond" + blocker.Because(c.Etcd))
+		return Removal{}, blocker.Skipped("etcd does not respond" + blocker.ReasonSuffix(c.Etcd))
 	}
 
 	var l Removal
-	l.Node, l.Member = c.Held(g)
+	l.Node, l.Member = c.NodeAndEtcdMember(g)
 	sameMachine := g.MachineID != "" && g.MachineID == l.Node.GetMachineId()
-	l.old = c.isStaleNode(l.Node) || (sameMachine && !g.HoldsK3s)
+	l.noKubelet = c.isStaleNode(l.Node) || (sameMachine && !g.MayHaveK3s)
 	if why := c.whyEtcdMemberAmbiguous(g, ofGuest); why != "" {
 		return l, blocker.Refused(why).With(remediation.K3sMembers.To("see"))
 	}
-	if reason := c.MayWrite(); reason.Blocks() && l.Any() {
+	if reason := c.CheckWritable(); reason.Blocks() && l.Any() {
 		return l, reason
 	}
 
 	now := c.Tally()
 	noQuorum := blocker.Refused(fmt.Sprintf("etcd has no quorum (%s), so no node can be removed", c.QuorumText()))
 	if !l.Votes() {
-		l.Left = now
-		if l.Any() && !now.Holds() { // etcd must record the removal
+		l.Remaining = now
+		if l.Any() && !now.HasQuorum() { // etcd must record the removal
 			return l, noQuorum
 		}
 		return l, blocker.Reason{}
 	}
 
-	stopped := now.Down(l.Member)
-	l.Left = now.Without(l.Member)
-	if l.Left.Voters < 1 {
-		l.Only = true
+	stopped := now.WithStopped(l.Member)
+	l.Remaining = now.Without(l.Member)
+	if l.Remaining.Voters < 1 {
+		l.IsOnlyVoter = true
 		return l, blocker.Refused("the only server cannot leave the cluster, because it has all the cluster's data")
 	}
 
-	l.Arithmetic = fmt.Sprintf("etcd keeps its quorum (%d of %d servers)", l.Left.Up, now.Voters)
+	l.QuorumText = fmt.Sprintf("etcd keeps its quorum (%d of %d servers)", l.Remaining.Up, now.Voters)
 	switch {
-	case stopped.Holds():
+	case stopped.HasQuorum():
 		return l, blocker.Reason{}
-	case !now.Holds():
+	case !now.HasQuorum():
 		return l, noQuorum
-	case !l.Left.Holds():
-		return l, blocker.Refused("etcd would lose its quorum: " + stopped.Afterwards())
+	case !l.Remaining.HasQuorum():
+		return l, blocker.Refused("etcd would lose its quorum: " + stopped.ForecastText())
 	}
 
-	l.First = now.Voters == 2
-	l.Arithmetic = fmt.Sprintf("etcd shrinks from %d servers to %d", now.Voters, l.Left.Voters)
+	l.LeavesBeforeStop = now.Voters == 2
+	l.QuorumText = fmt.Sprintf("etcd shrinks from %d servers to %d", now.Voters, l.Remaining.Voters)
 	return l, blocker.Refused(fmt.Sprintf("etcd would lose its quorum (%s), because the server must stop before it can leave; that leaves %d of %d healthy, with %d needed",
-		c.Counts(), stopped.Up, stopped.Voters, stopped.Needed())).With(remediation.Edit("guests", "", "add another server first").Then(remediation.Plan))
+		c.CountsText(), stopped.Up, stopped.Voters, stopped.Needed())).With(remediation.Edit("guests", "", "add another server first").Then(remediation.Plan))
 }
 
 // whyEtcdMemberAmbiguous returns why a server's etcd member cannot be identified, or "": two voters have its name, or the

@@ -20,11 +20,11 @@ func (t Tally) Needed() int { return k3s.Quorum(t.Voters) }
 // Spare returns how many more voters may fail. It is negative without a quorum.
 func (t Tally) Spare() int { return t.Up - t.Needed() }
 
-// Holds reports whether enough voters are up.
-func (t Tally) Holds() bool { return t.Spare() >= 0 }
+// HasQuorum reports whether enough voters are up.
+func (t Tally) HasQuorum() bool { return t.Spare() >= 0 }
 
-// Down returns the tally while a voter is stopped. A stopped voter still counts in Voters.
-func (t Tally) Down(voter *homelabv1.EtcdMember) Tally {
+// WithStopped returns the tally while a voter is stopped. A stopped voter still counts in Voters.
+func (t Tally) WithStopped(voter *homelabv1.EtcdMember) Tally {
 	if fact.IsYes(voter.GetHealthy()) {
 		t.Up--
 	}
@@ -33,10 +33,10 @@ func (t Tally) Down(voter *homelabv1.EtcdMember) Tally {
 
 // Without returns the tally after a voter has left.
 func (t Tally) Without(voter *homelabv1.EtcdMember) Tally {
-	return Tally{Voters: t.Voters - 1, Up: t.Down(voter).Up}
+	return Tally{Voters: t.Voters - 1, Up: t.WithStopped(voter).Up}
 }
 
-// Afterwards describes a future tally, such as "2 of 3 servers would be healthy, 2 needed".
-func (t Tally) Afterwards() string {
+// ForecastText describes a future tally, such as "2 of 3 servers would be healthy, 2 needed".
+func (t Tally) ForecastText() string {
 	return fmt.Sprintf("%d of %d servers would be healthy, %d needed", t.Up, t.Voters, t.Needed())
 }

@@ -32,9 +32,9 @@ type schema struct {
 	keys     []string // the top-level keys
 }
 
-// theSchema compiles the schema once, on first use. Compiling takes longer than checking most
+// loadSchema compiles the schema once, on first use. Compiling takes longer than checking most
 // configurations.
-var theSchema = sync.OnceValue(func() schema {
+var loadSchema = sync.OnceValue(func() schema {
 	const name = "cloud-config"
 	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(schemaText))
 	if err != nil {
@@ -70,7 +70,7 @@ func Check(root *yaml.Node) cloudinit.Faults {
 			r.warned[f.Node] = true
 		}
 		var invalid *jsonschema.ValidationError
-		if err := theSchema().compiled.Validate(doc); errors.As(err, &invalid) {
+		if err := loadSchema().compiled.Validate(doc); errors.As(err, &invalid) {
 			r.add(invalid)
 		}
 
@@ -94,7 +94,7 @@ func checkConverted(root *yaml.Node) cloudinit.Faults {
 		for i, words := range yamlnode.Items(yamlnode.Get(root, key)) {
 			for j, word := range yamlnode.Items(words) {
 				quotedByEncoder := words.Style&yaml.FlowStyle != 0 && strings.Contains(word.Value, ":")
-				if yamlnode.Rewritten(word) && !quotedByEncoder {
+				if yamlnode.ChangesAsText(word) && !quotedByEncoder {
 					f.Warn(word, yamlnode.Index(yamlnode.Index(key, i), j), "cloud-init changes this value (0644 becomes 420, yes becomes True): write it in quotes")
 				}
 			}
@@ -224,7 +224,7 @@ func (r *report) addLeaf(e *jsonschema.ValidationError) {
 			_, at, key := r.findNode(append(slices.Clone(e.InstanceLocation), name))
 			r.faults.Warn(key, at, "is not a key that cloud-init knows here")
 			if len(e.InstanceLocation) == 0 {
-				r.faults[len(r.faults)-1].Known = theSchema().keys
+				r.faults[len(r.faults)-1].Known = loadSchema().keys
 			}
 		}
 	case *kind.Required:

@@ -141,9 +141,9 @@ var (
 	printedAlike = regexp.MustCompile(`^(0|-?[1-9]\d*|-?(0|[1-9]\d{0,8})\.(0|\d{0,3}[1-9]))$`)
 )
 
-// Rewritten reports whether a value changes when cloud-init converts it to text: 0644 becomes 420,
+// ChangesAsText reports whether a value changes when cloud-init converts it to text: 0644 becomes 420,
 // yes becomes True, 1.10 becomes 1.1, and 22:22 becomes 1342.
-func Rewritten(n *yaml.Node) bool {
+func ChangesAsText(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Style&quoted == 0 && boolOrNumber.MatchString(n.Value) && !printedAlike.MatchString(n.Value)
 }
 
@@ -187,15 +187,15 @@ func Without(n *yaml.Node, drop func(key, value *yaml.Node) bool) *yaml.Node {
 var placeholder = regexp.MustCompile(`\{\{.*\}\}|\$\{[A-Za-z_][^}]*\}`)
 
 // PlaceholderWarning is the warning for the result of FindPlaceholder.
-const Unfilled = "contains a template placeholder, which is not expanded; write the actual value"
+const PlaceholderWarning = "contains a template placeholder, which is not expanded; write the actual value"
 
-// Placeholder returns the first text in n that has a variable of Ansible or Terraform, or nil.
-func Placeholder(n *yaml.Node) *yaml.Node {
+// FindPlaceholder returns the first text in n that has a variable of Ansible or Terraform, or nil.
+func FindPlaceholder(n *yaml.Node) *yaml.Node {
 	if placeholder.MatchString(n.Value) {
 		return n
 	}
 	for _, child := range n.Content {
-		if found := Placeholder(child); found != nil {
+		if found := FindPlaceholder(child); found != nil {
 			return found
 		}
 	}

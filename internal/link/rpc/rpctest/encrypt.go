@@ -9,10 +9,10 @@ import (
 	"github.com/youmark/pkcs8"
 )
 
-// Seal encrypts a key file with a passphrase, at a thousandth of the usual scrypt cost. The usual
+// EncryptKeyFile encrypts a key file with a passphrase, at a thousandth of the usual scrypt cost. The usual
 // cost takes two seconds per load under the race detector. The file records its own cost, so it
 // loads like any other key.
-func Seal(t testing.TB, file string, passphrase []byte) {
+func EncryptKeyFile(t testing.TB, file string, passphrase []byte) {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {

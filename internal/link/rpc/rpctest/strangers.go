@@ -64,12 +64,12 @@ func (s Server) methods(t *testing.T) []string {
 	return names
 }
 
-// raw is a codec that passes bytes through unchanged.
-type raw struct{}
+// rawCodec is a codec that passes bytes through unchanged.
+type rawCodec struct{}
 
-func (raw) Name() string                       { return "proto" }
-func (raw) Marshal(v any) ([]byte, error)      { return *v.(*[]byte), nil }
-func (raw) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; return nil }
+func (rawCodec) Name() string                       { return "proto" }
+func (rawCodec) Marshal(v any) ([]byte, error)      { return *v.(*[]byte), nil }
+func (rawCodec) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; return nil }
 
 func (s Server) dial(t *testing.T, creds credentials.TransportCredentials) *grpc.ClientConn {
 	t.Helper()
@@ -94,7 +94,7 @@ func send(t *testing.T, conn *grpc.ClientConn, method string, message []byte) *s
 	ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 	defer cancel()
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method,
-		grpc.ForceCodec(raw{}), grpc.MaxCallSendMsgSize(1<<30))
+		grpc.ForceCodec(rawCodec{}), grpc.MaxCallSendMsgSize(1<<30))
 	if err != nil {
 		return status.Convert(err)
 	}
@@ -208,9 +208,9 @@ func (s Server) CheckServesNoOtherMethods(t *testing.T) {
 	}
 }
 
-// NotRenewed calls a method that accepts expired certificates, as callers that must still not get a
+// CheckRefusesRenewal calls a method that accepts expired certificates, as callers that must still not get a
 // new certificate. The server must deny each call.
-func (s Server) NotRenewed(t *testing.T, method string) {
+func (s Server) CheckRefusesRenewal(t *testing.T, method string) {
 	t.Helper()
 	agent := s.userIdentity(pki.RoleAgent)
 	now := time.Now()

@@ -102,8 +102,10 @@ func Signer(t testing.TB, private any) ssh.Signer {
 	return s
 }
 
-// Line formats a key for authorized_keys.
-func Line(key ssh.PublicKey) string { return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key))) }
+// AuthorizedKeyLine formats a key for authorized_keys.
+func AuthorizedKeyLine(key ssh.PublicKey) string {
+	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
+}
 
 // HostKey returns the server's first host key.
 func (s *Server) HostKey() ssh.PublicKey { return s.keys[0].PublicKey() }
@@ -111,17 +113,17 @@ func (s *Server) HostKey() ssh.PublicKey { return s.keys[0].PublicKey() }
 // Port returns the server's port on 127.0.0.1.
 func (s *Server) Port() int { return s.listener.Addr().(*net.TCPAddr).Port }
 
-// At returns the server's address, 127.0.0.1:PORT.
-func (s *Server) At() string { return s.listener.Addr().String() }
+// Address returns the server's address, 127.0.0.1:PORT.
+func (s *Server) Address() string { return s.listener.Addr().String() }
 
 // Stop closes the listener and all connections.
 func (s *Server) Stop() {
 	_ = s.listener.Close()
-	s.Cut()
+	s.CloseConnections()
 }
 
-// Cut closes all open connections, like a network failure.
-func (s *Server) Cut() {
+// CloseConnections closes all open connections, like a network failure.
+func (s *Server) CloseConnections() {
 	s.Lock()
 	defer s.Unlock()
 	for c := range s.open {
@@ -145,7 +147,7 @@ func (s *Server) acceptConnections() {
 	}
 }
 
-var errStranger = errors.New("not let in")
+var errUnauthorized = errors.New("not let in")
 
 func (s *Server) config() *ssh.ServerConfig {
 	s.Lock()
@@ -155,10 +157,10 @@ func (s *Server) config() *ssh.ServerConfig {
 		PublicKeyCallback: func(meta ssh.ConnMetadata, key ssh.PublicKey) (*ssh.Permissions, error) {
 			s.Lock()
 			defer s.Unlock()
-			known := slices.ContainsFunc(s.Authorized, func(k ssh.PublicKey) bool { return Line(k) == Line(key) })
+			known := slices.ContainsFunc(s.Authorized, func(k ssh.PublicKey) bool { return AuthorizedKeyLine(k) == AuthorizedKeyLine(key) })
 			otherUser := s.User != "" && meta.User() != s.User
 			if !known || otherUser {
-				return nil, errStranger
+				return nil, errUnauthorized
 			}
 			return nil, nil
 		},
@@ -174,7 +176,7 @@ func (s *Server) config() *ssh.ServerConfig {
 			if string(given) == password {
 				return nil, nil
 			}
-			return nil, errStranger
+			return nil, errUnauthorized
 		}
 	}
 
@@ -255,7 +257,7 @@ func (s *Server) serveSession(nc ssh.NewChannel) {
 		signal := s.Signal
 		s.Unlock()
 		if signal != "" {
-			_, _ = ch.SendRequest("exit-signal", false, ssh.Marshal(ended{Signal: signal}))
+			_, _ = ch.SendRequest("exit-signal", false, ssh.Marshal(exitSignal{Signal: signal}))
 			return
 		}
 
@@ -268,8 +270,8 @@ func (s *Server) serveSession(nc ssh.NewChannel) {
 	}
 }
 
-// ended is the payload of an exit-signal request (RFC 4254, 6.10).
-type ended struct {
+// exitSignal is the payload of an exit-signal request (RFC 4254, 6.10).
+type exitSignal struct {
 	Signal      string
 	Core        bool
 	Text, Speak string

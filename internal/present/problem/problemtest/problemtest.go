@@ -78,8 +78,8 @@ func Healthy(now time.Time) *Fleet {
 }
 
 // Advise sets what the planner advises for a problem. The events do that for the problems that they cause.
-func (f *Fleet) Advise(id string, ways ...remediation.Way) {
-	f.Status.Advice[id] = &controllerv1.Advice{WaysOut: remediation.Messages(ways)}
+func (f *Fleet) Advise(id string, fixes ...remediation.Fix) {
+	f.Status.Advice[id] = &controllerv1.Advice{WaysOut: remediation.ToProtos(fixes)}
 }
 
 // Host returns the host with that number.
@@ -91,8 +91,8 @@ func (f *Fleet) Guest(n int) *controllerv1.GuestStatus { return f.Status.GetGues
 // Storage returns the storage of the host with that number.
 func (f *Fleet) Storage(n int) *homelabv1.Storage { return f.Host(n).GetObservation().GetStorages()[0] }
 
-// Seen notes the present problems as known since Began.
-func (f *Fleet) Seen() {
+// MarkProblemsSeen notes the present problems as known since Began.
+func (f *Fleet) MarkProblemsSeen() {
 	seen := map[string]*timestamppb.Timestamp{}
 	for _, p := range problem.Of(f.Status, f.Status.GetAt().AsTime()) {
 		if p.Severity > problem.Info {
@@ -102,8 +102,8 @@ func (f *Fleet) Seen() {
 	f.Status.FirstSeen = seen
 }
 
-// Signal makes a guest unhealthy.
-func (f *Fleet) Signal(n int, signal, reason string) {
+// MakeUnhealthy makes a guest unhealthy.
+func (f *Fleet) MakeUnhealthy(n int, signal, reason string) {
 	g := f.Guest(n)
 	g.Health = controllerv1.Health_HEALTH_UNWELL
 	g.Signal = signal
@@ -117,7 +117,7 @@ func (f *Fleet) Signal(n int, signal, reason string) {
 // PowerOff stops the VMs, before etcd has noticed.
 func (f *Fleet) PowerOff(guests ...int) {
 	for _, n := range guests {
-		f.Signal(n, "stopped", "stopped: crashed, or shut down from inside the VM")
+		f.MakeUnhealthy(n, "stopped", "stopped: crashed, or shut down from inside the VM")
 		g := f.Guest(n)
 		g.Power = homelabv1.Power_POWER_STOPPED
 		f.Advise("guest-stopped:"+g.GetName(), remediation.Start.To("to start it", g.GetName()), remediation.Apply.To("to replace it, as onUnhealthy says"))
@@ -146,8 +146,8 @@ func (f *Fleet) Stop(guests ...int) {
 	}
 }
 
-// HostOff cuts the power of hosts.
-func (f *Fleet) HostOff(hosts ...int) {
+// PowerOffHosts cuts the power of hosts.
+func (f *Fleet) PowerOffHosts(hosts ...int) {
 	for _, n := range hosts {
 		h := f.Host(n)
 		g := f.Guest(n)
@@ -207,7 +207,7 @@ func (f *Fleet) Destroy() {
 }
 
 // MakeClusterUnreachable makes the cluster stop responding, for a reason that etcd does not report.
-func (f *Fleet) Silence() {
+func (f *Fleet) MakeClusterUnreachable() {
 	const reason = "k3s-3: nodes: no answer in time"
 	c := f.Status.GetCluster()
 	c.Api = fact.Unknownf(reason)
@@ -253,6 +253,6 @@ func (f *Fleet) loseVote(n int) {
 	c.HealthyVoters--
 	c.MayFail--
 	if c.GetMayFail() < 0 {
-		f.Silence()
+		f.MakeClusterUnreachable()
 	}
 }
