@@ -42,7 +42,7 @@ func TestGuestsShareABlock(t *testing.T) {
 		plan *homelabv1.Plan
 		want string
 	}{
-		"in the order of their turns": {&homelabv1.Plan{Steps: []*homelabv1.Step{
+		"in the order of their updates": {&homelabv1.Plan{Steps: []*homelabv1.Step{
 			stepFor("d", soak, "just started"), stepFor("a", homelabv1.Action_ACTION_SNAPSHOT, "of etcd"),
 			update("a", "v1", "soak/d"), stepFor("a", soak, "for 2s"), update("b", "v1", "soak/a"), stepFor("b", soak, "for 2s"),
 			update("c", "v1", "soak/b"), stepFor("c", soak, "for 2s"), update("d", "v1", "soak/c"),

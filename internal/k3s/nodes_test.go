@@ -21,7 +21,7 @@ func TestNotReadyNodeWorksOnlyIfItJustLacksCNI(t *testing.T) {
 func TestGuestAddressesExcludeCNIInterfaces(t *testing.T) {
 	for name, want := range map[string]bool{"cilium_host": true, "tunl0": true, "vxlan.calico": true, "kube-ipvs0": true, "eth0": false, "ens18": false} {
 		if got := isClusterInterface(name); got != want {
-			t.Errorf("ownInterface(%q) = %v, want %v", name, got, want)
+			t.Errorf("isClusterInterface(%q) = %v, want %v", name, got, want)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // Package k3s simulates k3s in a lab guest: the command, the install script, the supervisor, and the part of
 // the Kubernetes API that nodes and kubectl need. Each server runs a real etcd member, so membership,
-// learners, quorum and stale members are etcd's own behaviour. The rest follows k3s's sources and messages. No
-// pod is scheduled and no container runs.
+// learners, quorum and stale members are etcd's own behaviour. The rest follows k3s's sources and messages.
+// Pods are simulated, and no container runs.
 package k3s
 
 import (
