@@ -262,9 +262,9 @@ soak: soak-random soak-life
 
 # Run the planner's property tests on many more random fleets, and check that the gossip raises no false alarm in an hour under CPU load.
 soak-random: build
-	go test -count 1 -timeout 60m ./controller/plan -run 'WhateverBreaks|MustNeverHappen|NeverAddsAStep' -rapid.checks 300000
-	go test -count 1 -timeout 60m ./controller/plan -run 'FirstWayOut' -rapid.checks 100000
-	go test -count 1 -timeout 60m ./controller/plan -run 'EveryChangeOfTheSpec' -rapid.checks 50000
+	go test -count 1 -timeout 60m ./controller/plan -run 'RandomFaultsLoseNoData|NeverViolateSafetyRules|NeverAddsAStep' -rapid.checks 300000
+	go test -count 1 -timeout 60m ./controller/plan -run 'FirstFixOfStatus' -rapid.checks 100000
+	go test -count 1 -timeout 60m ./controller/plan -run 'SpecChangesAreApplied' -rapid.checks 50000
 	go test -tags grpcnotrace,soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/link/gossip
 
 # 1,000 random events in 20 labs, with new seeds.

@@ -2,6 +2,7 @@ package test
 
 import (
 	"go/ast"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -9,8 +10,9 @@ import (
 	"testing"
 )
 
-// A test that is renamed must not drop out of its list unseen.
-func TestListsNameTestsThatExist(t *testing.T) {
+// findTestFolders returns the folder of each function in a test file, by the function's name.
+func findTestFolders(t *testing.T) map[string]string {
+	t.Helper()
 	folders := map[string]string{}
 	for _, f := range parseGoFiles(t, "..") {
 		for _, decl := range f.ast.Decls {
@@ -19,7 +21,12 @@ func TestListsNameTestsThatExist(t *testing.T) {
 			}
 		}
 	}
+	return folders
+}
 
+// A test that is renamed must not drop out of its list unseen.
+func TestListsNameTestsThatExist(t *testing.T) {
+	folders := findTestFolders(t)
 	for list, runsThere := range map[string]func(folder, name string) bool{
 		"long.txt":          func(folder, _ string) bool { return folder != "test/e2e" },
 		"release-check.txt": func(folder, name string) bool { return folder == "test/e2e" || strings.HasPrefix(name, "TestDist") },
@@ -38,6 +45,23 @@ func TestListsNameTestsThatExist(t *testing.T) {
 				t.Errorf("%s: there is no test %s", list, name)
 			} else if !runsThere(folder, name) {
 				t.Errorf("%s: %s is in %s, where nothing would run it", list, name, folder)
+			}
+		}
+	}
+}
+
+// go test succeeds if its pattern matches no test, so a target would check nothing after a test is renamed.
+func TestMakefilePatternsMatchTests(t *testing.T) {
+	makefile, err := os.ReadFile("../Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	names := slices.Collect(maps.Keys(findTestFolders(t)))
+	for _, m := range regexp.MustCompile(`-run '(\^?\w[\w|]*)(\$\$)?'`).FindAllStringSubmatch(string(makefile), -1) {
+		for pattern := range strings.SplitSeq(m[1], "|") {
+			if !slices.ContainsFunc(names, regexp.MustCompile(pattern).MatchString) {
+				t.Errorf("Makefile: the pattern %s matches no test", pattern)
 			}
 		}
 	}

@@ -26,7 +26,7 @@ var notTyped = []struct{ command, by string }{
 	{`^make (un)?install`, "test.TestDistMakeInstallAndUninstall"},
 	{`^make `, ".ci/run"},
 	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"},
-	{`--from-hosts`, "cli/setup.TestAFleetIsBegunFromTheHostsThatAreThere"},
+	{`--from-hosts`, "cli/setup.TestInitFromHosts"},
 	{`--from-api`, "cli/setup.TestInitWritesTheSameSpecOverAPIAndSSH, TestManualCommandsWork, hl-lab demo ssl"},
 	{`^hlctl init$`, "cli/setup.TestInitAsksForMissingValuesOnATerminal"},
 	{`selftest --to`, "TestSelftestWorksOnANewHostWith4GiBToSpare"},
