@@ -177,6 +177,10 @@ func followServers(p *planner, needs needs) {
 
 	leaving := leavingServers(p)
 	for _, g := range p.guests {
+		if g.Want.IsWorker() && len(p.Servers) == 1 && readdressed[g.Uses.Server] != "" {
+			restartDisconnected(p, g)
+		}
+
 		n := needs[g.Name]
 		if !g.Want.IsWorker() || p.isBlocked(g) || p.startsGuest(g) || n.moves() {
 			continue
@@ -192,6 +196,20 @@ func followServers(p *planner, needs needs) {
 			updateK3sAddresses(p, g, n.follow, changing)
 		}
 	}
+}
+
+// restartDisconnected drops the drain and the health checks before the restart of a worker whose only server gets a new address.
+// The worker's pods can neither be evicted nor become Ready until that restart, so both would wait until their timeouts.
+func restartDisconnected(p *planner, g *assess.Guest) {
+	d := p.lastDecision(g, func(d *Decision) bool { return d.Kind == Restart && d.Starts })
+	if d == nil {
+		return
+	}
+
+	d.Restarting.Disconnected = true
+	d.Restarting.DrainVia = nil
+	d.Restarting.Uncordons = false
+	p.note(g, blocker.Warning("the node is not drained, because it cannot reach the only server's new address before its own restart"))
 }
 
 // leavingServers returns the servers that this apply deletes, by address.

@@ -181,6 +181,9 @@ func (d *Decision) IsRollingInterruption() bool {
 	}
 }
 
+// Reconnects reports whether the decision restarts a worker that reaches no server until then.
+func (d *Decision) Reconnects() bool { return d.Restarting != nil && d.Restarting.Disconnected }
+
 // IsEmpty reports whether all that the decision would change was deferred until after a recovery.
 func (d *Decision) IsEmpty() bool {
 	return (d.Kind == Change || d.Kind == Mount) && len(d.Changes)+len(d.Mounts) == 0 && d.Offline == nil
@@ -305,6 +308,8 @@ type Restarting struct {
 	Settings    bool // the VM restarts for new settings
 	// KeepsContainers is true if the pods that stay on the Node keep running.
 	KeepsContainers bool
+	// Disconnected is true for a worker that reaches no server until this restart.
+	Disconnected bool
 }
 
 // Joining describes a join.

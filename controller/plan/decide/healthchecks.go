@@ -97,7 +97,7 @@ func needsHealthCheck(p *planner, d *Decision, afterHealthCheck bool) bool {
 		return true
 	case d.Kind == Drain, d.Kind == Stop:
 		return d.Cause == HostDrained && (afterHealthCheck || p.Desired.Operation.Reboot() != nil)
-	case !d.IsRollingInterruption(), d.EtcdFull:
+	case !d.IsRollingInterruption(), d.EtcdFull, d.Reconnects():
 		return false
 	}
 	health := d.Guest.Condition.Health

@@ -122,6 +122,7 @@ func (hc *healthChecks) addCheck(q *queue, d decide.Decision) {
 		c.Via = q.currentGuest(d.Via)
 		c.await(q.interruptions.last, Done)
 	}
+	q.awaitReconnection(c)
 	q.push(c)
 	hc.since = append(hc.since, c)
 }

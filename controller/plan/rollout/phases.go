@@ -21,8 +21,9 @@ const (
 	liveUpdate
 	check
 	soakBeforeRestart
-	restartAtRisk     // a guest that may fail a check comes first, because the others wait until that passes
-	restartForAddress // servers with a new address come first, so that workers learn it at their own restart
+	restartAtRisk       // a guest that may fail a check comes first, because the others wait until that passes
+	restartForAddress   // servers with a new address come first, so that workers learn it at their own restart
+	restartDisconnected // no health check can pass before these workers are back
 	restart
 	restartWorker // workers whose k3s changes come last, because no worker may be newer than a server
 	followServer
@@ -83,6 +84,8 @@ func phaseOf(d *decide.Decision) phase {
 		return restartAtRisk
 	case k == decide.Restart && d.Guest.Want.IsServer() && d.Restarting.NewAddress:
 		return restartForAddress
+	case d.Reconnects():
+		return restartDisconnected
 	case k == decide.Restart && d.Guest.Want.IsWorker() && len(d.Changes) > 0:
 		return restartWorker
 	case k == decide.FollowAddress && d.Guest.Want.IsWorker():

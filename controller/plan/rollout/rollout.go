@@ -152,6 +152,8 @@ func (q *queue) awaitPrerequisites(t *Task) {
 				t.await(earlier, Done)
 			}
 		}
+	case decide.AwaitWorkloads, decide.VerifyCluster:
+		q.awaitReconnection(t)
 	case decide.Label:
 		t.await(q.last[t.Via.Name], Done)
 	case decide.Uncordon, decide.FinishRestart:
@@ -159,6 +161,13 @@ func (q *queue) awaitPrerequisites(t *Task) {
 			t.await(q.last[t.Via.Name], Done)
 		}
 	default:
+	}
+}
+
+// awaitReconnection makes a check wait until the disconnected workers are back, so that their restarts do not use up its timeout.
+func (q *queue) awaitReconnection(check *Task) {
+	if last := q.interruptions.last; last != nil && last.Reconnects() {
+		check.await(last, Done)
 	}
 }
 
