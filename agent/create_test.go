@@ -106,9 +106,9 @@ func TestFetchCreateAndStartAreIdempotent(t *testing.T) {
 
 func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		want string
-		turn func(*world, *homelabv1.GuestWant)
+		name   string
+		want   string
+		mutate func(*world, *homelabv1.GuestWant)
 	}{
 		{"no such bridge", "bridge vmbr25gbe does not exist; the host has vmbr0 (up)", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Nics[0].Bridge = "vmbr25gbe" }},
 		{"bridge down", "bridge vmbr0 is down", func(w *world, _ *homelabv1.GuestWant) { w.writeFile("sys/class/net/vmbr0/operstate", "down\n") }},
@@ -143,7 +143,7 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 			w := newWorld(t)
 			w.mustRun(fetchStep)
 			req := w.request(createStep)
-			tc.turn(w, req.GetWant())
+			tc.mutate(w, req.GetWant())
 
 			s, err := w.runStep(req)
 			expect.ErrorText(t, "create", err, tc.want)

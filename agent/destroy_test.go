@@ -30,82 +30,82 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 	for _, tc := range []struct {
 		name, want string
 		purge      bool // also refused when the guest is deleted permanently
-		turn       func(*world, *agentv1.RunRequest)
+		mutate     func(*world, *agentv1.RunRequest)
 	}{
 		{
 			name: "it runs", want: "must be stopped before it can be destroyed", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_RUNNING },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_RUNNING },
 		},
 		{
 			name: "power not known", want: "must be stopped before it can be destroyed", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED },
 		},
 		{
 			name: "a data disk stands in it",
 			want: "data disk scsi1 (local:201/vm-201-disk-1.raw) is still in VM 201", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) {
+			mutate: func(w *world, _ *agentv1.RunRequest) {
 				w.hyp.vms[201].Volumes = append(w.hyp.vms[201].Volumes, &homelabv1.Volume{Volid: "local:201/vm-201-disk-1.raw", Slot: "scsi1"})
 			},
 		},
 		{
 			name: "its storage is gone", want: "volume tank:vm-201-disk-1: storage tank does not exist",
 			purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) {
+			mutate: func(w *world, _ *agentv1.RunRequest) {
 				w.hyp.vms[201].Volumes = append(w.hyp.vms[201].Volumes, &homelabv1.Volume{Volid: "tank:vm-201-disk-1", Slot: "scsi2"})
 			},
 		},
 		{
 			name: "a volume that the plan did not name",
 			want: "data that the plan did not list: volume local:201/vm-201-disk-0.raw", purge: true,
-			turn: func(_ *world, r *agentv1.RunRequest) {
+			mutate: func(_ *world, r *agentv1.RunRequest) {
 				r.Step.Loss = &homelabv1.Loss{}
 			},
 		},
 		{
 			name: "no room", want: "storage local: ", purge: false,
-			turn: func(w *world, _ *agentv1.RunRequest) {
+			mutate: func(w *world, _ *agentv1.RunRequest) {
 				w.writeFile("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:99999999000\n", time.Now().Unix()))
 			},
 		},
 		{
 			name: "protected", want: "is protected", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Protection = true },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Protection = true },
 		},
 		{
 			name: "VMs that cannot be listed", want: "cannot be listed", purge: true,
-			turn: func(w *world, _ *agentv1.RunRequest) { w.hyp.listFails = true },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.listFails = true },
 		},
 		{
 			name: "no image", want: "image other is not on storage local", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.Want.Image.Name = "other" },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Image.Name = "other" },
 		},
 		{
 			name: "no bridge", want: "bridge vmbr9 does not exist", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Nics[0].Bridge = "vmbr9" },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Nics[0].Bridge = "vmbr9" },
 		},
 		{
 			name: "no device", want: "PCI device 0000:b3:00.0 does not exist", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Pci = []string{"0000:b3:00.0"} },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Pci = []string{"0000:b3:00.0"} },
 		},
 		{
 			name: "no storage for the system disk", want: "storage tank does not exist", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.SystemDisk.Storage = "tank" },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.SystemDisk.Storage = "tank" },
 		},
 		{
 			name: "no storage for the data disk", want: "storage tank does not exist", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Storage = "tank" },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Storage = "tank" },
 		},
 		{
 			name: "no storage for the user-data", want: "storage tank does not exist", purge: false,
-			turn: func(_ *world, r *agentv1.RunRequest) { r.Want.SnippetsStorage = "tank" },
+			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.SnippetsStorage = "tank" },
 		},
 		{
 			name: "no memory", want: "memory: 20 GiB needed, the host has 16 GiB", purge: false,
-			turn: func(_ *world, req *agentv1.RunRequest) { req.Want.Hardware.MemoryBytes = 20 << 30 },
+			mutate: func(_ *world, req *agentv1.RunRequest) { req.Want.Hardware.MemoryBytes = 20 << 30 },
 		},
 		{
 			name: "no word of how it is made", want: "does not say how guest k3s-1 is created again",
-			purge: false, turn: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware = nil },
+			purge: false, mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware = nil },
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -114,7 +114,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 				w.removeDataDisk()
 				req := w.recreateRequest(destroyStep)
 				req.Purge = purge
-				tc.turn(w, req)
+				tc.mutate(w, req)
 				vm := proto.CloneOf(w.hyp.vms[201])
 				volumes := slices.Clone(w.hyp.volumes[201])
 
@@ -306,7 +306,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 
 	for _, tc := range []struct {
 		name, want string
-		turn       func(*world, *agentv1.RunRequest)
+		mutate     func(*world, *agentv1.RunRequest)
 	}{
 		{"neither has it", "data disk scsi2 is neither in the guest nor in its placeholder VM", func(_ *world, r *agentv1.RunRequest) {
 			r.DataDisks = append(r.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "local"})
@@ -331,7 +331,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newDataWorld(t)
 			req := w.recreateRequest(detachStep)
-			tc.turn(w, req)
+			tc.mutate(w, req)
 			s, err := w.runStep(req)
 			expect.ErrorText(t, "detach", err, tc.want)
 			expect.None(t, "driver's calls", w.hyp.calls)
@@ -405,7 +405,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 		}
 	}
 
-	look := func() map[string]*homelabv1.Orphan {
+	guestProbe := func() map[string]*homelabv1.Orphan {
 		r, err := w.svc.Orphans(t.Context(), &agentv1.OrphansRequest{})
 		if err != nil {
 			t.Fatalf("Orphans: %v", err)
@@ -423,7 +423,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 		return out
 	}
 
-	got := look()
+	got := guestProbe()
 	if len(got) != 5 {
 		t.Errorf("orphans = %v, want 5 of them", got)
 	}
@@ -450,7 +450,7 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 	}
 
 	w.hyp.listFails = true
-	if o := look()["local:302/vm-302-disk-0.raw"]; !fact.IsUnknown(o.GetOurs()) {
+	if o := guestProbe()["local:302/vm-302-disk-0.raw"]; !fact.IsUnknown(o.GetOurs()) {
 		t.Errorf("unseen: ours = %v, want unknown", o.GetOurs())
 	}
 }

@@ -122,7 +122,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 	w := newWorld(t)
 	in := healthyGuestState()
 	startImpostor(t, w, in)
-	look := func(want *homelabv1.GuestWant) *homelabv1.GuestLook {
+	guestProbe := func(want *homelabv1.GuestWant) *homelabv1.GuestLook {
 		t.Helper()
 		o, err := w.svc.Observe(t.Context(), &agentv1.ObserveRequest{Looks: []*agentv1.LookRequest{{Want: want}}})
 		if err != nil {
@@ -134,7 +134,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 		return o.GetObservation().GetLooks()[0]
 	}
 
-	l := look(w.want())
+	l := guestProbe(w.want())
 	if got, want := l.GetSshWhy(), "host key"; got != want {
 		t.Errorf("another host key: SSH why = %q, want %q", got, want)
 	}
@@ -143,12 +143,12 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 	}
 
 	w.svc.guests.SSHPort = 1
-	if l := look(w.want()); l.GetSshWhy() != "refused" {
+	if l := guestProbe(w.want()); l.GetSshWhy() != "refused" {
 		t.Errorf("refused: SSH why = %q, want refused", l.GetSshWhy())
 	}
 
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
-	l = look(w.want())
+	l = guestProbe(w.want())
 	if got := l.GetSshWhy(); got != "" {
 		t.Errorf("well: SSH why = %q, want none", got)
 	}
@@ -158,7 +158,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 
 	clone := w.want()
 	clone.MachineId = "ffff"
-	l = look(clone)
+	l = guestProbe(clone)
 	if got := l.GetSshWhy(); got != "machine" {
 		t.Errorf("another machine-id: SSH why = %q, want machine", got)
 	}
@@ -167,7 +167,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 	}
 
 	in.hostname = "ubuntu"
-	l = look(w.want())
+	l = guestProbe(w.want())
 	if got := l.GetSshWhy(); got != "machine" {
 		t.Errorf("another hostname: SSH why = %q, want machine", got)
 	}
@@ -175,7 +175,7 @@ func TestProbeReportsWhySSHFailed(t *testing.T) {
 
 	in.cloudInit = `{"status":"running"}`
 	w.svc.cluster.Inspector = &cluster.Inspector{Guests: w.svc.guests, Now: time.Now} // forget that cloud-init has finished
-	if l := look(w.want()); l.GetSshWhy() != "" {
+	if l := guestProbe(w.want()); l.GetSshWhy() != "" {
 		t.Errorf("cloud-init has not set it yet: %q", l.GetSshWhy())
 	}
 }

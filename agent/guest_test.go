@@ -115,10 +115,10 @@ func TestBootWaitsForGuestAndReportsLearnedFacts(t *testing.T) {
 	w := newWorld(t)
 	w.hyp.vms[201] = newRunningVM(w)
 	in := healthyGuestState()
-	var looks atomic.Int32
+	var probes atomic.Int32
 	w.startGuestSSH(func(c sshtest.Command) int {
 		now := *in
-		if looks.Add(1) < 3 {
+		if probes.Add(1) < 3 {
 			now.cloudInit = `{"status":"running"}`
 		}
 		return now.answer(c)
@@ -154,44 +154,44 @@ func TestBootFailsWithTheCause(t *testing.T) {
 	for _, tc := range []struct {
 		name, want string
 		kind       errdefs.Kind
-		turn       func(*world, *guestState, *homelabv1.GuestWant)
+		mutate     func(*world, *guestState, *homelabv1.GuestWant)
 	}{
 		{
 			name: "cloud-init failed",
 			want: "cloud-init failed: error; x; correct the cause, then: hlctl apply\nE: Unable to locate package",
 			kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) {
+			mutate: func(_ *world, i *guestState, _ *homelabv1.GuestWant) {
 				i.cloudInit = `{"status":"error","errors":["x"]}`
 			},
 		},
 		{
 			name: "hostname", want: "its hostname is ubuntu and should be k3s-1", kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.hostname = "ubuntu" },
+			mutate: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.hostname = "ubuntu" },
 		},
 		{
 			name: "address", want: "on network lan is 127.0.0.9, but the Spec says 127.0.0.1",
-			kind: errdefs.ErrRefused,
-			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.address = "127.0.0.9" },
+			kind:   errdefs.ErrRefused,
+			mutate: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.address = "127.0.0.9" },
 		},
 		{
 			name: "another machine", want: "machine-id", kind: errdefs.ErrDenied,
-			turn: func(_ *world, _ *guestState, g *homelabv1.GuestWant) { g.MachineId = "ffff" },
+			mutate: func(_ *world, _ *guestState, g *homelabv1.GuestWant) { g.MachineId = "ffff" },
 		},
 		{
 			name: "stopped meanwhile", want: "VM 201 is stopped", kind: errdefs.ErrUnavailable,
-			turn: func(w *world, _ *guestState, _ *homelabv1.GuestWant) {
+			mutate: func(w *world, _ *guestState, _ *homelabv1.GuestWant) {
 				w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
 			},
 		},
 		{
 			name: "never reachable",
 			want: "not reachable within " + expiringTimeout.String() + ": waiting for SSH at 127.0.0.1; to see its console: qm terminal 201",
-			kind: "", turn: func(w *world, _ *guestState, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 },
+			kind: "", mutate: func(w *world, _ *guestState, _ *homelabv1.GuestWant) { w.svc.guests.SSHPort = 1 },
 		},
 		{
 			name: "never done", want: "did not finish booting within " + expiringTimeout.String() + ": cloud-init is running",
-			kind: "",
-			turn: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` },
+			kind:   "",
+			mutate: func(_ *world, i *guestState, _ *homelabv1.GuestWant) { i.cloudInit = `{"status":"running"}` },
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -203,7 +203,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 			req := w.request(bootStep)
 			req.Want.BootTimeout = durationpb.New(expiringTimeout)
 			req.Want.CloudInitTimeout = req.Want.BootTimeout
-			tc.turn(w, in, req.GetWant())
+			tc.mutate(w, in, req.GetWant())
 
 			_, err := w.runStep(req)
 			expect.ErrorText(t, "boot", err, tc.want)
@@ -279,23 +279,23 @@ func (w *world) observe(cluster bool) *homelabv1.Observation {
 
 func TestProbeReportsGuestState(t *testing.T) {
 	w := newWorld(t)
-	if looks := w.observe(true).GetLooks(); len(looks) != 0 {
-		t.Errorf("looked into a guest that is not there: %v", looks)
+	if probes := w.observe(true).GetLooks(); len(probes) != 0 {
+		t.Errorf("looked into a guest that is not there: %v", probes)
 	}
 
 	w.hyp.vms[201] = newRunningVM(w)
 	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
-	look := func() *homelabv1.GuestLook {
+	guestProbe := func() *homelabv1.GuestLook {
 		t.Helper()
-		looks := w.observe(true).GetLooks()
-		if len(looks) != 1 {
-			t.Fatalf("looks = %v, want 1", looks)
+		probes := w.observe(true).GetLooks()
+		if len(probes) != 1 {
+			t.Fatalf("looks = %v, want 1", probes)
 		}
-		return looks[0]
+		return probes[0]
 	}
 
-	l := look()
+	l := guestProbe()
 	if got := l.GetSsh(); !fact.IsYes(got) {
 		t.Errorf("SSH = %v, want yes", got)
 	}
@@ -332,13 +332,13 @@ func TestProbeReportsGuestState(t *testing.T) {
 	}
 
 	in.hostname = "ubuntu"
-	l = look()
+	l = guestProbe()
 	if got := l.GetBooted(); !fact.IsNo(got) {
 		t.Errorf("booted = %v, want no", got)
 	}
 
 	srv.Stop()
-	l = look()
+	l = guestProbe()
 	if got := l.GetSsh(); !fact.IsNo(got) {
 		t.Errorf("mute: SSH = %v, want no", got)
 	}
@@ -352,8 +352,8 @@ func TestProbeReportsGuestState(t *testing.T) {
 
 	// A foreign VM with that VMID is not probed.
 	w.hyp.vms[201].Uuid = "other"
-	if looks := w.observe(false).GetLooks(); len(looks) != 0 {
-		t.Errorf("looked into somebody else's VM: %v", looks)
+	if probes := w.observe(false).GetLooks(); len(probes) != 0 {
+		t.Errorf("looked into somebody else's VM: %v", probes)
 	}
 }
 

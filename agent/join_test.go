@@ -356,24 +356,24 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 	for _, tc := range []struct {
 		name, want string
 		kind       errdefs.Kind
-		turn       func(*k3sGuest, *agentv1.RunRequest)
+		mutate     func(*k3sGuest, *agentv1.RunRequest)
 	}{
 		{
 			name: "cloud-init still runs", want: "the guest has not finished booting: cloud-init is running",
 			kind: errdefs.ErrRefused,
-			turn: func(g *k3sGuest, _ *agentv1.RunRequest) {
+			mutate: func(g *k3sGuest, _ *agentv1.RunRequest) {
 				g.inside.cloudInit = `{"status":"running"}`
 			},
 		},
 		{
 			name: "another machine", want: "its hostname is ubuntu and should be k3s-1",
-			kind: errdefs.ErrDenied,
-			turn: func(g *k3sGuest, _ *agentv1.RunRequest) { g.inside.hostname = "ubuntu" },
+			kind:   errdefs.ErrDenied,
+			mutate: func(g *k3sGuest, _ *agentv1.RunRequest) { g.inside.hostname = "ubuntu" },
 		},
 		{
 			name: "address outside of the subnet", want: "has not finished booting: on network lan the guest has 127.0.0.1",
 			kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) {
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) {
 				n := r.Want.Hardware.Nics[0]
 				n.Address = ""
 				n.Subnet = "192.168.4.0/24"
@@ -382,20 +382,20 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 		},
 		{
 			name: "short token", want: "a short token names no CA", kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.Token = []byte("secret") },
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.Token = []byte("secret") },
 		},
 		{
 			name: "another cluster's token", want: "the token belongs to another cluster",
-			kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.CaHash = strings.Repeat("0", 64) },
+			kind:   errdefs.ErrRefused,
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.CaHash = strings.Repeat("0", 64) },
 		},
 		{
 			name: "unpinned", want: "is not a k3s version", kind: errdefs.ErrInvalid,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Version = "stable" },
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Version = "stable" },
 		},
 		{
 			name: "an older k3s", want: "the guest still has k3s (v1.20.0+k3s1)", kind: errdefs.ErrRefused,
-			turn: func(g *k3sGuest, _ *agentv1.RunRequest) {
+			mutate: func(g *k3sGuest, _ *agentv1.RunRequest) {
 				g.version = "v1.20.0+k3s1"
 				g.data = true
 				g.unit = "failed"
@@ -404,7 +404,7 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 		{
 			name: "a member of another version", want: "the node runs k3s v1.34.0+k3s1 and should run v1.35.0+k3s1",
 			kind: errdefs.ErrRefused,
-			turn: func(g *k3sGuest, _ *agentv1.RunRequest) {
+			mutate: func(g *k3sGuest, _ *agentv1.RunRequest) {
 				successfulInstall(g)
 				g.nodeVers = "v1.34.0+k3s1"
 			},
@@ -412,7 +412,7 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 		{
 			name: "a member of another cluster", want: "the node belongs to another cluster",
 			kind: errdefs.ErrRefused,
-			turn: func(g *k3sGuest, r *agentv1.RunRequest) {
+			mutate: func(g *k3sGuest, r *agentv1.RunRequest) {
 				successfulInstall(g)
 				r.K3S.CaHash = strings.Repeat("0", 64)
 				r.Token = []byte("K10" + r.K3S.CaHash + "::server:secret")
@@ -420,15 +420,15 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 		},
 		{
 			name: "a script by http", want: "use https", kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Script = "http://x/install.sh" },
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Script = "http://x/install.sh" },
 		},
 		{
 			name: "a binary by http", want: "use https", kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Binary = "http://x/k3s" },
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Binary = "http://x/k3s" },
 		},
 		{
 			name: "a web page for a script", want: "is not a script", kind: errdefs.ErrRefused,
-			turn: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Script = r.K3S.Binary },
+			mutate: func(_ *k3sGuest, r *agentv1.RunRequest) { r.K3S.Script = r.K3S.Binary },
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -439,7 +439,7 @@ func TestJoinIsRefusedBeforeAnyChange(t *testing.T) {
 			}
 			g := make(t, w)
 			req := w.joinRequest(joinStep)
-			tc.turn(g, req)
+			tc.mutate(g, req)
 
 			s, err := w.runStep(req)
 			expect.ErrorText(t, "join", err, tc.want)

@@ -321,9 +321,9 @@ func TestClusterIsBuiltFromScratch(t *testing.T) {
 	}
 	l.runInGuest(3, "systemctl start ssh")
 
-	look := l.probeGuest(1)
-	nodes := look.GetK3S().GetNodes()
-	etcd := look.GetK3S().GetEtcd()
+	guestProbe := l.probeGuest(1)
+	nodes := guestProbe.GetK3S().GetNodes()
+	etcd := guestProbe.GetK3S().GetEtcd()
 	if got := nodes.GetKnown(); !fact.IsYes(got) {
 		t.Errorf("nodes known = %v, want yes", got)
 	}

@@ -242,23 +242,23 @@ func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 	}
 
 	for _, tc := range []struct {
-		name, want string
-		turn, back func()
+		name, want   string
+		mutate, back func()
 	}{
 		{
-			name: "its Node is not Ready",
-			want: "the guest did not stay healthy: the node is not Ready: KubeletNotReady",
-			turn: func() { g.node = "False" }, back: func() { g.node = "True" },
+			name:   "its Node is not Ready",
+			want:   "the guest did not stay healthy: the node is not Ready: KubeletNotReady",
+			mutate: func() { g.node = "False" }, back: func() { g.node = "True" },
 		},
 		{
 			name: "k3s waits for its next start", want: "the guest did not stay healthy, because k3s exited: ",
-			turn: func() { g.unit = "activating" }, back: func() { g.unit = "active" },
+			mutate: func() { g.unit = "activating" }, back: func() { g.unit = "active" },
 		},
-		{name: "its etcd cannot be asked", want: "etcd's", turn: func() { g.pki = nil }, back: nil},
+		{name: "its etcd cannot be asked", want: "etcd's", mutate: func() { g.pki = nil }, back: nil},
 	} {
 		g.mu.Lock()
 		kept := g.pki
-		tc.turn()
+		tc.mutate()
 		g.mu.Unlock()
 
 		req.Soak = durationpb.New(time.Hour)

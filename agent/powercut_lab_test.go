@@ -34,15 +34,15 @@ func TestServerCountsAsBootedWithoutQuorum(t *testing.T) {
 	l.mustRun(1, bootStep)
 	// An agent that started after the power cut has no cached results.
 	l.agents[0].cluster.Inspector = &cluster.Inspector{Guests: l.agents[0].guests, Now: time.Now}
-	look := l.probeGuest(1)
-	if got := look.GetBooted(); !fact.IsYes(got) {
+	guestProbe := l.probeGuest(1)
+	if got := guestProbe.GetBooted(); !fact.IsYes(got) {
 		t.Fatalf("booted = %v, want yes", got)
 	}
-	if got := look.GetK3S().GetServerActive(); fact.IsYes(got) {
+	if got := guestProbe.GetK3S().GetServerActive(); fact.IsYes(got) {
 		t.Fatalf("k3s server active = %v, want other than yes", got)
 	}
-	text := look.GetCloudInit().GetReason()
-	if got := look.GetCloudInit(); !fact.IsYes(got) {
+	text := guestProbe.GetCloudInit().GetReason()
+	if got := guestProbe.GetCloudInit(); !fact.IsYes(got) {
 		t.Errorf("cloud init = %v, want yes", got)
 	}
 	expect.Contains(t, text, "running")

@@ -34,9 +34,9 @@ func TestJoinOnlyWaitsForRestartingNode(t *testing.T) {
 		r.K3S.ServerUrl = ""
 	}
 	for name, tc := range map[string]struct {
-		unit string
-		turn func(*agentv1.RunRequest)
-		up   bool
+		unit   string
+		mutate func(*agentv1.RunRequest)
+		up     bool
 	}{
 		"no other server can be asked":         {"active", alone, true},
 		"and it does not come up":              {"activating", alone, false},
@@ -49,7 +49,7 @@ func TestJoinOnlyWaitsForRestartingNode(t *testing.T) {
 			g.unit = tc.unit
 			g.journal = "Starting k3s.service - Lightweight Kubernetes...\nlevel=fatal msg=\"critical configuration mismatched: flannel-backend\"\n"
 			req.Want.JoinTimeout = durationpb.New(expiringTimeout)
-			tc.turn(req)
+			tc.mutate(req)
 
 			_, err := w.runStep(req)
 			if !tc.up {

@@ -46,8 +46,8 @@ func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 func TestMisaddressedRequestsAreRejected(t *testing.T) {
 	w := newWorld(t)
 	for name, tc := range map[string]struct {
-		kind errdefs.Kind
-		turn func(*homelabv1.Step, *homelabv1.Fence, *homelabv1.GuestWant)
+		kind   errdefs.Kind
+		mutate func(*homelabv1.Step, *homelabv1.Fence, *homelabv1.GuestWant)
 	}{
 		"another host":      {errdefs.ErrInvalid, func(s *homelabv1.Step, _ *homelabv1.Fence, _ *homelabv1.GuestWant) { s.Host = "pve2" }},
 		"another fleet":     {errdefs.ErrRefused, func(_ *homelabv1.Step, f *homelabv1.Fence, _ *homelabv1.GuestWant) { f.Fleet = "work" }},
@@ -58,7 +58,7 @@ func TestMisaddressedRequestsAreRejected(t *testing.T) {
 		"a new action":      {errdefs.ErrUnsupported, func(s *homelabv1.Step, _ *homelabv1.Fence, _ *homelabv1.GuestWant) { s.Action = 99 }},
 	} {
 		req := w.request(startStep)
-		tc.turn(req.GetStep(), req.GetFence(), req.GetWant())
+		tc.mutate(req.GetStep(), req.GetFence(), req.GetWant())
 		if _, err := w.runStep(req); errdefs.KindOf(err) != tc.kind {
 			t.Errorf("%s: got %v of kind %q, want kind %q", name, err, errdefs.KindOf(err), tc.kind)
 		}

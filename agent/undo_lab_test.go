@@ -21,15 +21,15 @@ func TestOldSystemDiskIsRetainedAndRestored(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, 1)
 	uuid := l.guest(1).GetIdentity().GetUuid()
-	keeper := func(generation int, until time.Time) *homelabv1.Identity {
+	rollbackDiskVM := func(generation int, until time.Time) *homelabv1.Identity {
 		name := mark.RetainedDisk{Guest: "k3s-1", Until: until, UUID: uuid}.Name()
 		return &homelabv1.Identity{
 			Fleet: "home", Guest: name, Generation: int32(generation), Vmid: int32(289 + generation),
 			Uuid: fmt.Sprintf("99999999-2222-4333-8444-%012d", generation), Mark: fmt.Sprintf("hl1:home:%s:%d:00112233445566778899aabbccddeeff", name, generation),
 		}
 	}
-	first := keeper(1, time.Now().Add(time.Hour))
-	second := keeper(2, time.Now().Add(-time.Hour))
+	first := rollbackDiskVM(1, time.Now().Add(time.Hour))
+	second := rollbackDiskVM(2, time.Now().Add(-time.Hour))
 
 	// as sets the generation of the guest's VM, the generation of its system disk, and the placeholder VM that retains a disk.
 	as := func(generation, diskOf int32, placeholder *homelabv1.Identity) func(*agentv1.RunRequest) {

@@ -59,9 +59,9 @@ func probeTimeout(ctx context.Context, check time.Duration) time.Duration {
 
 // UnknownProbe returns a probe result in which everything is unknown, for the given reason.
 func (i *Inspector) UnknownProbe(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine, reason string) *homelabv1.GuestLook {
-	look := i.newGuestProbe(req, vm)
-	look.Ssh = fact.Unknown(reason)
-	return markFactsUnknown(look, req, reason)
+	guestProbe := i.newGuestProbe(req, vm)
+	guestProbe.Ssh = fact.Unknown(reason)
+	return markFactsUnknown(guestProbe, req, reason)
 }
 
 func (i *Inspector) newGuestProbe(req *agentv1.LookRequest, vm *homelabv1.VirtualMachine) *homelabv1.GuestLook {

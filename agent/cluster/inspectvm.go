@@ -30,13 +30,13 @@ func (i *Inspector) InspectVMs(ctx context.Context, vmids []int32) map[int32]*ho
 	found := map[int32]*homelabv1.K3SLook{}
 	for _, vmid := range vmids {
 		all.Go(func() error {
-			look, err := i.inspectVM(ctx, vmid)
+			guestProbe, err := i.inspectVM(ctx, vmid)
 			if err != nil {
-				look = &homelabv1.K3SLook{Looked: fact.Unknown(err.Error())}
+				guestProbe = &homelabv1.K3SLook{Looked: fact.Unknown(err.Error())}
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			found[vmid] = look
+			found[vmid] = guestProbe
 			return nil
 		})
 	}
@@ -64,13 +64,13 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 		return nil, err
 	}
 
-	look := k3sFacts(p, nil, i.Now())
+	guestProbe := k3sFacts(p, nil, i.Now())
 	if unit := p.ServerUnit; unit.Known && (!unitExists(unit.Value) || unit.Value == "failed") {
-		look.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
+		guestProbe.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
-	look.Nodes = nodesView(p.Nodes)
+	guestProbe.Nodes = nodesView(p.Nodes)
 	if p.Nodes.Known {
-		look.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMTimeout) // a Spec without an endpoint is valid too
+		guestProbe.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMTimeout) // a Spec without an endpoint is valid too
 	}
-	return look, nil
+	return guestProbe, nil
 }

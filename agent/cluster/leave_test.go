@@ -17,9 +17,9 @@ import (
 
 // judgeLeave needs only values, and no etcd.
 func TestJudgeLeave(t *testing.T) {
-	member := func(id, name, host string, turn ...func(*homelabv1.EtcdMember)) *homelabv1.EtcdMember {
+	member := func(id, name, host string, mutate ...func(*homelabv1.EtcdMember)) *homelabv1.EtcdMember {
 		m := &homelabv1.EtcdMember{Id: id, Name: name, PeerUrls: []string{"https://" + host + ":2380"}, Healthy: fact.Yes("")}
-		for _, f := range turn {
+		for _, f := range mutate {
 			f(m)
 		}
 		return m
@@ -28,9 +28,9 @@ func TestJudgeLeave(t *testing.T) {
 	learner := func(m *homelabv1.EtcdMember) { m.Learner = true }
 	one := member("1", "k3s-1-00000001", "10.0.0.1")
 	two := member("2", "k3s-2-00000002", "10.0.0.2")
-	ref := func(turn ...func(*homelabv1.MemberRef)) *homelabv1.MemberRef {
+	ref := func(mutate ...func(*homelabv1.MemberRef)) *homelabv1.MemberRef {
 		r := &homelabv1.MemberRef{Node: "k3s-3", EtcdId: "3", EtcdName: "k3s-3-00000003", Addresses: []string{"10.0.0.3"}, Needed: 2}
-		for _, f := range turn {
+		for _, f := range mutate {
 			f(r)
 		}
 		return r

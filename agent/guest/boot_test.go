@@ -38,78 +38,78 @@ func TestCheckBoot(t *testing.T) {
 	}
 
 	for _, tc := range []struct {
-		name string
-		nic  *homelabv1.Nic
-		turn func(*k3s.Probe)
-		want guest.BootStatus
+		name   string
+		nic    *homelabv1.Nic
+		mutate func(*k3s.Probe)
+		want   guest.BootStatus
 	}{
-		{name: "static", nic: static(), turn: func(*k3s.Probe) {}, want: guest.BootStatus{Booted: true}},
-		{name: "DHCP", nic: dhcp(), turn: func(*k3s.Probe) {}, want: guest.BootStatus{Booted: true}},
+		{name: "static", nic: static(), mutate: func(*k3s.Probe) {}, want: guest.BootStatus{Booted: true}},
+		{name: "DHCP", nic: dhcp(), mutate: func(*k3s.Probe) {}, want: guest.BootStatus{Booted: true}},
 		{
 			name: "degraded is done", nic: static(),
-			turn: func(p *k3s.Probe) {
+			mutate: func(p *k3s.Probe) {
 				p.CloudInit = reading(k3s.CloudInit{Status: "done", Errors: []string{"x"}})
 			},
 			want: guest.BootStatus{Booted: true},
 		},
 		{
 			name: "cloud-init runs", nic: static(),
-			turn: func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "running"}) },
-			want: guest.BootStatus{Waiting: "cloud-init is running"},
+			mutate: func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "running"}) },
+			want:   guest.BootStatus{Waiting: "cloud-init is running"},
 		},
 		{
 			name: "cloud-init waits for the network", nic: dhcp(),
-			turn: func(p *k3s.Probe) {
+			mutate: func(p *k3s.Probe) {
 				p.CloudInit, p.Addresses = reading(k3s.CloudInit{Status: "running"}), reading([]k3s.Address{})
 			},
 			want: guest.BootStatus{Waiting: "cloud-init is running; the guest has no address yet on network lan (DHCP)"},
 		},
 		{
 			name: "cloud-init not to be asked", nic: static(),
-			turn: func(p *k3s.Probe) { p.CloudInit = k3s.Reading[k3s.CloudInit]{Reason: "no such command"} },
-			want: guest.BootStatus{Waiting: "the state of cloud-init is unknown: no such command"},
+			mutate: func(p *k3s.Probe) { p.CloudInit = k3s.Reading[k3s.CloudInit]{Reason: "no such command"} },
+			want:   guest.BootStatus{Waiting: "the state of cloud-init is unknown: no such command"},
 		},
 		{
 			name: "cloud-init ended at an earlier boot", nic: static(),
-			turn: func(p *k3s.Probe) {
+			mutate: func(p *k3s.Probe) {
 				p.CloudInit = reading(k3s.CloudInit{Status: "running", DoneInEarlierBoot: true})
 			},
 			want: guest.BootStatus{Booted: true},
 		},
 		{
 			name: "no cloud-init in the image", nic: static(),
-			turn: func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "absent"}) },
-			want: guest.BootStatus{Wrong: "the image has no cloud-init, so the guest has no hostname or SSH keys; use a cloud image"},
+			mutate: func(p *k3s.Probe) { p.CloudInit = reading(k3s.CloudInit{Status: "absent"}) },
+			want:   guest.BootStatus{Wrong: "the image has no cloud-init, so the guest has no hostname or SSH keys; use a cloud image"},
 		},
 		{
 			name: "cloud-init failed", nic: static(),
-			turn: func(p *k3s.Probe) {
+			mutate: func(p *k3s.Probe) {
 				p.CloudInit = reading(k3s.CloudInit{Status: "error", Errors: []string{"no package"}})
 			},
 			want: guest.BootStatus{Wrong: "cloud-init failed: error; no package", Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED},
 		},
 		{
 			name: "another hostname", nic: static(),
-			turn: func(p *k3s.Probe) { p.Hostname = reading("ubuntu") },
-			want: guest.BootStatus{Wrong: "its hostname is ubuntu and should be k3s-1", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS},
+			mutate: func(p *k3s.Probe) { p.Hostname = reading("ubuntu") },
+			want:   guest.BootStatus{Wrong: "its hostname is ubuntu and should be k3s-1", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS},
 		},
 		{
 			name: "another static address", nic: static(),
-			turn: func(p *k3s.Probe) { at(p, "192.168.4.7/24") },
-			want: guest.BootStatus{Wrong: "the guest's address on network lan is 192.168.4.7, but the Spec says 192.168.4.212", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS},
+			mutate: func(p *k3s.Probe) { at(p, "192.168.4.7/24") },
+			want:   guest.BootStatus{Wrong: "the guest's address on network lan is 192.168.4.7, but the Spec says 192.168.4.212", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS},
 		},
 		{
-			name: "an address of the WAN", nic: dhcp(), turn: func(p *k3s.Probe) { at(p, "192.168.1.7/24") },
+			name: "an address of the WAN", nic: dhcp(), mutate: func(p *k3s.Probe) { at(p, "192.168.1.7/24") },
 			want: guest.BootStatus{Wrong: "on network lan the guest has 192.168.1.7, which is outside the subnet 192.168.4.0/24", Cause: homelabv1.Cause_CAUSE_WRONG_ADDRESS},
 		},
 		{
 			name: "no lease yet", nic: dhcp(),
-			turn: func(p *k3s.Probe) { p.Addresses = reading([]k3s.Address{}) },
-			want: guest.BootStatus{Waiting: "the guest has no address yet on network lan (DHCP)"},
+			mutate: func(p *k3s.Probe) { p.Addresses = reading([]k3s.Address{}) },
+			want:   guest.BootStatus{Waiting: "the guest has no address yet on network lan (DHCP)"},
 		},
 		{
 			name: "an address of another interface does not count", nic: dhcp(),
-			turn: func(p *k3s.Probe) {
+			mutate: func(p *k3s.Probe) {
 				p.Addresses = reading([]k3s.Address{{Interface: "eth1", MAC: "BC:24:11:00:00:02", Prefix: netip.MustParsePrefix("192.168.4.9/24")}})
 			},
 			want: guest.BootStatus{Waiting: "the guest has no address yet on network lan (DHCP)"},
@@ -117,7 +117,7 @@ func TestCheckBoot(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := bootedProbe()
-			tc.turn(&p)
+			tc.mutate(&p)
 			if got := guest.CheckBoot(wantWithNIC(tc.nic), p); got != tc.want {
 				t.Errorf("got %+v, want %+v", got, tc.want)
 			}

@@ -36,42 +36,42 @@ func newTestServer(t *testing.T) (*sshtest.Server, guest.Target) {
 
 func TestDialClassifiesFailures(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		want guest.FailureKind
-		kind errdefs.Kind
-		turn func(*sshtest.Server, *guest.Target)
+		name   string
+		want   guest.FailureKind
+		kind   errdefs.Kind
+		mutate func(*sshtest.Server, *guest.Target)
 	}{
 		{
 			name: "refused", want: guest.Refused, kind: errdefs.ErrUnavailable,
-			turn: func(s *sshtest.Server, _ *guest.Target) { s.Stop() },
+			mutate: func(s *sshtest.Server, _ *guest.Target) { s.Stop() },
 		},
 		{
 			name: "another machine", want: guest.WrongHostKey, kind: errdefs.ErrDenied,
-			turn: func(_ *sshtest.Server, g *guest.Target) {
+			mutate: func(_ *sshtest.Server, g *guest.Target) {
 				g.HostKeys = []string{sshtest.AuthorizedKeyLine(sshtest.NewKey(t).PublicKey())}
 			},
 		},
 		{
 			name: "our key is not known there", want: guest.Auth, kind: errdefs.ErrUnavailable,
-			turn: func(_ *sshtest.Server, g *guest.Target) { g.Key = sshtest.NewKey(t) },
+			mutate: func(_ *sshtest.Server, g *guest.Target) { g.Key = sshtest.NewKey(t) },
 		},
 		{
 			name: "no host key is known", want: guest.NoHostKey, kind: errdefs.ErrUnavailable,
-			turn: func(_ *sshtest.Server, g *guest.Target) { g.HostKeys = nil },
+			mutate: func(_ *sshtest.Server, g *guest.Target) { g.HostKeys = nil },
 		},
 		{
 			name: "no address is known", want: guest.NoAddress, kind: errdefs.ErrUnavailable,
-			turn: func(_ *sshtest.Server, g *guest.Target) { g.Addresses = nil },
+			mutate: func(_ *sshtest.Server, g *guest.Target) { g.Addresses = nil },
 		},
 		{
 			name: "nothing answers", want: guest.Filtered, kind: errdefs.ErrUnavailable,
-			turn: func(_ *sshtest.Server, g *guest.Target) {
+			mutate: func(_ *sshtest.Server, g *guest.Target) {
 				g.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, context.DeadlineExceeded }
 			},
 		},
 		{
 			name: "something else than SSH", want: guest.Broken, kind: errdefs.ErrUnavailable,
-			turn: func(_ *sshtest.Server, g *guest.Target) {
+			mutate: func(_ *sshtest.Server, g *guest.Target) {
 				g.Dial = func(context.Context, string, string) (net.Conn, error) {
 					a, b := net.Pipe()
 					go func() { _, _ = io.Copy(io.Discard, b) }()
@@ -86,7 +86,7 @@ func TestDialClassifiesFailures(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			s, target := newTestServer(t)
-			tc.turn(s, &target)
+			tc.mutate(s, &target)
 
 			_, err := guest.Dial(t.Context(), target)
 			var se *guest.SSHError

@@ -11,7 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
-//go:embed look.sh
+//go:embed probe.sh
 var inspectFoldersScript string
 
 // recordsDir is the guest's folder for the records of moves, one for each slot.

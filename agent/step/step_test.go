@@ -19,7 +19,7 @@ import (
 func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		var looks []time.Duration
+		var probes []time.Duration
 		var said []string
 		var saidAt time.Duration
 		e := Emit(func(ev *homelabv1.Event) {
@@ -39,7 +39,7 @@ func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 
 		err := e.Wait(t.Context(), Condition{Phase: "booting", Timeout: time.Minute, Check: func(context.Context) (bool, string, error) {
 			at := time.Since(began)
-			looks = append(looks, at)
+			probes = append(probes, at)
 			if at < 12*time.Second {
 				return false, "SSH refused", nil
 			}
@@ -49,13 +49,13 @@ func TestWaitPollsFastAtFirstAndReportsReason(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		if looks[1] != 100*time.Millisecond {
-			t.Errorf("looks[1] = %v, want %v", looks[1], 100*time.Millisecond)
+		if probes[1] != 100*time.Millisecond {
+			t.Errorf("looks[1] = %v, want %v", probes[1], 100*time.Millisecond)
 		}
-		if looks[2]-looks[1] != 150*time.Millisecond {
-			t.Errorf("looks[2]-looks[1] = %v, want %v", looks[2]-looks[1], 150*time.Millisecond)
+		if probes[2]-probes[1] != 150*time.Millisecond {
+			t.Errorf("looks[2]-looks[1] = %v, want %v", probes[2]-probes[1], 150*time.Millisecond)
 		}
-		if last := looks[len(looks)-1] - looks[len(looks)-2]; last != 2*time.Second {
+		if last := probes[len(probes)-1] - probes[len(probes)-2]; last != 2*time.Second {
 			t.Errorf("the last pause was %s", last)
 		}
 		// Progress is not reported at every check, but when the text changes, and every 5 s.

@@ -11,19 +11,19 @@ import (
 func TestGuestWithStaticAddressAlwaysGetsResolver(t *testing.T) {
 	static := &homelabv1.Nic{Address: "192.0.2.20/24", Gateway: "192.0.2.1"}
 	for _, c := range []struct {
-		nic                  *homelabv1.Nic
-		stated, ofHost, want string
-		warns                bool
+		nic                    *homelabv1.Nic
+		explicit, ofHost, want string
+		warns                  bool
 	}{
-		{nic: static, stated: "192.0.2.2", ofHost: "192.0.2.3", want: "192.0.2.2", warns: false},
-		{nic: static, stated: "", ofHost: "192.0.2.3", want: "192.0.2.3", warns: false},
-		{nic: static, stated: "", ofHost: "192.0.2.20", want: "192.0.2.1", warns: true},
-		{nic: static, stated: "", ofHost: "", want: "192.0.2.1", warns: true},
-		{nic: &homelabv1.Nic{}, stated: "", ofHost: "192.0.2.3", want: "", warns: false},
+		{nic: static, explicit: "192.0.2.2", ofHost: "192.0.2.3", want: "192.0.2.2", warns: false},
+		{nic: static, explicit: "", ofHost: "192.0.2.3", want: "192.0.2.3", warns: false},
+		{nic: static, explicit: "", ofHost: "192.0.2.20", want: "192.0.2.1", warns: true},
+		{nic: static, explicit: "", ofHost: "", want: "192.0.2.1", warns: true},
+		{nic: &homelabv1.Nic{}, explicit: "", ofHost: "192.0.2.3", want: "", warns: false},
 	} {
 		warned := false
 		o := &homelabv1.Observation{DnsServers: strings.Fields(c.ofHost)}
-		hw := withResolvers(o, &homelabv1.Hardware{Nics: []*homelabv1.Nic{c.nic}, Dns: strings.Fields(c.stated)}, func(*homelabv1.Event) { warned = true })
+		hw := withResolvers(o, &homelabv1.Hardware{Nics: []*homelabv1.Nic{c.nic}, Dns: strings.Fields(c.explicit)}, func(*homelabv1.Event) { warned = true })
 		if got := strings.Join(hw.GetDns(), " "); got != c.want {
 			t.Errorf("%v: dns = %v, want %v", c, got, c.want)
 		}

@@ -58,17 +58,17 @@ func TestUnverifiablePackageIsRefusedWithAFix(t *testing.T) {
 		from          debug.Module
 		dir, checksum string
 		kind          errdefs.Kind
-		wayOut        string
+		fix           string
 	}{
-		"make build":                  {from: debug.Module{Version: "(devel)"}, dir: "", checksum: "", kind: errdefs.ErrUnsupported, wayOut: "make install"},
-		"a modified checkout":         {from: debug.Module{Version: "v1.2.3+dirty"}, dir: "", checksum: "", kind: errdefs.ErrUnsupported, wayOut: "make install"},
-		"a folder without a checksum": {from: downloaded, dir: "dist", checksum: "", kind: errdefs.ErrUnsupported, wayOut: "--checksum SHA256"},
-		"a checksum without a folder": {from: downloaded, dir: "", checksum: SHA256(nil), kind: errdefs.ErrInvalid, wayOut: "--from DIR"},
-		"half a checksum":             {from: downloaded, dir: "dist", checksum: "abc", kind: errdefs.ErrInvalid, wayOut: "sha256sum"},
+		"make build":                  {from: debug.Module{Version: "(devel)"}, dir: "", checksum: "", kind: errdefs.ErrUnsupported, fix: "make install"},
+		"a modified checkout":         {from: debug.Module{Version: "v1.2.3+dirty"}, dir: "", checksum: "", kind: errdefs.ErrUnsupported, fix: "make install"},
+		"a folder without a checksum": {from: downloaded, dir: "dist", checksum: "", kind: errdefs.ErrUnsupported, fix: "--checksum SHA256"},
+		"a checksum without a folder": {from: downloaded, dir: "", checksum: SHA256(nil), kind: errdefs.ErrInvalid, fix: "--from DIR"},
+		"half a checksum":             {from: downloaded, dir: "dist", checksum: "abc", kind: errdefs.ErrInvalid, fix: "sha256sum"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := selectPackage(nil, c.from, c.dir, c.checksum)
-			WantError(t, err, c.kind, c.wayOut)
+			WantError(t, err, c.kind, c.fix)
 		})
 	}
 }

@@ -74,5 +74,5 @@ func TestSnapshotBeforeAnUpgradeIsNotSoughtOnUnreachableHosts(t *testing.T) {
 	r.emit = func(e *homelabv1.Event) { t.Errorf("event = %v, want none", e) }
 
 	sn := &snapshots{run: r}
-	sn.notePreUpgradeSnapshot(t.Context(), &homelabv1.Step{}, "cluster")
+	sn.announcePreUpgradeSnapshot(t.Context(), &homelabv1.Step{}, "cluster")
 }

@@ -47,7 +47,7 @@ func (sn *snapshots) fillRequest(ctx context.Context, s *homelabv1.Step, req *ag
 	snap := &homelabv1.Snapshot{Cluster: id, Spec: r.sp.Name}
 	switch op := r.state.Request.Op; {
 	case r.continuesUpgrade():
-		sn.notePreUpgradeSnapshot(ctx, s, id)
+		sn.announcePreUpgradeSnapshot(ctx, s, id)
 	case r.isUpgraded(s.GetGuest()):
 		snap.Before = "upgrade"
 	case s.GetRestores():
@@ -78,8 +78,8 @@ func (r *run) continuesUpgrade() bool {
 	return slices.ContainsFunc(st.Servers, func(g *assess.Guest) bool { return st.Node(g).GetVersion() == r.sp.K3s.Version })
 }
 
-// notePreUpgradeSnapshot names the snapshot that the first run of an upgrade has taken, if a host has it.
-func (sn *snapshots) notePreUpgradeSnapshot(ctx context.Context, s *homelabv1.Step, cluster string) {
+// announcePreUpgradeSnapshot names the snapshot that the first run of an upgrade has taken, if a host has it.
+func (sn *snapshots) announcePreUpgradeSnapshot(ctx context.Context, s *homelabv1.Step, cluster string) {
 	var newest *homelabv1.Snapshot
 	var mu sync.Mutex
 	// A host that does not answer is ignored, because another host has a copy.

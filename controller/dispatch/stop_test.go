@@ -12,9 +12,9 @@ func TestVMIsUnresponsiveOnlyAfterFailedProbe(t *testing.T) {
 	const running, stopped = homelabv1.Power_POWER_RUNNING, homelabv1.Power_POWER_STOPPED
 	unresponsive := &homelabv1.GuestLook{Ssh: fact.No("")}
 	for name, c := range map[string]struct {
-		vm   *homelabv1.VirtualMachine
-		look *homelabv1.GuestLook
-		want bool
+		vm         *homelabv1.VirtualMachine
+		guestProbe *homelabv1.GuestLook
+		want       bool
 	}{
 		"nothing answers":         {&homelabv1.VirtualMachine{Power: running}, unresponsive, true},
 		"SSH answers":             {&homelabv1.VirtualMachine{Power: running}, &homelabv1.GuestLook{Ssh: fact.Yes("")}, false},
@@ -22,7 +22,7 @@ func TestVMIsUnresponsiveOnlyAfterFailedProbe(t *testing.T) {
 		"it has left the Spec":    {&homelabv1.VirtualMachine{Power: running}, nil, false},
 		"the run starts it first": {&homelabv1.VirtualMachine{Power: stopped}, unresponsive, false},
 	} {
-		if got := isUnresponsive(c.vm, c.look); got != c.want {
+		if got := isUnresponsive(c.vm, c.guestProbe); got != c.want {
 			t.Errorf("%s: isUnresponsive = %t, want %t", name, got, c.want)
 		}
 	}

@@ -23,8 +23,8 @@ func (r *run) describeFailure(s *homelabv1.Step, err error) remediation.Text {
 	if r.req.Options.Op != nil && !action.Of(s.GetAction()).Joins {
 		retry = remediation.Manual("then run the same command again")
 	}
-	advise := func(look remediation.Fix, first string) remediation.Text {
-		return remediation.Textf("%v\n  %v; %v", text, look, remediation.Manual(first).FollowedBy(retry))
+	advise := func(guestProbe remediation.Fix, first string) remediation.Text {
+		return remediation.Textf("%v\n  %v; %v", text, guestProbe, remediation.Manual(first).FollowedBy(retry))
 	}
 
 	switch errdefs.KindOf(err) {

@@ -9,15 +9,15 @@ import (
 
 func TestOnlyLongUnreachableHostIsProbed(t *testing.T) {
 	now := time.Now()
-	const silent, gone = homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_AGENT_GONE
+	const unreachable, gone = homelabv1.HostState_HOST_STATE_SILENT, homelabv1.HostState_HOST_STATE_AGENT_GONE
 	for _, c := range []struct {
 		host HostState
 		want string
 	}{
-		{HostState{State: silent, Address: "192.0.2.11:8400", Since: now.Add(-time.Hour)}, "192.0.2.11:8006"},
-		{HostState{State: silent, Address: "192.0.2.11:8400", Since: now.Add(-time.Minute)}, ""},
+		{HostState{State: unreachable, Address: "192.0.2.11:8400", Since: now.Add(-time.Hour)}, "192.0.2.11:8006"},
+		{HostState{State: unreachable, Address: "192.0.2.11:8400", Since: now.Add(-time.Minute)}, ""},
 		{HostState{State: gone, Address: "192.0.2.11:8400", Since: now.Add(-time.Hour)}, ""},
-		{HostState{State: silent, Since: now.Add(-time.Hour)}, ""},
+		{HostState{State: unreachable, Since: now.Add(-time.Hour)}, ""},
 	} {
 		if got := webAddress(c.host, now); got != c.want {
 			t.Errorf("webAddress(%+v) = %q, want %q", c.host, got, c.want)

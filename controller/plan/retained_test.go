@@ -16,7 +16,7 @@ import (
 
 // The plan says why the system disk is not retained, and that the disk is destroyed.
 func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
-	text, err := os.ReadFile("testdata/kept-recreate.txtar")
+	text, err := os.ReadFile("testdata/retained-recreate.txtar")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,9 @@ import (
 func TestRetainedDiskRestoresOnlyProvenMounts(t *testing.T) {
 	mounts := map[string]string{"scsi1": "/srv"}
 	for name, c := range map[string]struct {
-		rec    Guest
-		keeper string
-		want   map[string]string
+		rec            Guest
+		rollbackDiskVM string
+		want           map[string]string
 	}{
 		"some":             {Guest{Mounts: mounts}, "k", mounts},
 		"none":             {Guest{TrackedSinceCreation: true}, "k", map[string]string{}},
@@ -38,7 +38,7 @@ func TestRetainedDiskRestoresOnlyProvenMounts(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		stored.restoreSystem(RollbackDiskVM{UUID: c.keeper, Generation: 1})
+		stored.restoreSystem(RollbackDiskVM{UUID: c.rollbackDiskVM, Generation: 1})
 		if diff := cmp.Diff(c.want, stored.Mounts); diff != "" {
 			t.Errorf("%s: mounts (-want +got):\n%s", name, diff)
 		}

@@ -39,7 +39,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.ImageUnknown = g.VM != nil && g.Record.ImageSHA256 == ""
 		s.Voter = g.HasClusterData()
 		s.OwnCordon = st.HasOwnCordon(g)
-		s.LeftWithData = st.LeftWithData(g)
+		s.LeftWithData = st.IsRemovedServerWithData(g)
 		s.VerifyFailure = g.Record.HealthCheckFailure(st.Spec, g.Want)
 		if v := st.CheckDeclared(g); v.Blocks() {
 			s.UndeclaredNode = v.Note(g.Name, g.Want.Host)

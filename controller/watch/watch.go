@@ -78,7 +78,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 	defer tick.Stop()
 
 	var halfway <-chan time.Time // between two ticks, so that heal learns of a crash sooner
-	var looked time.Time
+	var lastCheck time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -90,7 +90,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 			}
 		}
 
-		checkIsDue := w.fleet.Now().Sub(looked) >= w.CheckEvery || w.fleet.AnyUnhealthy() || w.Latest().GetRun() != 0
+		checkIsDue := w.fleet.Now().Sub(lastCheck) >= w.CheckEvery || w.fleet.AnyUnhealthy() || w.Latest().GetRun() != 0
 		if w.needsFrequentChecks(ctx) {
 			halfway = time.After(w.ObserveEvery / 2)
 		} else if !checkIsDue {
@@ -98,7 +98,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 			continue
 		}
 
-		looked = w.fleet.Now()
+		lastCheck = w.fleet.Now()
 		views, err := w.check(ctx)
 		if !w.storeObservation(ctx, err) || views[0].spec.Complete == nil {
 			continue

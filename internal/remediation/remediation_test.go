@@ -10,7 +10,7 @@ import (
 )
 
 var fixCases = []struct {
-	way  remediation.Fix
+	fix  remediation.Fix
 	text string
 }{
 	{remediation.Start.To("to start them", "a", "b").ForSpec("trial"), "to start them: hlctl guests start a b"},
@@ -23,7 +23,7 @@ var fixCases = []struct {
 
 func TestEachCommandEndsItsLine(t *testing.T) {
 	for _, c := range fixCases {
-		if got := c.way.String(); got != c.text {
+		if got := c.fix.String(); got != c.text {
 			t.Errorf("%q, want %q", got, c.text)
 		}
 	}
@@ -31,7 +31,7 @@ func TestEachCommandEndsItsLine(t *testing.T) {
 
 func TestFixSurvivesACall(t *testing.T) {
 	for _, c := range fixCases {
-		sent := []remediation.Fix{c.way}
+		sent := []remediation.Fix{c.fix}
 		if diff := cmp.Diff(sent, remediation.FromProtos(remediation.ToProtos(sent))); diff != "" {
 			t.Errorf("ways after a round trip (-want +got):\n%s", diff)
 		}

@@ -12,12 +12,12 @@ import (
 // All nodes but k3s-1 miss a restore, and form the old cluster again. Each fix leaves one cluster.
 func TestRestoreReachesNodesThatMissedIt(t *testing.T) {
 	runInParallel(t)
-	type wayOut struct {
+	type splitFix struct {
 		name  string
 		hosts int
 		join  func(*lab)
 	}
-	for _, fix := range sample([]wayOut{
+	for _, fix := range sample([]splitFix{
 		{"the user keeps the restored cluster", 3, func(l *lab) {
 			discardClusterOf(l, "k3s-2")
 			l.mustHaveEtcdValue("cluster", "restored")

@@ -22,9 +22,9 @@ var classes = []struct {
 	// step is the one at whose beginning agent and controller are killed.
 	step string
 	has  []string // lines of the VM's configuration at the end
-	// refused is what the plan says of a change that is not possible; way is the fix.
+	// refused is what the plan says of a change that is not possible, and fix is its next step.
 	refused string
-	way     doc
+	fix     doc
 }{
 	{
 		class: "live", step: "change/pve2/k3s-2",
@@ -45,7 +45,7 @@ var classes = []struct {
 	},
 	{
 		class: "fixed", step: "change/pve2/k3s-2", set: doc{"disk": "8GiB", "tags": []string{"small"}},
-		has: []string{"size=9G", "tags: small\n"}, refused: "a disk cannot shrink", way: doc{"disk": "9GiB"},
+		has: []string{"size=9G", "tags: small\n"}, refused: "a disk cannot shrink", fix: doc{"disk": "9GiB"},
 	},
 }
 
@@ -99,7 +99,7 @@ func changeEachClass(l *lab) {
 				a := l.apply(l.spec)
 				return a.exit == 3 && len(a.steps()) == 0 && strings.Contains(a.notes("refused", "k3s-2"), c.refused), a.String()
 			})
-			l.changeSpec(withGuestKeys("k3s-2", c.way))
+			l.changeSpec(withGuestKeys("k3s-2", c.fix))
 		}
 
 		l.converge(l.spec)

@@ -99,52 +99,52 @@ func TestEachOutcomeHasItsCauseAndLeavesNoPod(t *testing.T) {
 	for name, c := range map[string]struct {
 		cluster   cluster
 		verdict   Verdict
-		text, way string
+		text, fix string
 	}{
-		"all is well":     {cluster: cluster{dns: running, pod: running}, verdict: Passed, text: "3 nodes exchange packets of 1450 bytes", way: ""},
-		"CoreDNS is slow": {cluster: cluster{dns: running, dnsAfter: 2 * time.Minute, pod: running}, verdict: Passed, text: "3 nodes", way: ""},
+		"all is well":     {cluster: cluster{dns: running, pod: running}, verdict: Passed, text: "3 nodes exchange packets of 1450 bytes", fix: ""},
+		"CoreDNS is slow": {cluster: cluster{dns: running, dnsAfter: 2 * time.Minute, pod: running}, verdict: Passed, text: "3 nodes", fix: ""},
 		"a route is late": {
 			cluster: cluster{dns: running, pod: running, fails: "small", say: exited, recovers: true},
-			verdict: Passed, text: "3 nodes", way: "",
+			verdict: Passed, text: "3 nodes", fix: "",
 		},
 
 		"a closed port": {
 			cluster: cluster{dns: running, pod: running, fails: `10\.42\.3\.2`, say: exited}, verdict: Failed,
-			text: "on b cannot reach the pod on c", way: "8472",
+			text: "on b cannot reach the pod on c", fix: "8472",
 		},
 		"a small MTU": {
 			cluster: cluster{dns: running, pod: running, fails: "003.*large", say: exited}, verdict: Failed,
-			text: "on a to the pod on c, but packets of 1450", way: "networks.NAME.mtu",
+			text: "on a to the pod on c, but packets of 1450", fix: "networks.NAME.mtu",
 		},
 		"no DNS across Nodes": {
 			cluster: cluster{dns: running, pod: running, fails: "002.*nslookup", say: exited}, verdict: Failed,
-			text: "on b cannot resolve", way: "ethtool",
+			text: "on b cannot resolve", fix: "ethtool",
 		},
 		"no DNS at all": {
 			cluster: cluster{dns: running, pod: running, fails: "nslookup", say: exited}, verdict: Failed,
-			text: "on a cannot resolve", way: "firewall",
+			text: "on a cannot resolve", fix: "firewall",
 		},
 		"a silent kubelet": {
 			cluster: cluster{dns: running, pod: running, fails: "002.*large", say: "error dialing backend"},
-			verdict: Failed, text: "pod on b: error dialing", way: "can reach that node",
+			verdict: Failed, text: "pod on b: error dialing", fix: "can reach that node",
 		},
-		"a hanging API": {cluster: cluster{fails: "."}, verdict: Failed, text: "deadline exceeded", way: "log"},
+		"a hanging API": {cluster: cluster{fails: "."}, verdict: Failed, text: "deadline exceeded", fix: "log"},
 		"a refused pod": {
 			cluster: cluster{dns: running, fails: "create", say: "Forbidden:\n quota"}, verdict: Failed,
-			text: "pod on a: Forbidden: quota", way: "log",
+			text: "pod on a: Forbidden: quota", fix: "log",
 		},
-		"no CoreDNS": {cluster: cluster{}, verdict: Failed, text: "CoreDNS does not exist", way: "log"},
+		"no CoreDNS": {cluster: cluster{}, verdict: Failed, text: "CoreDNS does not exist", fix: "log"},
 		"a pending pod": {
 			cluster: cluster{dns: running, pod: creating, warnings: "no subnet.env"}, verdict: Failed,
-			text: "ContainerCreating\nno subnet.env", way: "check",
+			text: "ContainerCreating\nno subnet.env", fix: "check",
 		},
 
-		"no busybox": {cluster: cluster{dns: running, pod: backOff}, verdict: Skipped, text: "the test pod on a cannot be pulled", way: "registry"},
+		"no busybox": {cluster: cluster{dns: running, pod: backOff}, verdict: Skipped, text: "the test pod on a cannot be pulled", fix: "registry"},
 		"no sandbox image": {
 			cluster: cluster{dns: creating, warnings: `failed to get sandbox image "pause": failed to pull image`},
-			verdict: Skipped, text: "CoreDNS on a cannot be pulled", way: "registry",
+			verdict: Skipped, text: "CoreDNS on a cannot be pulled", fix: "registry",
 		},
-		"no local-storage": {cluster: cluster{dns: running, noHelper: true}, verdict: Skipped, text: "local-storage", way: ""},
+		"no local-storage": {cluster: cluster{dns: running, noHelper: true}, verdict: Skipped, text: "local-storage", fix: ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -156,8 +156,8 @@ func TestEachOutcomeHasItsCauseAndLeavesNoPod(t *testing.T) {
 				if !strings.Contains(got.Text, c.text) {
 					t.Errorf("text = %q, want %q in it", got.Text, c.text)
 				}
-				if !strings.Contains(got.Fix.String(), c.way) {
-					t.Errorf("fix = %q, want %q in it", got.Fix, c.way)
+				if !strings.Contains(got.Fix.String(), c.fix) {
+					t.Errorf("fix = %q, want %q in it", got.Fix, c.fix)
 				}
 
 				if len(c.cluster.pods) > 0 {

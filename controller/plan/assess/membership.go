@@ -214,9 +214,9 @@ func (st *State) HasOldToken(g *Guest) bool {
 	return k3s.TokenOutdated(g.Probe.GetK3S().GetTokenId(), st.Cluster.TokenID)
 }
 
-// LeftWithData reports whether a stopped server was removed from the cluster and still has its data. If it started, it
+// IsRemovedServerWithData reports whether a stopped server was removed from the cluster and still has its data. If it started, it
 // could join again by itself, or create a second cluster.
-func (st *State) LeftWithData(g *Guest) bool {
+func (st *State) IsRemovedServerWithData(g *Guest) bool {
 	stoppedServer := g.Situation == Stopped && g.Want.IsServer() && g.Want.IsK3sNode()
 	if !stoppedServer || !st.ClusterExists || g.Record.ReadyAt.IsZero() {
 		return false

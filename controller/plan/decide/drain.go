@@ -444,7 +444,7 @@ func startAfterDrain(p *planner, g *assess.Guest) bool {
 	case len(absentNAS(p, g).missing) > 0:
 		nas := absentNAS(p, g).missing[0]
 		p.block(g, Start, blocker.Refused("not started, because "+nas.String()+" serves this guest's disks and is not running").With(startCommandFix(g.Host.Name, nas)))
-	case p.LeftWithData(g):
+	case p.IsRemovedServerWithData(g):
 		p.block(g, Start, checkStillInCluster(p, g))
 	default:
 		startIfPossible(p, g, HostDrained, "was running before "+g.Host.Name+" was drained")

@@ -58,7 +58,7 @@ func inFailureRiskOrder(p *planner, guests []*assess.Guest) []*assess.Guest {
 
 // addHealthChecks gives the interruptions of a plan their health checks, and adds the verifications that those checks wait for.
 func addHealthChecks(p *planner) {
-	gated := false
+	hasCheck := false
 	for _, d := range p.result.Decisions {
 		if d.Blocked.Blocks() {
 			continue
@@ -66,11 +66,11 @@ func addHealthChecks(p *planner) {
 		if d.IsRollingInterruption() {
 			d.FailureRisk = failureRiskOf(p, d.Guest)
 		}
-		if !needsHealthCheck(p, d, gated) {
+		if !needsHealthCheck(p, d, hasCheck) {
 			continue
 		}
 
-		gated = true
+		hasCheck = true
 		d.HealthCheck = &HealthCheck{}
 		if d.Guest != nil && d.Guest.Condition.Health == assess.Healthy {
 			d.HealthCheck.Via = clusterVerifier(p, d.Guest)
@@ -84,7 +84,7 @@ func addHealthChecks(p *planner) {
 		}
 	}
 
-	if gated {
+	if hasCheck {
 		verifyLeftovers(p)
 	}
 }

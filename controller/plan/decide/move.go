@@ -39,7 +39,7 @@ func migrationOf(p *planner, g *assess.Guest, stopped bool) *assess.Migration {
 // startsOnTarget reports whether a guest that homelab has stopped can move first, and be started on its Target.
 func startsOnTarget(p *planner, g *assess.Guest) bool {
 	urgent := p.Quorum.TooFewRun && g.HasClusterData()
-	mayWait := g.Record.Lifecycle().Stop.IsRecorded() && !urgent && !p.LeftWithData(g)
+	mayWait := g.Record.Lifecycle().Stop.IsRecorded() && !urgent && !p.IsRemovedServerWithData(g)
 	return mayWait && !checkMigratable(p, g).Blocks() && !checkMove(p, g, true).Blocks()
 }
 

@@ -118,7 +118,7 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 // alternativeToRecreation returns the command that may make a recreation needless, or the zero Fix.
 func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Fix {
 	broken := g.Off() || g.Condition.Health == assess.Unhealthy
-	if !broken || p.LeftWithData(g) || p.MissingSystemDisk(g) != nil {
+	if !broken || p.IsRemovedServerWithData(g) || p.MissingSystemDisk(g) != nil {
 		return remediation.Fix{}
 	}
 	if fix := WakeFix("to start the existing VM instead", g); fix.Command == remediation.Start {
@@ -136,7 +136,7 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 	switch until := electionDeadline(p, g, reason); {
 	case !until.IsZero():
 		reason = waitUntil(p, reason.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("this server may have been the etcd leader; waiting up to %s for a leader election", electionTime))), until)
-	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.LeftWithData(g):
+	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.IsRemovedServerWithData(g):
 	case g.Off(), g.Hangs():
 		reason = reason.With(WakeFix("to start the existing VM", g))
 	}
@@ -154,7 +154,7 @@ func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 		return false
 	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), g.Want.IsServer() && g.Host.CheckClock().Blocks():
 		return false
-	case assess.CheckRepairSuspended(g).Blocks(), p.LeftWithData(g):
+	case assess.CheckRepairSuspended(g).Blocks(), p.IsRemovedServerWithData(g):
 		return false
 	}
 

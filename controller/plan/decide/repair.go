@@ -268,7 +268,7 @@ func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
 			remediation.Apply.To("to rejoin it once the cluster responds"))
 	}
-	if !p.LeftWithData(g) {
+	if !p.IsRemovedServerWithData(g) {
 		return blocker.Reason{}
 	}
 	reason := blocker.Refused("not started: this server was removed from the cluster but still has its data, so it could form a second cluster").With(remediation.Recreate.To("to recreate it", g.Name))

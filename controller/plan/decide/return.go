@@ -31,7 +31,7 @@ func returnToService(p *planner, op assess.Operation) {
 func hasLeftCluster(p *planner, g *assess.Guest) bool {
 	lacksNode := fact.IsYes(p.Cluster.API) && p.Node(g) == nil
 	lacksMember := g.Want.IsServer() && fact.IsYes(p.Cluster.Etcd) && p.EtcdMember(g) == nil
-	return p.LeftWithData(g) || (g.Record.Lifecycle().InCluster() && (lacksNode || lacksMember))
+	return p.IsRemovedServerWithData(g) || (g.Record.Lifecycle().InCluster() && (lacksNode || lacksMember))
 }
 
 // returnGuests starts the guests or their k3s, as far as that is needed, and waits until they are back.

@@ -28,7 +28,7 @@ func updateGuests(p *planner, op assess.Operation) {
 	}
 
 	guests := inUpdateOrder(p, op)
-	restarting, _ := partition(guests, func(g *assess.Guest) bool { return g.IsRestarting() && !p.LeftWithData(g) })
+	restarting, _ := partition(guests, func(g *assess.Guest) bool { return g.IsRestarting() && !p.IsRemovedServerWithData(g) })
 	returnGuests(p, restarting)
 	if !p.isIdle() {
 		uncordonNodes(p)

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Makes a container a member with two pods, which write what happens to them into /shared/log. Its k3s is a real
+# Makes a container a node with two pods, which write what happens to them into /shared/log. Its k3s is a real
 # kubelet without an API server, under a unit like that of k3s. It runs after containerd.sh. Argument: its address.
 set -eu
 
