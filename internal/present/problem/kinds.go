@@ -49,7 +49,7 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: SpecSetAside, Check: CheckChanges, Severity: Warning, Delay: longDelay,
-		Meaning: "An earlier release replaced this Spec with another, and stored only its name and its guests. The Spec is not monitored, repaired or backed up",
+		Meaning: "The controller has stored only the name and the guests of this Spec. The Spec is not monitored, repaired or backed up",
 		Fix:     "apply the Spec again with `hlctl apply -f FILE`",
 	},
 	{
@@ -336,7 +336,7 @@ var Kinds = []KindInfo{
 	{
 		Kind: RebootNeeded, Check: CheckGuests, Severity: Info,
 		Meaning: "A guest or a host needs a reboot to apply installed updates",
-		Fix:     "`hlctl update NAME`",
+		Fix:     "`hlctl update GUEST`, or `hlctl hosts reboot HOST`",
 	},
 	{
 		Kind: UpdateFailed, Check: CheckGuests, Severity: Warning, Delay: shortDelay,
