@@ -446,6 +446,9 @@ func (r *removal) showPlan() {
 	if len(r.subjects) > 0 {
 		r.printLine("  revoke the certificates of %s", human.Enumerate(r.subjects))
 	}
+	if !r.last {
+		r.printLine("  rotate the gossip key")
+	}
 	if r.snapshots != "" {
 		r.printLine("%s", r.env.WrapAfter("  ", r.snapshots))
 	}
@@ -545,7 +548,7 @@ func (r *removal) showResult() {
 		r.printLine("These hosts will receive the new gossip key later: %s", strings.Join(r.doc.Late, ", "))
 	}
 	if r.on == nil {
-		r.printLine("The host agent was not stopped. When the host is reachable again: hlctl hosts remove %s --ssh root@HOST", r.name)
+		r.printLine("The host agent was not stopped. To uninstall it over SSH: hlctl hosts remove %s --ssh root@HOST", r.name)
 	}
 	r.showGuestOutcomes()
 	if r.controller == "" {

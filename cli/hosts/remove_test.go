@@ -64,6 +64,7 @@ func TestRemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {
 	got := r.remove(hosts[1], "--yes")
 	const want = `pve2: stop the host agent and controller, and remove package 1.2.0
   revoke the certificates of agent@pve2
+  rotate the gossip key
   these guests are not changed, but will no longer be managed:
     k3s-1 (VM 201), running
     k3s-2 (VM 202), running

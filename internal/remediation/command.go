@@ -50,7 +50,7 @@ const (
 	K3sMembers Command = "k3s members"
 	K3sLogs    Command = "k3s logs"
 	Snapshots  Command = "k3s snapshot ls"
-	Kubeconfig Command = "k3s kubeconfig"
+	Kubeconfig Command = "kubeconfig"
 	FollowRun  Command = "runs follow"
 	Runs       Command = "runs"
 	ShowRun    Command = "runs show"
@@ -94,7 +94,7 @@ func (c Command) IsReadOnly() bool {
 // the whole fleet.
 var perSpecCommands = []Command{
 	Apply, Plan, Destroy, Update, FetchImages, PruneImages, RecreateOutdated, ClearOrphans, K3sStatus, K3sMembers, Upgrade, Snapshot, Restore, Kubeconfig, Defrag, K3sLogs,
-	ShowSpec, "kubeconfig", Import,
+	ShowSpec, "k3s kubeconfig", Import,
 }
 
 // isAboutOneSpec reports whether the command is one of perSpecCommands, a subcommand or variant of one, or is for all guests.

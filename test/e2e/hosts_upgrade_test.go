@@ -350,7 +350,7 @@ func (s *site) removeAndReaddUnreachableHost() {
 	m := s.machines[2]
 	m.powerOff()
 	r := s.hlctl("hosts", "remove", m.name, "--yes")
-	for _, want := range []string{"pve3 will only be locked out, and everything on it keeps running: ", "(last known state):\n    k3s-3 (VM 203), running\n", "The host agent was not stopped. When the host is reachable again: hlctl hosts remove pve3 --ssh root@HOST"} {
+	for _, want := range []string{"pve3 will only be locked out, and everything on it keeps running: ", "(last known state):\n    k3s-3 (VM 203), running\n", "The host agent was not stopped. To uninstall it over SSH: hlctl hosts remove pve3 --ssh root@HOST"} {
 		r.wantExit(t, 0)
 		r.wantStdout(t, want)
 	}

@@ -167,7 +167,7 @@ func followServers(p *planner, needs needs) {
 
 		changing = append(changing, s)
 		if p.Spec.K3s.Endpoint == "" {
-			p.note(s, blocker.Info("your kubeconfig may still point to this server's old address").With(remediation.Kubeconfig.To("to get a new kubeconfig")))
+			p.note(s, blocker.Info("your kubeconfig may still point to this server's old address").With(remediation.Kubeconfig.To("to update it afterwards", "--merge")))
 		}
 		if restarts {
 			readdressed[s.Want.NICs[0].Address.Addr().String()] = s.Name
@@ -209,7 +209,7 @@ func restartDisconnected(p *planner, g *assess.Guest) {
 	d.Restarting.Disconnected = true
 	d.Restarting.DrainVia = nil
 	d.Restarting.Uncordons = false
-	p.note(g, blocker.Warning("the node is not drained, because it cannot reach the only server's new address before its own restart"))
+	p.note(g, blocker.Warning("the node is not Ready from the only server's restart until its own, so it is not drained and its applications are interrupted"))
 }
 
 // leavingServers returns the servers that this apply deletes, by address.
