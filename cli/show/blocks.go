@@ -29,9 +29,15 @@ type slot struct {
 	lines []*line
 }
 
-// blocks puts guests with the same effect and the same new settings into one block. A guest is never listed before a
-// guest that it waits for, unless the plan already has it there.
+// blocks returns the entries of a plan. A remark that would stand in several entries follows them in an entry of its own.
 func (pr Printer) blocks(all []*group) []block {
+	shared := extractSharedRemarks(pr.mergeGroups(all))
+	return append(pr.mergeGroups(all), pr.mergeGroups(shared)...)
+}
+
+// mergeGroups puts guests with the same effect and the same new settings into one block. A guest is never listed before a
+// guest that it waits for, unless the plan already has it there.
+func (pr Printer) mergeGroups(all []*group) []block {
 	var list []block
 	byKey := map[string]int{}
 	byStep := map[string]int{}

@@ -44,6 +44,36 @@ func generalText(n *homelabv1.Note) string {
 	return text
 }
 
+// extractSharedRemarks removes the remarks that guests of different blocks have in common, and returns a group for each
+// removed note. A note that blocks a guest stays beside that guest's steps.
+func extractSharedRemarks(blocks []block) (extracted []*group) {
+	blockCount := map[string]int{}
+	for _, b := range blocks {
+		texts := map[string]bool{}
+		for _, g := range b {
+			for _, n := range g.notes {
+				texts[n.GetText()] = true
+			}
+		}
+		for text := range texts {
+			blockCount[text]++
+		}
+	}
+
+	for _, g := range slices.Concat(blocks...) {
+		var own []*homelabv1.Note
+		for _, n := range g.notes {
+			if g.guest != "" && !blocksGuest(n) && blockCount[n.GetText()] > 1 {
+				extracted = append(extracted, &group{guest: g.guest, host: g.host, notes: []*homelabv1.Note{n}})
+			} else {
+				own = append(own, n)
+			}
+		}
+		g.notes = own
+	}
+	return extracted
+}
+
 // blocksGuest reports whether a note says why something is left undone.
 func blocksGuest(n *homelabv1.Note) bool {
 	switch n.GetKind() {

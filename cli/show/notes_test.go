@@ -21,11 +21,15 @@ func planWithNotes(kind homelabv1.NoteKind, guests ...string) *homelabv1.Plan {
 
 func TestSharedNoteIsPrintedOnce(t *testing.T) {
 	const info, refused = homelabv1.NoteKind_NOTE_KIND_INFO, homelabv1.NoteKind_NOTE_KIND_REFUSED
+	differing := planWithNotes(info, "a", "b")
+	differing.Notes = append(differing.Notes, &homelabv1.Note{Kind: info, Guest: "a", Text: "cordoned"})
+
 	for _, c := range []struct {
 		plan *homelabv1.Plan
 		want string
 	}{
 		{planWithNotes(info, "a", "b"), "a, b note new image to apply it: hlctl guests recreate GUEST All 2 guests"},
+		{differing, "a note cordoned a, b note new image to apply it: hlctl guests recreate GUEST All 2 guests"},
 		{planWithNotes(info, "a"), "hlctl guests recreate a"},
 		{planWithNotes(refused, "a", "b"), "hlctl guests recreate b nothing to do now, 2 refused."},
 	} {
