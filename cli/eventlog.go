@@ -37,7 +37,7 @@ var eventWords = map[homelabv1.EventKind]string{
 func (t *eventLog) printEvent(e *homelabv1.Event) {
 	word, ok := eventWords[e.GetKind()]
 	switch {
-	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE, e.GetNote() == action.SkippedNote:
+	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE, e.GetNote() == action.NotNeededNote:
 		word = e.GetNote()
 	case !ok:
 		word = human.Word(e.GetKind(), "EVENT_KIND_")

@@ -69,7 +69,7 @@ func (l *Lab) certificate(host string) (*tls.Certificate, error) {
 	return &cert, err
 }
 
-// serveAPI listens on the port of the real API and counts connections. Agents and controllers must not connect.
+// serveAPI serves the simulated API on the port of the real one, and counts TLS handshakes. Agents and controllers must not connect.
 func (m *Machine) serveAPI(ctx context.Context) error {
 	i, err := m.lab.hostIndex(m.name)
 	if err != nil {

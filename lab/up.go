@@ -42,7 +42,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	return l, l.awaitReady(ctx)
 }
 
-// prepareLab merges the options with the stored configuration.
+// prepareLab opens or creates a lab, merges the options into its configuration, and saves it.
 func prepareLab(o Options) (*Lab, error) {
 	l, err := Open(o.Dir)
 	switch {
@@ -267,7 +267,7 @@ func (l *Lab) checkReady(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// Down stops every process of the lab: first the daemons, gracefully, and then the guests.
+// Down stops every process of the lab: it kills the suspended ones, and then terminates all others together.
 func (l *Lab) Down() error {
 	// A stopped process does not hear SIGTERM before it is continued.
 	all, err := l.listProcesses(l.Dir)

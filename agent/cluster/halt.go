@@ -14,7 +14,7 @@ import (
 )
 
 // halt stops and disables k3s in the guest, and verifies that it has stopped. In a cluster of two
-// servers, the server leaves etcd first. A server also releases the virtual IP. Then the pods are stopped.
+// servers, the server leaves etcd first. A server also releases the virtual IP. Then the application pods are stopped.
 func (s *Steps) halt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	sh, err := s.Guests.Open(ctx, req.GetWant())
 	if err != nil {

@@ -28,7 +28,7 @@ func (s *Steps) snapshot(ctx context.Context, req *agentv1.RunRequest, e step.Em
 		return nil, err
 	}
 	if len(req.GetImagePeers()) > 0 {
-		return s.copySnapshot(ctx, req, e)
+		return s.copySnapshotFromHost(ctx, req, e)
 	}
 	if name != "" && s.Snapshots.find(name) != nil {
 		return nil, errdefs.Errorf(errdefs.ErrExists, "snapshot %s already exists, so choose another name; %v", name, remediation.Snapshots.See())
@@ -115,8 +115,8 @@ func (s *Steps) CheckFreeSpace() error {
 	return nil
 }
 
-// copySnapshot copies a snapshot and its token from another host.
-func (s *Steps) copySnapshot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+// copySnapshotFromHost copies a snapshot and its token from another host.
+func (s *Steps) copySnapshotFromHost(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	e.Progress("taking a snapshot", "copying "+req.GetSnapshot().GetName())
 	snap, err := s.Snapshots.get(ctx, req.GetSnapshot(), req.GetImagePeers(), int(req.GetKeepSnapshots()))
 	if err != nil {

@@ -43,9 +43,9 @@ func (r Releases) Open(version, sha256 string) (f *os.File, size int64, err erro
 	return f, img.Record.Bytes, err
 }
 
-// MarkUsed records that a version is in use, and removes all others except the one that was used last. A rollback needs that
+// MarkUsedAndPrune records that a version is in use, and removes all others except the one that was used last. A rollback needs that
 // version, and so do the nodes that an upgrade has not reached.
-func (r Releases) MarkUsed(version string) error {
+func (r Releases) MarkUsedAndPrune(version string) error {
 	now := time.Now()
 	err := os.Chtimes(r.Folder(version).Local, now, now)
 	others := slices.DeleteFunc(r.Folders(), func(f Folder) bool { return f.Storage == version })

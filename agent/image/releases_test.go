@@ -31,7 +31,7 @@ func TestHostKeepsTwoLastUsedReleases(t *testing.T) {
 		}
 	}
 
-	if err := errors.Join(os.Mkdir(releases.Folder("v4-never-arrived").Local, 0o755), releases.MarkUsed("v3")); err != nil {
+	if err := errors.Join(os.Mkdir(releases.Folder("v4-never-arrived").Local, 0o755), releases.MarkUsedAndPrune("v3")); err != nil {
 		t.Fatal(err)
 	}
 	var kept []string

@@ -132,7 +132,7 @@ func (s *Images) fetchK3s(ctx context.Context, req *agentv1.RunRequest, e step.E
 		}
 	}
 
-	if err := s.Releases.MarkUsed(version); err != nil {
+	if err := s.Releases.MarkUsedAndPrune(version); err != nil {
 		e.Warn(fmt.Sprintf("%s cannot remove its old releases of k3s: %v", s.Name, err))
 	}
 	return withFetchedImage(img, folder.Storage, step.Done(!there, "has %s of k3s %s", src.GetName(), version)), nil

@@ -115,7 +115,7 @@ func (r *Rig) AddGuests(host string, names ...string) {
 	}
 }
 
-// ChangesOn returns the changes that were made on each of the hosts.
+// ChangesOn returns the package changes on each of the hosts, and clears them.
 func ChangesOn(hosts []*onhosttest.Host) (all []string) {
 	for _, h := range hosts {
 		all = append(all, h.TakePackageChanges())

@@ -310,7 +310,7 @@ func (s *RunState) onlyWaits() bool {
 	return waits
 }
 
-// ApplyExitError returns the exit code of apply for a summary.
+// ApplyExitError returns an error with the exit code of apply for a summary, or nil on success.
 func ApplyExitError(s *homelabv1.Summary) error {
 	switch {
 	case s.GetApiSilent():

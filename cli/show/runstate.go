@@ -299,7 +299,7 @@ func (s *RunState) RecordEvent(e *homelabv1.Event, now time.Time) bool {
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED, homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
 		s.ended[e.GetStep()] = true
-		if e.GetNote() == action.SkippedNote {
+		if e.GetNote() == action.NotNeededNote {
 			return false
 		}
 		if g := s.progressForEvent(e); g != nil {
@@ -443,7 +443,7 @@ func (s *RunState) resultAt(e *homelabv1.Event) (word string, took time.Duration
 		return s.recordedResult(e)
 	}
 
-	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.SkippedNote
+	needless := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED && e.GetNote() == action.NotNeededNote
 	ends := e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_DONE || needless
 	g := s.guests[s.steps[e.GetStep()].GetGuest()]
 	if !ends || g == nil || !s.isFinished(g) {

@@ -93,7 +93,7 @@ func New(cfg Config, f *fleet.Fleet) *Backups {
 // RequestBackup asks for a backup if its content would differ from the last one's. It returns at once.
 func (b *Backups) RequestBackup() { b.workers[onController].wake() }
 
-// HandleRunEnd asks for a backup if the run has changed something. It returns at once.
+// HandleRunEnd asks for a backup, and forces one if the run has changed something. It returns at once.
 func (b *Backups) HandleRunEnd(record *controllerv1.RunRecord) {
 	if sum := record.GetSummary(); sum.GetDone() > 0 || sum.GetMutatingCalls() > 0 {
 		b.forced.Store(true)

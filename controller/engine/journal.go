@@ -119,7 +119,7 @@ func guestEvent(e *homelabv1.Event) (entry store.GuestEvent, ok bool) {
 		}
 	default:
 	}
-	return entry, entry.Kind != "" && e.GetGuest() != "" && e.GetNote() != action.SkippedNote
+	return entry, entry.Kind != "" && e.GetGuest() != "" && e.GetNote() != action.NotNeededNote
 }
 
 // close waits until all events are stored.

@@ -53,7 +53,7 @@ func (pr *progress) skipIfUnneeded(s *homelabv1.Step) bool {
 	})
 
 	if why != "" {
-		pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.SkippedNote, Text: action.Describe(s) + ": " + why})
+		pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.NotNeededNote, Text: action.Describe(s) + ": " + why})
 	}
 	return why != ""
 }
@@ -70,7 +70,7 @@ func (pr *progress) tolerateKernelRemovalFailure(s *homelabv1.Step, failure erro
 		return false
 	}
 	pr.updateSummary(func(*homelabv1.Summary) { pr.unneeded++ })
-	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.SkippedNote, Text: action.Describe(s) + ": left for the next update"})
+	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Note: action.NotNeededNote, Text: action.Describe(s) + ": left for the next update"})
 	why := human.FirstLine(remediation.TextOf(failure).WithoutFixes())
 	pr.warn(s, "the old kernels of "+records.MachineOf(s).Name()+" were not removed: "+why+"; to remove them, run on that machine: apt autoremove")
 	return true

@@ -122,7 +122,7 @@ func (a *Adviser) tryFix(w remediation.Fix, g *assess.Guest) (obstacles []*homel
 	return obstacles, false
 }
 
-// withoutHungBoots returns the steps of a plan, except those that only wait for the boot of a hung guest.
+// withoutHungBoots returns the steps of a plan, except all steps of a hung guest whose boot or join the plan awaits.
 func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 	vain := map[string]bool{}
 	for _, d := range p.GetDecisions() {

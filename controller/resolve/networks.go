@@ -80,7 +80,8 @@ func (r *resolver) askAboutRemovedNetworks() {
 	}
 }
 
-// keepsAddresses reports whether a guest has a fixed address in a network that is not set in the Spec. The network then needs its gateway.
+// keepsAddresses reports whether a guest's VM has a fixed address in a network, and the Spec does not set that address.
+// The network then needs its gateway.
 func (r *resolver) keepsAddresses(n *spec.Network) bool {
 	return slices.ContainsFunc(r.guests, func(g *guest) bool {
 		a, err := netip.ParsePrefix(g.earlierInterface(n.Name, len(r.networks)).GetAddress())

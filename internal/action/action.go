@@ -113,8 +113,8 @@ type Info struct {
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
 }
 
-// SkippedNote is the note of the event for a step that is skipped, because its guest does not restart after all.
-const SkippedNote = "needless"
+// NotNeededNote is the note of the event for a step that is skipped, because its guest does not restart after all.
+const NotNeededNote = "needless"
 
 // NotDownloaded is the default reason of a fetch step.
 const NotDownloaded = "the image is not downloaded yet"

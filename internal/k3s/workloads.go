@@ -83,8 +83,8 @@ type ObjectRef struct{ Namespace, Name, UID string }
 // EvictScript evicts one pod, and does not wait for it to terminate.
 func EvictScript(p ObjectRef) string { return evictionScript(p, "") }
 
-// MayEvictScript precedes a script that must only run if the pod's budget allows an eviction.
-func MayEvictScript(p ObjectRef) string { return evictionScript(p, "?dryRun=All") }
+// DryRunEvictionScript precedes a script that must only run if the pod's budget allows an eviction.
+func DryRunEvictionScript(p ObjectRef) string { return evictionScript(p, "?dryRun=All") }
 
 func evictionScript(p ObjectRef, query string) string {
 	eviction := fmt.Sprintf(`{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"namespace":%q,"name":%q},"deleteOptions":{"preconditions":{"uid":%q}}}`,

@@ -144,7 +144,7 @@ func resolveCommand(program, usage string, args []string) (name string, rest []s
 	return "", nil, incompleteCommandError(said, usage)
 }
 
-// incompleteCommandError returns a command of which a part is missing: the usage shows what there is.
+// incompleteCommandError returns the error for an incomplete command, with the usage of the commands that it may begin.
 func incompleteCommandError(said, usage string) error {
 	head, _, _ := strings.Cut(usage, "\n")
 	var lines strings.Builder

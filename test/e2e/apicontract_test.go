@@ -102,7 +102,7 @@ func kubectlCalls() []kubectlCall {
 		{script: "k3s kubectl -n db get pods -l 'was=web,!app' -o name", read: func(r result) string { return r.stdout }, want: "web-0"},
 		// No kube-vip runs here: internal/k3s tests the rest of the script.
 		{of: "HandOverVIPScript", script: "pgrep() { :; }\n" + k3s.HandOverVIPScript("192.0.2.50")},
-		{of: "evictionScript", script: k3s.MayEvictScript(gone) + "exit 0", fails: true},
+		{of: "evictionScript", script: k3s.DryRunEvictionScript(gone) + "exit 0", fails: true},
 		{of: "evictionScript", script: k3s.EvictScript(gone), fails: true, read: func(r result) string { return r.stderr }, want: `pods "gone" not found`},
 		nodes("cordoned by us"),
 		{of: "UncordonScript", script: k3s.UncordonScript("k3s-2")},

@@ -21,10 +21,10 @@ func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *blocker.Reason
 		file := filePath(address)
 		return file == "" || h.MayRead(file)
 	}) {
-		checkFileReadable(st, h, "image "+i.Entry.Name, filePath(i.Entry.URL), key+".url", f)
+		refuseUnreadableFile(st, h, "image "+i.Entry.Name, filePath(i.Entry.URL), key+".url", f)
 	}
 	if list := filePath(i.Entry.Checksums); list != "" && i.SHA256 == "" && i.SHA512 == "" && !h.MayRead(list) {
-		checkFileReadable(st, h, "the checksums of image "+i.Entry.Name, list, key+".checksums", f)
+		refuseUnreadableFile(st, h, "the checksums of image "+i.Entry.Name, list, key+".checksums", f)
 	}
 }
 
@@ -48,12 +48,12 @@ func CheckK3sFiles(st *State, g *Guest, f *blocker.Reasons) {
 	}
 	for _, one := range []struct{ key, address string }{{"script", from.Script}, {"binary", from.Binary}, {"images", from.Images}} {
 		if file := filePath(one.address); file != "" && !g.Host.MayRead(file) {
-			checkFileReadable(st, g.Host, "k3s's "+one.key, file, "k3s.source."+one.key, f)
+			refuseUnreadableFile(st, g.Host, "k3s's "+one.key, file, "k3s.source."+one.key, f)
 		}
 	}
 }
 
-func checkFileReadable(st *State, h *inventory.Host, what, file, key string, f *blocker.Reasons) {
+func refuseUnreadableFile(st *State, h *inventory.Host, what, file, key string, f *blocker.Reasons) {
 	f.Refuse("%s is the file %s, but the host agent of %s may only read files below %s", what, file, h.Name, strings.Join(h.Obs.GetFileRoots(), ", ")).AddFixes(
 		st.EditKeyFix(key, "move the file there and set %s to the new path", key),
 		remediation.Manual("or add its folder to fileRoots in /etc/homelab/agent.yaml").FollowedBy(remediation.OnHost(h.Name, "then", "systemctl restart hl-agent")))

@@ -79,7 +79,7 @@ func (cp *Capacity) ReserveDataDisks(g *Guest) {
 	}
 }
 
-// ReserveBesideOldDisk reserves space for the guest's new disks beside its old system disk. If there is none, it
+// ReserveBesideOldDisk reserves space for the guest's new disks beside its old system disk. If there is no space, it
 // returns the reason.
 func (cp *Capacity) ReserveBesideOldDisk(g *Guest, old *homelabv1.Disk) string {
 	name := old.GetStorage()

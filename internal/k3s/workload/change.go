@@ -76,7 +76,7 @@ func (p *Pod) isolateChange(removal k3s.Patch) Change {
 	}
 
 	change := p.patchChange(Isolate, removal, m.annotations())
-	change.Script = k3s.MayEvictScript(p.Metadata.ObjectRef) + change.Script
+	change.Script = k3s.DryRunEvictionScript(p.Metadata.ObjectRef) + change.Script
 	return change
 }
 

@@ -134,7 +134,7 @@ func TestMoveIsUndoneFromThePodAlone(t *testing.T) {
 
 	c.Pods = pods{old, wt.Pod("shop-2", "b")}
 	isolation := c.PlanMoves().Changes[0]
-	if !strings.HasPrefix(isolation.Script, k3s.MayEvictScript(old.Metadata.ObjectRef)) {
+	if !strings.HasPrefix(isolation.Script, k3s.DryRunEvictionScript(old.Metadata.ObjectRef)) {
 		t.Errorf("the isolation does not begin with a dry run:\n%s", isolation.Script)
 	}
 	patchPod(t, old, isolation)

@@ -103,7 +103,7 @@ func (l *runLog) add(part *controllerv1.FollowRunResponse) {
 	case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 		l.endStep(e, stateFailed)
 	case homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED:
-		if e.GetNote() == action.SkippedNote {
+		if e.GetNote() == action.NotNeededNote {
 			l.total--
 		} else {
 			l.endStep(e, stateSkipped)

@@ -424,7 +424,7 @@ func (r *ciRun) createUsers() error {
 }
 
 // writeHostKeys makes the SSH host keys: the given ones, or fresh ones when there
-// are none. RSA keys are skipped, because they take seconds of CPU.
+// are none. It generates no RSA keys, because they take seconds of CPU.
 func (o *OS) writeHostKeys(given map[string]string, delete bool) error {
 	v := o.FS()
 	if delete || len(given) > 0 {

@@ -18,8 +18,8 @@ var stamps = map[string]string{
 	"short": "Jan 02 15:04:05", "short-iso": "2006-01-02T15:04:05-0700", "short-iso-precise": "2006-01-02T15:04:05.000000-0700",
 }
 
-// shortJournalLine returns journalctl's line; host is left out with --no-hostname.
-func (o *OS) shortJournalLine(e entry, format, host string) string {
+// journalLine returns journalctl's line; host is left out with --no-hostname.
+func (o *OS) journalLine(e entry, format, host string) string {
 	switch format {
 	case "cat":
 		return e.Text
@@ -153,7 +153,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 		c.Printf("-- No entries --\n")
 	}
 	for _, e := range es {
-		c.Printf("%s\n", o.shortJournalLine(e, format, host))
+		c.Printf("%s\n", o.journalLine(e, format, host))
 	}
 
 	for follow {
@@ -162,7 +162,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 			return shell.SignalExitCode(ctx)
 		case e := <-added:
 			// A reader that has gone ends it. The real one sees that at once, this one with the next entry.
-			if _, err := fmt.Fprintln(c.Stdout, o.shortJournalLine(e, format, host)); err != nil {
+			if _, err := fmt.Fprintln(c.Stdout, o.journalLine(e, format, host)); err != nil {
 				return 1
 			}
 		}

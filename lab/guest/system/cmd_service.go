@@ -320,7 +320,7 @@ func (o *OS) unitStatus(c *shell.Call, name string, missing bool) int {
 	if err == nil {
 		c.Printf("\n")
 		for _, e := range es[max(0, len(es)-10):] {
-			c.Printf("%s\n", o.shortJournalLine(e, "short", o.Hostname()))
+			c.Printf("%s\n", o.journalLine(e, "short", o.Hostname()))
 		}
 	}
 	if st.state != "active" {
@@ -365,7 +365,7 @@ func timestamp(t time.Time) string {
 	return t.UTC().Format("Mon 2006-01-02 15:04:05 UTC")
 }
 
-// pgrep reports whether a service's program runs, which is what scripts ask.
+// pgrep implements "pgrep NAME" for the programs of services. It prints their pids, and returns 1 if none runs.
 func (o *OS) pgrep(_ context.Context, c *shell.Call) int {
 	args := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })
 	if len(args) != 1 {

@@ -44,7 +44,7 @@ func (b *BadParams) Error() string {
 	return s.String()
 }
 
-// BadParam returns a failed check of one parameter.
+// BadParam returns the error for an invalid parameter.
 func BadParam(code int, key, format string, a ...any) error {
 	return &BadParams{Code: code, Faults: map[string]string{key: fmt.Sprintf(format, a...)}}
 }

@@ -139,7 +139,7 @@ func (h *Node) Update(change func(*Config)) error {
 	return errors.Join(h.writeBridges(), h.WriteProc(h.clock.Now()))
 }
 
-// Path returns where a file of the host is: path("/var/lib/vz") is below ROOT.
+// Path returns where a file of the host is: Path("/var/lib/vz") is below ROOT.
 func (h *Node) Path(elem ...string) string {
 	if h.cfg.Own {
 		return filepath.Join(append([]string{"/"}, elem...)...)
@@ -197,7 +197,7 @@ func LockFile(path string) (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// Now returns the host's clock.
+// Now returns the time on the host's clock.
 func (h *Node) Now() time.Time { return h.clock.Now() }
 
 // Node is one simulated host, as its programs and its daemons see it.

@@ -323,7 +323,7 @@ func (r *VMs) cloneLinked(d *drive, newid string, m *createdVolumes) error {
 	}
 	r.Printf("create linked clone of drive %s (%s)\n", d.key, d.file)
 
-	name := r.FreeVolumeName(base.Store, newid, "disk")
+	name := r.UnusedVolumeName(base.Store, newid, "disk")
 	full := name
 	below := base.Name
 	switch {

@@ -204,7 +204,7 @@ func (r *VMs) reassignLocked(p schema.Params) error {
 	if v.Store.UsesVolumeChain() && disk.NewestInChain(r.Path(v.Path())) != "" {
 		return fail.With(255, "we can't rename volume if a snapshot backed by a volume-chain exists")
 	}
-	name := r.FreeVolumeName(v.Store, to, "disk")
+	name := r.UnusedVolumeName(v.Store, to, "disk")
 	if v.Store.IsFileBased() {
 		name = to + "/" + name + "." + v.Format
 	}

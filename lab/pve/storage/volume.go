@@ -69,7 +69,7 @@ func (r *Storages) allocLocked(s *Storage, vmid, format, name string, size int64
 	}
 
 	if name == "" {
-		name = r.FreeVolumeName(s, vmid, "disk")
+		name = r.UnusedVolumeName(s, vmid, "disk")
 		if s.IsFileBased() {
 			name += "." + format
 		}
@@ -167,8 +167,8 @@ func (r *Storages) AnnounceVolume(s *Storage, v *Volume, size int64, backing str
 	}
 }
 
-// FreeVolumeName returns the first vm-VMID-KIND-N that no volume of the storage has.
-func (r *Storages) FreeVolumeName(s *Storage, vmid, kind string) string {
+// UnusedVolumeName returns the first vm-VMID-KIND-N that no volume of the storage has.
+func (r *Storages) UnusedVolumeName(s *Storage, vmid, kind string) string {
 	taken := map[string]bool{}
 	list, _ := r.GuestVolumes(s, vmid)
 	for _, v := range list {

@@ -29,7 +29,7 @@ type Volume struct {
 	base    string // the base volume of a linked clone
 }
 
-// OnBase returns a new name for the volume. A linked clone keeps its base volume in the name.
+// OnBase returns name, prefixed with the volume's base volume if the volume is a linked clone.
 func (v *Volume) OnBase(name string) string {
 	if v.base == "" {
 		return name
