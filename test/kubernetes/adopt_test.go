@@ -116,6 +116,7 @@ func (c *cluster) adoptWithoutRestart() {
 
 	c.mustHaveNoFailure(c.askDuring(func() {
 		c.hlctl(0, "import --all --write -f homelab.yaml")
+		c.writeFile("homelab.yaml", withSiteImage(c.must("cat", "homelab.yaml")))
 		c.set("version", c.setting("version")+source)
 		for _, vm := range foreignVMs {
 			c.hlctl(0, "guests adopt "+vm.name+" -f homelab.yaml --yes")
@@ -137,6 +138,11 @@ func (c *cluster) adoptWithoutRestart() {
 		c.t.Errorf("second.Unchanged = %v, want %v", second.Unchanged, len(guests))
 	}
 	c.mustBeUnchanged("the processes", processes, c.processes())
+}
+
+// withSiteImage replaces the built-in image in an imported Spec. The site has no internet, and has that system only as a file.
+func withSiteImage(spec string) string {
+	return strings.ReplaceAll(spec, "image: debian-13", "image: debian")
 }
 
 func (c *cluster) takeOverInAnUpgrade() {

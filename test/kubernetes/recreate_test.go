@@ -32,7 +32,7 @@ func TestRecreationKeepsTheFilesOfAWorkerThatWasBuiltByHand(t *testing.T) {
 	imported := c.must("cat", "homelab.yaml")
 	expect.Contains(t, imported, "image: debian-13", "name: media.home.test")
 	expect.Absent(t, imported, "ciuser")
-	imported = strings.Replace(imported, "image: debian-13", "image: debian", 1) // the site has that system only as a file
+	imported = withSiteImage(imported)
 	c.writeFile("homelab.yaml", strings.Replace(imported, ", mount: /srv/media", "", 1))
 	c.hlctl(0, "guests adopt media -f homelab.yaml --yes")
 	c.hlctl(0, apply)
