@@ -118,16 +118,12 @@ func TestPodNetworkIsCheckedOnRealKubernetes(t *testing.T) {
 // bootNode starts the container node-NUMBER with its own network on the site's bridge, and with containerd.
 func (s *site) bootNode(number, other int) *container {
 	s.t.Helper()
-	deps, err := filepath.EvalSymlinks(filepath.Join(bin, "deps"))
-	if err != nil {
-		s.t.Fatal(err)
-	}
 	for _, program := range []string{"coredns", "etcd", "kube-apiserver", "kubectl"} {
-		if _, err := os.Stat(filepath.Join(deps, "bin", program)); err != nil {
+		if _, err := os.Stat(filepath.Join(bin, "deps", "bin", program)); err != nil {
 			s.t.Skipf("it needs %s from: test/deps.sh release-check", program)
 		}
 	}
-	c := s.boot(fmt.Sprint("node-", number), "--network-bridge=lan", "--bind-ro="+deps+":/opt/deps", "--system-call-filter=@keyring bpf")
+	c := s.boot(fmt.Sprint("node-", number), "--network-bridge=lan", "--bind-ro=/run/site/bin/deps:/opt/deps", "--system-call-filter=@keyring bpf")
 	c.must(sh.WithArgs(nodeNetworkScript, siteNet, fmt.Sprint(number), fmt.Sprint(other)))
 	c.must(containerdScript)
 	return c

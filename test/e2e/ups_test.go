@@ -35,15 +35,15 @@ const containerAddress = siteNet + ".254"
 // hook while it ran.
 func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
 	runInParallel(t)
-	kubelet := filepath.Join(bin, "deps", "kubernetes-server", "bin", "kubelet")
-	if _, err := os.Stat(kubelet); err != nil {
-		skipForMissing(t, kubelet)
+	const kubelet = "/deps/kubernetes-server/bin/kubelet"
+	if _, err := os.Stat(bin + kubelet); err != nil {
+		skipForMissing(t, bin+kubelet)
 	}
 
 	s := newContainerSite(t, "shutdown.tar")
 	first := s.boot("first")
 	second := s.boot("second")
-	k3sNode := s.boot("member", "--bind-ro="+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
+	k3sNode := s.boot("member", "--bind-ro=/run/site/bin"+kubelet+":/opt/kubelet", "--system-call-filter=@keyring bpf", "--capability=CAP_NET_ADMIN")
 	logged := func() string {
 		text, _ := os.ReadFile(s.path("shared", "log"))
 		return string(text)
