@@ -22,7 +22,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
-// PowerFails, as the value of DisconnectAt, cuts the power after the controller has issued a certificate and before it is written.
+// PowerFails is the DisconnectAt that cuts the power after the controller has issued a certificate and before it is written.
 const PowerFails = "power"
 
 // Host is a host behind a real SSH server. Its fields may be changed under Lock, and
