@@ -214,9 +214,15 @@ func (s *ClusterState) refresh(dir string) error {
 		return nil
 	}
 	s.VMs = seen
-	return errors.Join(s.write(dir),
+	err = errors.Join(
 		ReplaceFile(filepath.Join(dir, ".vmlist"), []byte(s.formatVMList()), 0o640),
 		ReplaceFile(filepath.Join(dir, ".version"), []byte(s.formatVersions()), 0o640))
+	if err != nil {
+		return err
+	}
+
+	// The state is written last, so that the next refresh repeats the work of a program that was killed.
+	return s.write(dir)
 }
 
 func (s *ClusterState) formatVMList() string {
