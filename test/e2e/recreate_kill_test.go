@@ -11,6 +11,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // interruption kills a program while an apply recreates a stopped guest.
@@ -127,6 +130,9 @@ func killInQM(victim, verb string, when func(*lab, vmIdentity) bool) func(*lab, 
 		kill()
 		l.up()
 		a.wait()
+
+		// The lab's qm updates .vmlist itself, and may have been killed before that. Real pmxcfs does so at each write.
+		expect.NoError(l.t, "node.Refresh", node.Refresh(l.path("pmxcfs")))
 	}
 }
 
