@@ -77,7 +77,7 @@ func upgradeAllServers(l *lab) {
 
 	expect.Equal(l.t, "versions", l.versions(), nextK3sPatch)
 	before.mustBeUnchanged(l, "k3s-2")
-	expect.Absent(l.t, l.mustSay(l.hlctl("why", "k3s-3"), 0, "default/web").stdout, "PodDisruptionBudget") // its pods keep running
+	expect.Absent(l.t, l.mustSay(l.hlctl("why", "k3s-3"), 0, "drained node k3s-3").stdout, "PodDisruptionBudget") // the budget's pods keep running
 	snapshots := l.mustSay(l.hlctl("k3s", "snapshot", "ls"), 0, "before-upgrade-").stdout
 	expect.None(l.t, "snapshots of the new version", regexp.MustCompile(`before-upgrade-.*v1\.35\.1`).FindAllString(snapshots, -1))
 	l.mustChangeNothing(l.spec)

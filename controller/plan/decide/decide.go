@@ -102,6 +102,7 @@ func All(st *assess.State) Result {
 
 	uncordonOnlyServer(p)
 	guardWorkloads(p)
+	awaitLeftoverWorkloads(p)
 	addHealthChecks(p)
 
 	if st.Desired.Operation.IsPreliminary() {

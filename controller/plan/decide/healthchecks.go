@@ -338,6 +338,22 @@ func guardWorkloads(p *planner) {
 	}
 }
 
+// awaitLeftoverWorkloads waits for the workloads of the nodes that an interrupted apply or upgrade has left cordoned. A plan that
+// stops further pods needs no such step, because it waits for those workloads before it stops any.
+func awaitLeftoverWorkloads(p *planner) {
+	applies := p.Desired.Operation == nil || p.Desired.Operation.Is(assess.OpUpgrade)
+	stopsPods := slices.ContainsFunc(p.result.Decisions, func(d *Decision) bool { return d.Pods != nil })
+	if !applies || p.policy.heal || stopsPods {
+		return
+	}
+
+	for _, g := range p.guests {
+		if p.has(g, FinishRestart, Uncordon) && g.Condition.Health != assess.Unhealthy {
+			awaitWorkloads(p, g, Interrupted)
+		}
+	}
+}
+
 func (d *Decision) drains() bool {
 	beforeRestart := d.Restarting != nil && d.Restarting.DrainVia != nil
 	beforeLeaving := d.Departure != nil && (d.Departure.Drains || d.Departure.DrainsItself)

@@ -116,13 +116,8 @@ func uncordonNodes(p *planner) {
 		l, _ := checkLeave(p, g)
 		ready := fact.IsYes(l.Node.GetReady()) && !p.actsOn(g) && !p.isBlocked(g)
 		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate)
-		if !ready && !comesBack && !healsCordon(p, g) {
-			continue
-		}
-
-		isRepair := p.policy.heal || g.Condition.Health == assess.Unhealthy
-		if uncordonLeftover(p, g, Uncordon) && !isRepair {
-			awaitWorkloads(p, g, Interrupted) // the run that drained the node did not get that far
+		if ready || comesBack || healsCordon(p, g) {
+			uncordonLeftover(p, g, Uncordon)
 		}
 	}
 }
