@@ -90,6 +90,7 @@ func TestEtcdOnASlowDiskIsAProblem(t *testing.T) {
 
 	l.inGuest("k3s-1", "systemctl restart k3s") // its counts begin again
 	l.fault("etcd-slow", "k3s-1")
+	l.awaitHeartbeat("k3s-1")
 	awaitFsync("15m", 1.1, 2.1)
 	l.fault("clock-skew", "pve1", "off")
 	l.awaitRoot("etcd-slow:k3s-1")

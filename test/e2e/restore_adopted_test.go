@@ -19,14 +19,6 @@ const (
 
 var restoreBefore = []string{"k3s", "restore", "before", "--confirm", "homelab"}
 
-// restartTwice restarts the k3s of servers. One with a wrong token for agents fails only at its second start.
-func (l *lab) restartTwice(servers ...string) {
-	l.t.Helper()
-	for _, server := range servers {
-		l.inGuest(server, "systemctl restart k3s && systemctl restart k3s")
-	}
-}
-
 // adoptWithAgentToken builds a server and a worker by hand, adopts both, and takes a snapshot. It returns the Spec.
 func (l *lab) adoptWithAgentToken(hlctl func(...string) result, serverFlags ...string) string {
 	l.t.Helper()

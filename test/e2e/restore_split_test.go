@@ -48,6 +48,7 @@ func joinByTheRecords(l *lab) {
 	db := filepath.Join(l.etcdFiles("k3s-3"), "../../db/etcd")
 	backup := filepath.Join(l.t.TempDir(), "etcd")
 	l.whileK3sStops("k3s-3", func() error { return os.CopyFS(backup, os.DirFS(db)) })
+	l.awaitHeartbeat("k3s-3")
 	l.putEtcdValue("later", "yes")
 	l.mustBeHealthy(guestNames(4)...)
 

@@ -32,7 +32,8 @@ func TestShutdownStopsPodsInOrder(t *testing.T) {
 		return strings.Count(l.output(guest, "journalctl -o cat"), "killing pods from priority 1000000000")
 	}
 
-	l.inGuest("k3s-2", "rm "+files+" "+hook+"; systemctl restart k3s-agent")
+	l.inGuest("k3s-2", "rm "+files+" "+hook)
+	l.restartK3s("k3s-2", "k3s-agent")
 	l.mustBeHealthy(guestNames(2)...)
 	l.mustChangeNothing(l.spec)
 	if !inhibits("k3s-1") {
@@ -56,9 +57,11 @@ func TestShutdownStopsPodsInOrder(t *testing.T) {
 
 	// The user's own setting comes first in the guest, and then through the Spec. It is longer than ours.
 	const own = "mkdir -p /etc/systemd/logind.conf.d; printf '[Login]\\nInhibitDelayMaxSec=90\\n' >/etc/systemd/logind.conf.d/z-own.conf; echo 'shutdownGracePeriod: 90s' >"
-	l.inGuest("k3s-2", own+folder+"/60-own.conf; systemctl restart k3s-agent")
+	l.inGuest("k3s-2", own+folder+"/60-own.conf")
+	l.restartK3s("k3s-2", "k3s-agent")
 	mustHave("k3s-2", files, 0)
-	l.inGuest("k3s-2", "mv "+folder+"/60-own.conf /etc/own.yaml; systemctl restart k3s-agent")
+	l.inGuest("k3s-2", "mv "+folder+"/60-own.conf /etc/own.yaml")
+	l.restartK3s("k3s-2", "k3s-agent")
 	mustHave("k3s-2", files, 2)
 
 	l.inGuest("k3s-1", own+"/etc/own.yaml")
