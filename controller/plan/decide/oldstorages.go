@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // noteOldStorages lists what homelab still has on storages that the Spec no longer names for it.
@@ -46,7 +47,7 @@ func findOnOldStorages(p *planner, h *inventory.Host) map[string][]string {
 			}
 			what := cmp.Or(d.GetSlot(), "a snapshot")
 			if d.GetCdrom() {
-				what = "the cloud-init drive, which follows the system disk at the next restart"
+				what = "the cloud-init drive, until the next " + remediation.Restart.See().Line()
 			}
 			left[storage] = append(left[storage], fmt.Sprintf("VM %d (%s): %s", vm.GetVmid(), vm.GetName(), what))
 		}
