@@ -176,6 +176,9 @@ func (r *resolver) whyPlacedOn(g *guest, h *host) string {
 	if r.Removed[last] {
 		return "moves to " + h.Name + ", because " + last + " was removed"
 	}
+	if last != "" && !g.mayStayOn(last) {
+		return "moves to " + h.Name + ", because the guest's hosts key does not list " + last
+	}
 	if last != "" {
 		return "moves to " + h.Name + ", because it cannot stay on " + last
 	}

@@ -199,6 +199,14 @@ func TestPlacementAfterAnEditOfARunningCluster(t *testing.T) {
 	}
 }
 
+func TestReasonForAMoveNamesTheHostsKey(t *testing.T) {
+	f := newFleet(t, 3)
+	f.apply(sevenLines)
+
+	_, r := f.mustResolve(sevenLines + "  worker-1: {hosts: [pve2]}\n")
+	expect.Contains(t, fmt.Sprint(r.New), "moves to pve2, because the guest's hosts key does not list pve1")
+}
+
 func TestExistingGuestsJoinACountUnchanged(t *testing.T) {
 	f := newFleet(t, 3)
 	f.apply(head + "networks: {lan: {subnet: 192.0.2.0/24}}\nk3s: {version: v1.34.2+k3s1}\ndefaults: {image: debian-13, networks: [lan], cpus: 3, disk: 9G}\nguests:\n" +
