@@ -263,7 +263,7 @@ func (k *kubelet) fetchCertificate(ctx context.Context) error {
 		if err := errors.Join(
 			k.v.Put(dataDir+"/agent/client-ca.crt", clientCA, 0o600),
 			k.v.Put(dataDir+"/agent/client-kubelet.crt", b, 0o600), k.v.Put(dataDir+"/agent/server-ca.crt", ca, 0o600),
-			k.v.Put(dataDir+"/agent/kubelet.kubeconfig", kubeletConfig(host), 0o600),
+			k.v.Put(dataDir+"/agent/kubelet.kubeconfig", kubeletConfig(c.base), 0o600),
 		); err != nil {
 			return err
 		}
@@ -277,12 +277,12 @@ func (k *kubelet) fetchCertificate(ctx context.Context) error {
 
 // kubeletConfig returns the kubelet's kubeconfig. On a real system it names the agent's own load
 // balancer on 127.0.0.1:6444; here it names the server that was joined.
-func kubeletConfig(host string) []byte {
+func kubeletConfig(serverURL string) []byte {
 	return fmt.Appendf(nil, `apiVersion: v1
 clusters:
 - cluster:
     certificate-authority: %[1]s/server-ca.crt
-    server: https://%[2]s
+    server: %[2]s
   name: local
 contexts:
 - context:
@@ -298,7 +298,7 @@ users:
   user:
     client-certificate: %[1]s/client-kubelet.crt
     client-key: %[1]s/client-kubelet.crt
-`, dataDir+"/agent", host)
+`, dataDir+"/agent", serverURL)
 }
 
 // learnServers records all servers of the cluster, for failover.
