@@ -27,7 +27,7 @@ func (r *recovery) dryRunConfigure(live []string) error {
 // replacementPlan returns what showPlan shows, for scripts.
 func (r *recovery) replacementPlan(next replacementController) (p command.ClientPlan) {
 	p.Add(r.configureStep())
-	p.Add(command.Step{Action: "lock-out", Reason: "all earlier controllers are permanently locked out"})
+	p.Add(command.Step{Action: "lock-out", Reason: r.describeLockOut()})
 
 	source := "without a backup"
 	if b := r.backups.chosen; b != nil {

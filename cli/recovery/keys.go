@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -8,6 +9,8 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/cli/command"
@@ -47,11 +50,13 @@ func loadKeys(ctx context.Context, env *command.Env, o options) (k keys, err err
 	if k.rootKey, err = trust.LoadRootKey(ctx, env, o.rootKey, o.passphraseFile); err != nil {
 		return k, err
 	}
-	cert, err := textfile.ReadRaw(filepath.Join(filepath.Dir(o.rootKey), trust.RootCertFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return k, err
+	for _, file := range []string{o.rootKey, filepath.Join(filepath.Dir(o.rootKey), trust.RootCertFile)} {
+		cert, err := textfile.ReadRaw(file)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return k, err
+		}
+		k.useRootIn(cert)
 	}
-	k.useRootIn(cert)
 	return k, nil
 }
 
@@ -64,25 +69,40 @@ func (k *keys) useRootIn(bundle []byte) bool {
 	return root != nil
 }
 
-// findRoot derives a root certificate from what a daemon at one of the addresses presents, unless there is one.
+// findRoot derives a root certificate from what a daemon at one of the addresses presents, unless there is one. It refuses a
+// key that signed the certificate of no daemon that answers.
 func (k *keys) findRoot(ctx context.Context, addresses []string) error {
-	var others []*x509.Certificate
-	for _, address := range addresses {
-		if k.root != nil {
-			return nil
-		}
-		shown, _ := rpc.FetchServerCertificates(ctx, address) // most addresses are only worth a try
-		k.root = k.rootKey.SubstituteRoot(shown, trust.RootLifetime, time.Now())
-		others = append(others, shown...)
+	shown := make([][]*x509.Certificate, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		asking.Go(func() { shown[i], _ = rpc.FetchServerCertificates(ctx, address) }) // most addresses are only worth a try
 	}
+	asking.Wait()
 
+	all := slices.Concat(shown...)
+	substitute := k.rootKey.SubstituteRoot(all, trust.RootLifetime, time.Now())
+	if substitute == nil && len(all) > 0 {
+		return fmt.Errorf("the root key did not sign the certificate of %s\n  after hlctl trust rotate-ca, only the new key works; specify it with --root-key FILE", all[0].Subject.CommonName)
+	}
+	k.root = cmp.Or(k.root, substitute)
+	return nil
+}
+
+// ensureRoot creates a root certificate if none is left, and the user has decided to continue without a backup.
+func (k *keys) ensureRoot(o options) (err error) {
 	switch {
+	case k.root != nil && o.fleet != "" && o.fleet != k.root.Fleet():
+		return fmt.Errorf("nothing was done: the root key belongs to fleet %s, not to %s; omit --fleet", k.root.Fleet(), o.fleet)
 	case k.root != nil:
 		return nil
-	case len(others) > 0:
-		return fmt.Errorf("the root key did not sign the certificate of %s\n  after hlctl trust rotate-ca, only the new key works; specify it with --root-key FILE", others[0].Subject.CommonName)
+	case !o.noBackup:
+		return errNothingFound
+	case o.fleet == "":
+		return errors.New("nothing was done: this root key does not contain the name of its fleet\n" +
+			"  add --fleet NAME, with the name that you gave to hlctl init; the notes of each VM and of its backups contain it as hl1:NAME:")
 	}
-	return errNothingFound
+	k.root, err = k.rootKey.NewRoot(o.fleet, trust.RootLifetime, time.Now())
+	return err
 }
 
 // credentialsFor returns credentials for a role. Their files are in dir.

@@ -29,14 +29,20 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 )
 
+// lostWithoutBackup is what only a backup or a host agent could have given to a new controller.
+const lostWithoutBackup = "the etcd snapshots, the history of runs, the settings for notifications, and the list of revoked certificates"
+
 var errNothingFound = errors.New("nothing was done: no host agent of the fleet responds, and there is no backup\n" +
 	"  to ask other hosts: --hosts IP,IP (this machine must reach their port 8400)\n" +
-	"  if all hosts are lost: --from with your off-site backups")
+	"  if all hosts are lost: --from with your off-site backups\n" +
+	"  if you have no such backup: --no-backup, which gives up " + lostWithoutBackup + "\n" +
+	"  your Spec and Proxmox's backups of the VMs are then enough to bring the cluster back")
 
 // options are the flags of hlctl recover.
 type options struct {
 	rootKey, fleetKey, passphraseFile string
 	from, credentials                 string
+	fleet                             string
 	hosts                             []string
 	address, controller, admin        string
 	replace, noBackup, noSSH          bool
@@ -62,10 +68,12 @@ metrics and the dashboard come from the backup, unless HOST has its own.
 recover shows its plan and asks for confirmation. All earlier controllers are then
 permanently locked out. No VM is changed.
 
-If HOST has no host agent, name another host with --hosts, or your backups with --from.`,
+If HOST has no host agent, name another host with --hosts, or your backups with --from.
+If neither exists, use --no-backup, and restore the VMs in Proxmox before you apply.`,
 		Example: `  hlctl recover root@192.0.2.12
   hlctl recover root@192.0.2.11 --hosts 192.0.2.12      # .11 was reinstalled
   hlctl recover root@192.0.2.11 --from /media/usb/homelab
+  hlctl recover root@192.0.2.11 --no-backup             # only the keys are left
   hlctl recover root@192.0.2.12 --replace               # moves a running controller`,
 	}
 	installer := hosts.NewReplacementController(env, cmd)
@@ -85,7 +93,8 @@ If HOST has no host agent, name another host with --hosts, or your backups with 
 	f.StringVar(&o.controller, "controller", "", "name of the new controller (default that of its host)")
 	f.StringVar(&o.admin, "name", "", "your name, for a new certificate (default a unique name for this machine)")
 	f.BoolVar(&o.replace, "replace", false, "set up a new controller even if one is running")
-	f.BoolVar(&o.noBackup, "no-backup", false, "ignore existing backups")
+	f.BoolVar(&o.noBackup, "no-backup", false, "continue without a backup, and ignore any that exist")
+	f.StringVar(&o.fleet, "fleet", "", "with --no-backup: the fleet's name, if the root key does not contain it")
 	f.BoolVar(&o.noSSH, "no-ssh", false, "only write the controller's folder, to install it by hand")
 	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	command.AddDryRunFlag(cmd, &o.dryRun)
@@ -199,13 +208,18 @@ func (r *recovery) surveyFleet(ctx context.Context) (live []string, err error) {
 		if err := r.backups.downloadNewest(ctx); err != nil {
 			return nil, err
 		}
-		r.keys.useRootIn(r.backups.contents.Roots)
 		maps.Copy(agents, byAddress(r.backups.contents.Agents))
 	}
 
-	if err := r.keys.findRoot(ctx, slices.Concat(slices.Sorted(maps.Keys(agents)), controllers)); err != nil {
+	if !r.keys.useRootIn(r.backups.contents.Roots) {
+		if err := r.keys.findRoot(ctx, slices.Concat(slices.Sorted(maps.Keys(agents)), controllers)); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.keys.ensureRoot(r.options); err != nil {
 		return nil, err
 	}
+
 	if r.survey.creds, err = r.keys.credentialsFor(pki.RoleController, r.scratch); err != nil {
 		return nil, err
 	}
@@ -264,7 +278,7 @@ func (r *recovery) writeContext(controllers []string) (fleet setup.ExistingFleet
 
 	// Other commands need the root's certificate beside its key.
 	cert := filepath.Join(filepath.Dir(r.config), trust.RootCertFile)
-	if there, _ := trust.FileExists(cert); !there && genuine {
+	if there, _ := trust.FileExists(cert); !there && (genuine || r.startsAfresh()) {
 		err = durable.Write(cert, fleet.Root.Cert())
 	}
 	return fleet, name, err

@@ -100,7 +100,7 @@ func (r *recovery) findBackup(ctx context.Context) error {
 		}
 		r.survey.askAgents(ctx, byAddress(r.backups.contents.Agents))
 	}
-	if len(r.survey.reachableHosts()) == 0 && r.backups.chosen == nil {
+	if r.startsAfresh() && !r.noBackup {
 		return errNothingFound
 	}
 
@@ -110,10 +110,15 @@ func (r *recovery) findBackup(ctx context.Context) error {
 		return errors.New("nothing was done: the root key does not belong to this backup; name the right one with --root-key FILE")
 	}
 	r.inherited.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
-	if r.inherited.gossipKeys == nil { // only old agents answer
+	if r.inherited.gossipKeys == nil { // no agent answers, or only old ones do
 		r.inherited.gossipKeys = [][]byte{gossip.NewKey()}
 	}
 	return nil
+}
+
+// startsAfresh reports whether the new controller inherits nothing, because there is neither a host agent nor a backup.
+func (r *recovery) startsAfresh() bool {
+	return len(r.survey.reachableHosts()) == 0 && r.backups.chosen == nil
 }
 
 func (r *recovery) chooseNewController(ctx context.Context) (replacementController, error) {

@@ -111,8 +111,16 @@ func (r *recovery) showPlan(next replacementController, live []string) {
 		earlier = append(earlier, name)
 	}
 	slices.Sort(earlier)
-	r.printWrapped("! ", "%s", human.Join(": ", "all earlier controllers are permanently locked out", strings.Join(slices.Compact(earlier), ", ")))
+	r.printWrapped("! ", "%s", human.Join(": ", r.describeLockOut(), strings.Join(slices.Compact(earlier), ", ")))
 	fmt.Fprint(r.env.Out, "\nNo VM is changed.\n")
+}
+
+// describeLockOut says what becomes of the earlier controllers.
+func (r *recovery) describeLockOut() string {
+	if r.startsAfresh() {
+		return "you give up " + lostWithoutBackup + "; earlier controllers cannot be locked out, so their hosts must stay off"
+	}
+	return "all earlier controllers are permanently locked out"
 }
 
 func (r *recovery) showResult(doc recoveredDoc, next replacementController, live []string) {
@@ -143,6 +151,9 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 	}
 
 	switch {
+	case r.startsAfresh():
+		r.printWrapped("  ", "In Proxmox, add your backup storage and restore the VMs, with any VMIDs and without Unique. Otherwise, apply creates empty VMs.")
+		r.printNextCommand(doc, "apply -f homelab.yaml", "takes back the restored VMs")
 	case doc.Backup == nil:
 		r.printNextCommand(doc, "apply -f homelab.yaml", "with your Spec")
 	case len(doc.Specs) > 1:
@@ -154,7 +165,8 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 			}
 		}
 	case len(doc.Reachable) == 0:
-		r.printNextCommand(doc, "apply", "shows what is missing, and how to restore the cluster")
+		r.printNextCommand(doc, "status", "names the backups of lost VMs, and how to restore them")
+		r.printNextCommand(doc, "apply", "takes back the restored VMs, or shows what is missing")
 	default:
 		r.printNextCommand(doc, "status", "")
 	}

@@ -70,17 +70,11 @@ type Pair struct {
 
 // NewCA creates the root of a fleet, valid for lifetime from now.
 func NewCA(fleet string, lifetime time.Duration, now time.Time) (*CA, error) {
-	if err := (Identity{Fleet: fleet, Role: RoleAdmin, Name: "ca"}).Check(); err != nil {
-		return nil, err
-	}
 	key, err := newKey("the CA")
 	if err != nil {
 		return nil, err
 	}
-	template := caTemplate("homelab CA of fleet "+fleet, fleet, lifetime, now)
-	// The root can sign issuing CAs, which cannot sign further CAs.
-	template.MaxPathLen = 1
-	return newCA(template, template, key, key)
+	return RootKey{key}.NewRoot(fleet, lifetime, now)
 }
 
 // IssuingName returns the name in the certificate of a controller's issuing CA.
@@ -201,7 +195,7 @@ func (ca *CA) Write(certFile, keyFile string) error {
 	if err != nil {
 		return err
 	}
-	return (&Pair{Cert: ca.Cert(), Key: key}).Write(certFile, keyFile)
+	return ca.writeFiles(certFile, keyFile, key)
 }
 
 // WriteEncrypted is like Write, but encrypts the key with a passphrase.
@@ -209,6 +203,15 @@ func (ca *CA) WriteEncrypted(certFile, keyFile string, passphrase []byte) error 
 	key, err := encryptKey(ca.key, passphrase)
 	if err != nil {
 		return err
+	}
+	return ca.writeFiles(certFile, keyFile, key)
+}
+
+// writeFiles stores the certificate and an encoded key. A root's key file also contains the certificate, which has the fleet's
+// name, because people save only that file.
+func (ca *CA) writeFiles(certFile, keyFile string, key []byte) error {
+	if ca.IsRoot() {
+		key = append(key, ca.Cert()...)
 	}
 	return (&Pair{Cert: ca.Cert(), Key: key}).Write(certFile, keyFile)
 }

@@ -41,6 +41,18 @@ func (k RootKey) FindRoot(certs []*x509.Certificate) *CA {
 	return nil
 }
 
+// NewRoot creates a root certificate for this key, valid for lifetime from now.
+func (k RootKey) NewRoot(fleet string, lifetime time.Duration, now time.Time) (*CA, error) {
+	if err := (Identity{Fleet: fleet, Role: RoleAdmin, Name: "ca"}).Check(); err != nil {
+		return nil, err
+	}
+
+	template := caTemplate("homelab CA of fleet "+fleet, fleet, lifetime, now)
+	// The root can sign issuing CAs, which cannot sign further CAs.
+	template.MaxPathLen = 1
+	return newCA(template, template, k.key, k.key)
+}
+
 // SubstituteRoot returns a substitute for the root that signed one of the certificates, or nil if this key signed none.
 // The substitute has the root's name and key, so peers accept what it signs.
 func (k RootKey) SubstituteRoot(certs []*x509.Certificate, lifetime time.Duration, now time.Time) *CA {
