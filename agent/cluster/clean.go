@@ -11,7 +11,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // leftover describes what remains of k3s in a guest that no longer runs it.
@@ -194,7 +193,7 @@ func uninstallError(guestName string, c k3s.StopResult) error {
 		return errdefs.Errorf(errdefs.ErrUnavailable, "k3s could not be removed: %s", c.Reason)
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "k3s is stopped, but not removed: %s\n%v",
-		c.Reason, remediation.InGuest(guestName, "unmount these folders, then run the same command again", "umount --lazy "+sh.ReadableLine(c.Mounted)))
+		c.Reason, remediation.InGuest(guestName, "unmount these folders, then run the same command again", "umount --lazy", c.Mounted...))
 }
 
 // runUninstallScripts runs the existing uninstall scripts and verifies the result.

@@ -210,5 +210,5 @@ func (r *releaseCopier) checkDownload(ctx context.Context) (fault, err error) {
 		return nil, err
 	}
 	return remediation.Errorf("%s cannot download k3s %s: %s does not respond, or does not have this release\n%v",
-		r.guestName(), r.k3s.GetVersion(), url, remediation.InGuest(r.guestName(), "see", "curl -LI "+url)), nil
+		r.guestName(), r.k3s.GetVersion(), url, remediation.InGuest(r.guestName(), "see", "curl -LI", url)), nil
 }

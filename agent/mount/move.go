@@ -242,7 +242,7 @@ func (j *job) spaceRefusal(d disk, measured map[string]string) remediation.Text 
 	larger := fmt.Sprintf("\ngive the disk a larger size in guests.%s.dataDisks", j.name)
 	switch storage, thin := j.req.Thin[d.slot]; {
 	case !readable:
-		return remediation.Textf("cannot determine whether the files fit\n%v", remediation.InGuest(j.name, "to see why", "du -sx "+d.folder))
+		return remediation.Textf("cannot determine whether the files fit\n%v", remediation.InGuest(j.name, "to see why", "du -sx", d.folder))
 	case used > free:
 		return remediation.Textf("the files need %s, but the disk has %s free%s", human.Size(used), human.SizeBelow(free, used), larger)
 	case inodes > 0 && files > freeInodes:

@@ -240,7 +240,7 @@ func (j *job) startUsers(ctx context.Context, r *record) error {
 		}
 		if res.Exit != 0 {
 			j.result.Warnings = append(j.result.Warnings, fmt.Sprintf("%s did not start again; %v",
-				unit, remediation.InGuest(j.name, "to see why", "systemctl status "+unit)))
+				unit, remediation.InGuest(j.name, "to see why", "systemctl status", unit)))
 		}
 	}
 

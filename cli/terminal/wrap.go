@@ -71,10 +71,13 @@ var programs = []string{
 // unit matches a word that begins with the unit of a size.
 var unit = regexp.MustCompile(`^[KMGT]iB\b`)
 
+// wordPattern matches a word. What is quoted for a shell is one word, with all its spaces.
+var wordPattern = regexp.MustCompile(`'[^']*'(\\''[^']*')*\S*|\S+`)
+
 // splitWords splits a line into words. A size with its unit counts as one word. So does a command, which people copy: after a
 // colon always, and within a sentence if it fits.
 func splitWords(line string, width int) []string {
-	words := strings.Fields(line)
+	words := wordPattern.FindAllString(line, -1)
 	for i := 0; i < len(words); i++ {
 		if i > 0 && unit.MatchString(words[i]) {
 			words = slices.Replace(words, i-1, i+1, words[i-1]+" "+words[i])
@@ -95,16 +98,12 @@ func splitWords(line string, width int) []string {
 }
 
 // commandEnd returns the index after the last word of the command that begins at an index. A command ends with its line, or
-// with punctuation outside single quotes that no further command follows.
+// with punctuation that no further command follows.
 func commandEnd(words []string, start int) int {
-	quoted := false
 	for i := start; i < len(words)-1; i++ {
-		if strings.Count(words[i], "'") == 1 {
-			quoted = !quoted && words[i][0] == '\''
-		}
 		last := words[i][len(words[i])-1]
 		chained := last == ';' && slices.Contains(programs, words[i+1])
-		if strings.IndexByte(";,.)", last) >= 0 && !chained && !quoted {
+		if strings.IndexByte(";,.)", last) >= 0 && !chained {
 			return i + 1
 		}
 	}

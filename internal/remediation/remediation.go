@@ -6,7 +6,6 @@ package remediation
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // The kinds of a Fix.
@@ -47,13 +47,14 @@ func (c Command) To(purpose string, args ...string) Fix {
 func (c Command) See(args ...string) Fix { return c.To("see", args...) }
 
 // OnHost returns a fix that runs a line in a host's root shell. An empty host is the person's own machine.
+// Each argument is quoted as one word, unless it is a sh.Code.
 func OnHost(host, purpose, format string, args ...any) Fix {
-	return Fix{Kind: KindShell, Purpose: purpose, Host: host, Shell: fmt.Sprintf(format, args...)}
+	return Fix{Kind: KindShell, Purpose: purpose, Host: host, Shell: sh.Format(format, args...)}
 }
 
-// InGuest returns a fix that runs a command in a guest. Its words have no quotes.
-func InGuest(guest, purpose, command string) Fix {
-	return Exec.To(purpose, append([]string{guest, "--"}, strings.Fields(command)...)...)
+// InGuest returns a fix that runs a command in a guest. The words of command have no quotes, and each of args is one further word.
+func InGuest(guest, purpose, command string, args ...string) Fix {
+	return Exec.To(purpose, slices.Concat([]string{guest, "--"}, strings.Fields(command), args)...)
 }
 
 // RestoreSnapshot returns a fix that restores a snapshot that the person chooses.
@@ -95,7 +96,7 @@ func (w Fix) Line() string {
 	if w.Kind != KindCommand {
 		return w.Shell
 	}
-	return strings.Join(append([]string{"hlctl"}, w.Argv()...), " ")
+	return sh.ReadableLine(append([]string{"hlctl"}, w.Argv()...))
 }
 
 // Argv returns the arguments of hlctl for the first step.

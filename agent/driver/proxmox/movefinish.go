@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/durable"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -171,7 +172,7 @@ func (m *move) unprovenVolumeError(ctx context.Context, r moveRecord) error {
 	}
 	text += "; an interrupted move may have renamed it, but that is not certain"
 	for _, v := range stray {
-		text += fmt.Sprintf("\nif it is %s (%s): qm set %d --%s %s", v.Volid, human.Size(v.SizeBytes), r.To.VMID, r.ToSlot, r.valueWith(v.Volid))
+		text += fmt.Sprintf("\nif it is %s (%s): qm set %d --%s %s", v.Volid, human.Size(v.SizeBytes), r.To.VMID, r.ToSlot, sh.Word(r.valueWith(v.Volid)))
 	}
 	return errdefs.Errorf(errdefs.ErrRefused, "%s\nthen run the same command again", text)
 }

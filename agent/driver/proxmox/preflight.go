@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/space"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/sys/stall"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -171,7 +172,7 @@ func (d *Driver) cloudInitFault(req *driverv1.CreateRequest, storages []parse.St
 		}
 		for _, v := range append(all, d.inactiveVolumesOf(s, vmid)...) {
 			if strings.HasPrefix(parse.VolumeName(v.Volid), fmt.Sprintf("vm-%d-cloudinit", v.VMID)) {
-				return fmt.Sprintf("a cloud-init volume of an earlier VM %d is left over; remove it first: pvesm free %s", v.VMID, v.Volid)
+				return fmt.Sprintf("a cloud-init volume of an earlier VM %d is left over; remove it first: pvesm free %s", v.VMID, sh.Word(v.Volid))
 			}
 		}
 	}

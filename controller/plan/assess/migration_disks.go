@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // migratedTypes are the types of storage from which Proxmox copies volumes to another host.
@@ -71,7 +72,7 @@ func (r *Migration) removeDriveFix(d *homelabv1.Drive, purpose, option string) r
 	case d.GetSlot() == "":
 		return remediation.OnHost(r.g.Host.Name, "the volume is part of a pending change; to see it", "qm pending %d", r.g.VMID)
 	}
-	return remediation.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, option)
+	return remediation.OnHost(r.g.Host.Name, purpose, "qm set %d %s", r.g.VMID, sh.Code(option))
 }
 
 func (r *Migration) moveDriveFix(d *homelabv1.Drive) remediation.Fix {
@@ -219,7 +220,7 @@ func (r *Migration) checkTransfers(live bool) {
 			if !strings.HasPrefix(d.GetSlot(), "scsi") { // other buses cannot unplug a drive
 				out = "--" + d.GetSlot() + " none,media=cdrom"
 			}
-			fix = remediation.OnHost(g.Host.Name, "to migrate without that drive", "qm set %d %s", g.VMID, out).Then(remediation.Apply).
+			fix = remediation.OnHost(g.Host.Name, "to migrate without that drive", "qm set %d %s", g.VMID, sh.Code(out)).Then(remediation.Apply).
 				FollowedBy(remediation.OnHost(g.Target.Name, "then", "qm set %d --%s %s:cloudinit", g.VMID, d.GetSlot(), to.GetName()))
 		case !live && isAttached(d) && r.StopReason != "":
 			unless = "\na live migration could copy the disk, but " + r.StopReason

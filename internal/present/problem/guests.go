@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/oldtext"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -175,7 +176,7 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 	case s.kind == WrongMachine:
 		command := "ip neigh show"
 		if addresses := g.GetAddresses(); len(addresses) > 0 {
-			command += " " + addresses[0]
+			command += " " + sh.Word(addresses[0])
 		}
 		p.Fix = hostCommandFix(g.GetHost(), "to find that machine's MAC address", command)
 	case s.kind == GuestStopped && j.isStranded(g) && g.GetStoppedOnPurpose(): // by the record of an earlier release

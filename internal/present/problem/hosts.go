@@ -165,7 +165,7 @@ func (j *judge) judgeBridges(h *homelabv1.HostStatus) {
 		uses := func(g *controllerv1.GuestStatus) bool { return slices.Contains(bridgesOf(g), b.GetName()) }
 		if fact.IsNo(b.GetUp()) && slices.ContainsFunc(j.guestsOn[h.GetName()], uses) {
 			about := Subject{Type: Bridge, Name: h.GetName() + "/" + b.GetName(), Host: h.GetName()}
-			j.add(BridgeDown, about, hostCommandFix(h.GetName(), "to bring it up", "ifup "+b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
+			j.add(BridgeDown, about, remediation.OnHost(h.GetName(), "to bring it up", "ifup %s", b.GetName()), "Bridge %s on %s is down", b.GetName(), h.GetName())
 		}
 	}
 }

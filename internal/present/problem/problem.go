@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // Severity says how urgent a problem is.
@@ -116,9 +117,9 @@ func hlctlFix(purpose string, command remediation.Command, args ...string) remed
 	return command.To(purpose, args...)
 }
 
-// hostCommandFix returns a fix that is typed on a host.
+// hostCommandFix returns a fix that is typed on a host. For a line with a name from outside, use remediation.OnHost.
 func hostCommandFix(host, purpose, line string) remediation.Fix {
-	return remediation.OnHost(host, purpose, "%s", line)
+	return remediation.OnHost(host, purpose, "%s", sh.Code(line))
 }
 
 // seePlan stands in where the planner advises nothing, or the controller is too old to ask it.

@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/space"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -29,7 +30,7 @@ func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 			j.addHungStorage(h, s)
 		case fact.IsNo(s.GetActive()) && j.hasGuestDisks(h.GetName(), s.GetName()):
 			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
-			inspect := hostCommandFix(h.GetName(), "to see why", "pvesm status --storage "+s.GetName())
+			inspect := remediation.OnHost(h.GetName(), "to see why", "pvesm status --storage %s", s.GetName())
 			p := j.add(StorageInactive, about, inspect, "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
 		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.IsExhausted(s):
@@ -64,7 +65,7 @@ func (j *judge) addHungStorage(h *homelabv1.HostStatus, s *homelabv1.Storage) {
 		where = countWithNoun(len(hosts), "host")
 	}
 
-	inspect := hostCommandFix(h.GetName(), "start the file server. To find its address", "grep "+s.GetPath()+" /proc/mounts")
+	inspect := remediation.OnHost(h.GetName(), "start the file server. To find its address", "grep %s /proc/mounts", s.GetPath())
 	p := j.add(StorageHangs, Subject{Type: Storage, Name: name, Host: h.GetName()}, inspect, "Storage %s does not respond on %s", name, where)
 	if !slices.ContainsFunc(hosts, func(host string) bool { return j.hasGuestDisks(host, name) }) {
 		p.Severity = Warning
@@ -118,7 +119,7 @@ func (j *judge) judgeFreeSpace(h *homelabv1.HostStatus, s *homelabv1.Storage) *P
 		used = slices.ContainsFunc(j.status.GetHosts(), func(h *homelabv1.HostStatus) bool { return j.hasGuestDisks(h.GetName(), s.GetName()) })
 	}
 
-	inspect := hostCommandFix(host, "to see what uses the space", "pvesm list "+s.GetName())
+	inspect := remediation.OnHost(host, "to see what uses the space", "pvesm list %s", s.GetName())
 	days, grows := DaysLeft(h, s)
 	var p *Problem
 	switch pool := s.GetThinPool(); {

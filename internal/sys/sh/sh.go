@@ -1,7 +1,11 @@
 // Package sh quotes words for a POSIX shell.
 package sh
 
-import "strings"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // Quote quotes s as one shell word.
 func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
@@ -24,10 +28,29 @@ func WithArgs(script string, args ...string) string {
 func ReadableLine(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
-		words[i] = a
-		if a == "" || strings.ContainsAny(a, " \t\n'\"$&|;<>*?()`\\#~") {
-			words[i] = Quote(a)
-		}
+		words[i] = Word(a)
 	}
 	return strings.Join(words, " ")
+}
+
+// Word quotes s if a shell would not pass it on unchanged.
+func Word(s string) string {
+	if s == "" || strings.ContainsAny(s, " \t\n'\"$&|;<>*?()`\\#~{}[]!") {
+		return Quote(s)
+	}
+	return s
+}
+
+// Code is a part of a command line in which all words are quoted already.
+type Code string
+
+// Format is like fmt.Sprintf for a command line. Each argument of type string becomes one word.
+func Format(format string, args ...any) string {
+	quoted := slices.Clone(args)
+	for i, arg := range args {
+		if word, ok := arg.(string); ok {
+			quoted[i] = Word(word)
+		}
+	}
+	return fmt.Sprintf(format, quoted...)
 }

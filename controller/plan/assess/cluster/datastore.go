@@ -119,6 +119,6 @@ func (c *State) WarnOfNoSnapshot() blocker.Reason {
 func (c *State) scriptFixWithRestart(purpose string, script func(unit string) string) remediation.Fix {
 	server := c.datastoreOn
 	unit := cmp.Or(server.Probe.GetInstallation().GetUnit(), k3s.Server.Unit())
-	return remediation.OnHost(server.Who, purpose, "sudo sh -ec '%s'", script(unit)).FollowedBy(
+	return remediation.OnHost(server.Who, purpose, "sudo sh -ec %s", script(unit)).FollowedBy(
 		remediation.OnHost(server.Who, "then", "sudo systemctl restart %s", unit))
 }
