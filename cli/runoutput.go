@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
@@ -226,6 +228,7 @@ func (o *runOutput) startNextPhase() {
 		o.previewed = len(ended.GetNext().GetPreview().GetSteps()) > 0
 	case show.ReclaimsGuest(ended):
 		showPhaseHeading(o.printer.Terminal, "\nAfter restoring access: the remaining changes")
+		o.previewed = slices.ContainsFunc(ended.GetNext().GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Starts })
 	case len(ended.GetNext().GetRepairs()) > 0:
 		showPhaseHeading(o.printer.Terminal, "\nThat did not help. Trying the next repair")
 		o.previewed = true

@@ -165,6 +165,7 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 			}
 		}
 	case len(doc.Reachable) == 0:
+		r.printWrapped("  ", "In Proxmox, add the storage with the backups of your VMs.")
 		r.printNextCommand(doc, "status", "names the backups of lost VMs, and how to restore them")
 		r.printNextCommand(doc, "apply", "takes back the restored VMs, or shows what is missing")
 	default:

@@ -1,6 +1,10 @@
 package terminal
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
+)
 
 func TestCommandStaysOnOneLine(t *testing.T) {
 	got := (&Terminal{Columns: 40}).Wrap("it is kept; to delete it: hlctl guests delete web; or leave it as it is", 2)
@@ -36,4 +40,9 @@ func TestLongLinesAreWrappedOnlyOnATerminal(t *testing.T) {
 			t.Errorf("terminal = %t: got %q, want %q", isTerm, got, want)
 		}
 	}
+}
+
+func TestWrapKeepsAQuotedNameIntact(t *testing.T) {
+	const command = `qmrestore 'nas:backup/Jan'\''s  VM, before (an) upgrade.vma' 201`
+	expect.Contains(t, (&Terminal{Columns: 40}).Wrap("then restore the VM: "+command, 2), command)
 }

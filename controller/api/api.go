@@ -68,8 +68,13 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 		return s.Watcher.TemporaryStatus(ctx, chosen, req.GetFresh(), req.GetLooks())
 	}
 
+	refreshArchives := s.Watcher.RefreshArchivesAfterLoss
+	if req.GetListArchives() {
+		refreshArchives = s.Watcher.RefreshArchives
+	}
+
 	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
-	if err == nil && req.GetListArchives() && s.Watcher.RefreshArchives(ctx) {
+	if err == nil && refreshArchives(ctx) {
 		resp, err = s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
 	}
 	if err != nil || rpc.SpecOf(ctx) == "" {

@@ -28,6 +28,9 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 	}
 
 	p, w, err := s.Planner.Plan(ctx, req)
+	if err == nil && s.Watcher.RefreshArchivesAfterLoss(ctx) {
+		p, w, err = s.Planner.Plan(ctx, req)
+	}
 	if err != nil {
 		return nil, err
 	}

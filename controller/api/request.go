@@ -135,8 +135,8 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 		req.Options.TakeOver = set.ExpandPools(in.GetTakeOver()...)
 	}
 
-	if err == nil && req.Spec.Open != nil {
-		err = s.Chooser.Complete(ctx, &req, in.GetSshKeys())
+	if err == nil {
+		err = s.completeSpec(ctx, &req, in.GetSshKeys())
 	}
 	if err == nil && op.Is(assess.OpUpgrade) && req.Spec.K3s != nil {
 		req.Spec, err = s.Chooser.UpgradeSpec(ctx, req.Spec, op)

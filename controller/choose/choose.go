@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/resolve"
@@ -34,10 +35,15 @@ type Chooser struct {
 // answers that it needs from the network. sshKeys are those of the caller.
 func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []string) error {
 	short := req.Spec
+	if short.Open == nil {
+		return nil
+	}
+
 	in, err := c.resolveInput(ctx, short)
 	if err != nil {
 		return err
 	}
+	in.Tentative = req.Is(assess.OpTakeBack)
 	if len(sshKeys) > 0 {
 		if in.SSHKeys, err = spec.PublicKeys(strings.Join(sshKeys, "\n")); err != nil {
 			return errdefs.Errorf(errdefs.ErrInvalid, "the caller's SSH key %w", err)

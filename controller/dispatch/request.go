@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -123,8 +124,9 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		if action.VariantOf(s).Renames() {
 			rec.Name = s.GetWas()
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
-		} else if generation, ok := d.run.OlderCopyGeneration(s); ok {
+		} else if generation, ok := d.run.OlderCopyGeneration(s); ok || s.GetFormerVmid() != 0 {
 			rec.Generation = generation
+			rec.VMID = cmp.Or(s.GetFormerVmid(), rec.VMID)
 			req.Renamed = d.run.fleet.Signer.Identity(rec)
 		}
 	case homelabv1.Action_ACTION_MIGRATE:

@@ -74,6 +74,9 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 
 	if sr.req.Number > 1 && !sr.req.Resumed {
 		sr.req.WaitPolicy.Report = sr.timing.WaitPolicy(sr.fleet, sr.progress.emit).Report
+		if err := sr.req.FinalizeSpec(ctx); err != nil {
+			return nil, sr.recorder.abortRun(ctx, err)
+		}
 		if err := sr.planner.Inspect(ctx, &sr.req.Request); err != nil {
 			return nil, sr.recorder.abortRun(ctx, err)
 		}

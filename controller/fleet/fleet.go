@@ -37,6 +37,7 @@ type Fleet struct {
 	external sync.Map
 	// volumes has the trackedVolumes of each Spec, by store.SpecID.
 	volumes sync.Map
+	losses  lossTracker
 
 	mu     sync.Mutex
 	busy   map[string]bool       // the guests that a run of this controller works on
@@ -48,6 +49,7 @@ func New(creds *rpc.Credentials, controller string, key mark.Key, g Gossip, log 
 	name := creds.Identity().Fleet
 	f := &Fleet{
 		Name: name, controller: controller, Log: log, Now: time.Now, Signer: NewSigner(name, key),
+		losses: lossTracker{known: map[store.SpecID]map[loss]bool{}},
 		Agents: newAgents(creds, log), Tracker: newTracker(), Growth: newGrowth(), stored: map[string]store.Host{},
 	}
 	f.Observer = newObserver(f.Agents, g, log, func() time.Time { return f.Now() }, f.imageRate)

@@ -135,7 +135,9 @@ func sameSignals(a, b assess.History) bool {
 func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, persist bool) {
 	track := func(have map[string]assess.History) map[string]assess.History {
 		w.histories = have
-		return f.Assess(sp, *w).UpdatedHistories()
+		st := f.Assess(sp, *w)
+		f.losses.update(w.Stored, st)
+		return st.UpdatedHistories()
 	}
 	if !persist {
 		w.histories = track(f.Tracker.histories())

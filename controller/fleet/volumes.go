@@ -16,6 +16,9 @@ import (
 // volumesEvery is how often the volumes are stored while only the time of their last observation changes.
 const volumesEvery = 10 * time.Minute
 
+// retryListingEvery is how often a storage that has failed is asked again while something is lost.
+const retryListingEvery = time.Minute
+
 // trackedVolumes are the volumes of a Spec as they were last seen, and as the store has them.
 type trackedVolumes struct{ current, stored records.Volumes }
 
@@ -45,8 +48,8 @@ func (f *Fleet) saveVolumes(ctx context.Context, id store.SpecID, volumes record
 	f.volumes.Store(id, tracked)
 }
 
-// ListArchives lists the backup storages that were last asked more than maxAge ago, and stores the answers. It asks none
-// unless a volume is on a guest's disk, and reports whether it has asked any.
+// ListArchives lists the backup storages that were last asked more than maxAge ago or before a loss, and stores the answers.
+// It asks none unless a volume is on a guest's disk or something is lost, and reports whether it has asked any.
 func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, error) {
 	vmids, err := f.findVMIDsToList(ctx)
 	if err != nil || len(vmids) == 0 {
@@ -62,7 +65,7 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 	for host, at := range f.Observer.All() {
 		for key, s := range records.BackupStorages(host, at.Observation) {
 			list := lists[key]
-			if asked[key] || !IsReachable(at) || f.Now().Sub(list.Asked) < maxAge {
+			if asked[key] || !IsReachable(at) || !f.isListingDue(list, maxAge) {
 				continue
 			}
 
@@ -81,8 +84,16 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 	return len(asked) > 0, asking.Wait()
 }
 
-// findVMIDsToList returns the VMIDs that have volumes. If there are any, it adds those of the other nodes, which may get
-// volumes before the next listing.
+// isListingDue reports whether a storage must be asked again.
+func (f *Fleet) isListingDue(list records.ArchiveList, maxAge time.Duration) bool {
+	if list.Failure != "" && f.HasLosses() {
+		maxAge = min(maxAge, retryListingEvery)
+	}
+	return f.Now().Sub(list.Asked) >= maxAge || list.Asked.Before(f.losses.latestLoss())
+}
+
+// findVMIDsToList returns the VMIDs that have volumes. If there are any, it adds those of the other guests, which may get
+// volumes or be lost before the next listing.
 func (f *Fleet) findVMIDsToList(ctx context.Context) (vmids []int32, err error) {
 	for _, cached := range f.volumes.Range {
 		tracked, _ := cached.(trackedVolumes)
@@ -92,14 +103,14 @@ func (f *Fleet) findVMIDsToList(ctx context.Context) (vmids []int32, err error) 
 			}
 		}
 	}
-	if len(vmids) == 0 {
+	if len(vmids) == 0 && !f.HasLosses() {
 		return nil, nil
 	}
 
 	guests, err := f.Store.Guests.All(ctx)
 	for _, rec := range guests {
-		if rec.Role != "" {
-			vmids = append(vmids, rec.VMID)
+		if rec.VMID != 0 {
+			vmids = append(vmids, rec.VMIDs()...)
 		}
 	}
 	slices.Sort(vmids)

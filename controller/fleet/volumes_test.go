@@ -11,7 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -69,4 +71,23 @@ func TestListArchivesLetsAStorageSleep(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestListArchivesAsksOnceMoreAfterALoss(t *testing.T) {
+	listings := 0
+	f := fleetWithNAS(t, func() *agentv1.ListArchivesResponse {
+		listings++
+		return &agentv1.ListArchivesResponse{}
+	})
+	f.losses.known = map[store.SpecID]map[loss]bool{}
+
+	for minute := range time.Duration(6) {
+		f.Now = func() time.Time { return fleettest.Noon.Add(minute * time.Minute) }
+		own := &specs.Spec{}
+		own.Recovered = minute >= 3
+		f.losses.update(Stored{Specs: specs.Scope{Own: own}}, &assess.State{Now: f.Now()})
+		_, err := f.ListArchives(t.Context(), 12*time.Hour)
+		expect.NoError(t, "ListArchives", err)
+	}
+	expect.Equal(t, "listings", listings, 2)
 }

@@ -198,3 +198,28 @@ func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
 		expect.Equal(t, name, strings.Contains(renderGraph(s.plan()), "free/"), c.deleted)
 	}
 }
+
+func TestKnownBackupIsUnknownUntilItsStorageIsAddedAgain(t *testing.T) {
+	s := newBackupStory(t)
+	s.observe()
+	s.host.Vms = s.host.Vms[:1]
+	s.host.Storages = s.host.Storages[:1]
+
+	v := s.observe()
+	expect.Equal(t, "coverage", v.GetCoverage(), homelabv1.Coverage_COVERAGE_UNKNOWN)
+	expect.Contains(t, v.GetReason(), "nas:backup/a.vma")
+	expect.Contains(t, renderProse(s.plan()), "nas:backup/a.vma; add or enable storage nas")
+}
+
+func TestLostServerIsOfferedItsBackupWithAQuotedName(t *testing.T) {
+	s := newBackupStory(t)
+	s.archive.Volid = "nas:backup/a $(b).vma"
+	s.archive.Vmid = 201
+	s.archive.Uuid = uuidOf(201)
+	s.archive.Mark = s.host.Vms[0].GetMark()
+	s.observe()
+	s.host.Vms = s.host.Vms[1:]
+	delete(s.seen.Hosts["pve1"].Probes, "server")
+
+	expect.Contains(t, problemsOf(s.want, s.seen, s.now)[0].Fix.String(), "qmrestore 'nas:backup/a $(b).vma' 201", "pvesh set '/nodes/")
+}

@@ -70,6 +70,11 @@ func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediatio
 		return apply("to wait for the boot")
 	case problem.GuestAbsent:
 		return apply("to create what is missing")
+	case problem.GuestConflict:
+		if g.AwaitsTakeBack() {
+			return apply("to take the VM back")
+		}
+		return nil
 	case problem.DiskMissing:
 		return apply("to reattach the disk")
 	case problem.DiskNotMounted:
@@ -121,6 +126,8 @@ func (a *Adviser) repairFixes(g *assess.Guest) (fixes []remediation.Fix) {
 	leftInRun := g.Want.IsK3sNode() && life.Stop == records.StoppedForRestart && life.Membership == records.NotJoined
 
 	switch {
+	case g.Restored():
+		return []remediation.Fix{remediation.Apply.To("to put the restored VMs into service")}
 	case g.Off() && (g.Record.Recreating || leftInRun): // it may have left the cluster, and a start does not join it
 		fixes = append(fixes, remediation.Apply.To("to continue"))
 	case wake.Command == remediation.Restart:
@@ -259,6 +266,8 @@ func (a *Adviser) fixesForOutage() []remediation.Fix {
 		wake := decide.WakeFix("k3s is not running in "+g.Name, g)
 		var fixes []remediation.Fix
 		switch {
+		case g.AwaitsTakeBack():
+			fixes = a.bestFixes(g, remediation.Apply.To("to take back the restored VMs"))
 		case g.Condition.Health == assess.Unhealthy:
 			fixes = a.bestFixes(g, a.repairFixes(g)...)
 		case (g.Off() || g.K3sDead()) && a.acceptsFix(wake):

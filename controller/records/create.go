@@ -103,7 +103,7 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 // system disk is new.
 func nextGeneration(old Guest, now time.Time) Guest {
 	next := Guest{
-		Name: old.Name, Host: old.Host, VMID: old.VMID, UUID: old.UUID, Generation: old.Generation + 1,
+		Name: old.Name, Host: old.Host, VMID: old.VMID, FormerVMIDs: old.FormerVMIDs, UUID: old.UUID, Generation: old.Generation + 1,
 		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems,
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,

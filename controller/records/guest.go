@@ -30,6 +30,8 @@ type Guest struct {
 	Host      string `json:"host"`
 	MovedFrom string `json:"movedFrom,omitempty"`
 	VMID      int32  `json:"vmid"`
+	// FormerVMIDs are the VMIDs that the VM had before Proxmox restored it under another one. Their backups still count.
+	FormerVMIDs []int32 `json:"formerVMIDs,omitempty"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
 	// Generation counts how often the VM was created, from 1. An adopted VM has 0.

@@ -23,6 +23,18 @@ func (r Guest) VMIn(o *homelabv1.Observation) *homelabv1.VirtualMachine {
 	return nil
 }
 
+// VMIDs returns the present VMID and the former ones.
+func (r Guest) VMIDs() []int32 { return append([]int32{r.VMID}, r.FormerVMIDs...) }
+
+// Renumber records that the VM was restored under another VMID. former is the VMID in its backup.
+func (r *Guest) Renumber(vmid, former int32) {
+	all := append(r.VMIDs(), former)
+	slices.Sort(all)
+	r.FormerVMIDs = slices.DeleteFunc(slices.Compact(all), func(id int32) bool { return id == vmid })
+	r.VMID = vmid
+	r.Deleted = false
+}
+
 // MarkedVM is a VM with the verified mark of a guest.
 type MarkedVM struct {
 	Fleet, Guest, Host string
@@ -38,6 +50,7 @@ func (f MarkedVM) Record(sp *spec.Spec, old Guest) Guest {
 		Name: f.Guest, Host: f.Host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: f.Generation,
 		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
 		Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
+		FormerVMIDs: old.FormerVMIDs,
 	}
 
 	if sp.Guests[f.Guest] != nil {
@@ -61,6 +74,9 @@ func (r *Run) OlderCopyGeneration(s *homelabv1.Step) (generation int32, ok bool)
 // AdoptionRecord returns the record for a VM that is adopted as it is. old is the guest's present record, if any.
 func (r *Run) AdoptionRecord(s *homelabv1.Step, old Guest) Guest {
 	vm := r.VM(s)
+	if s.GetFormerVmid() != 0 {
+		old = r.renumberedRecord(s, old)
+	}
 	if generation, ok := r.OlderCopyGeneration(s); ok {
 		rec := MarkedVM{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: vm, Generation: s.GetGeneration()}.Record(r.sp, old)
 		rec.EarlierDisks = old.EarlierDisks
@@ -101,6 +117,17 @@ func (r *Run) AdoptionRecord(s *homelabv1.Step, old Guest) Guest {
 		rec.Addresses = vm.GetAddresses()
 		rec.DataDisks = AttachedDisks(DataDisks(r.sp, g), vm)
 	}
+	return rec
+}
+
+// renumberedRecord returns the record for a VM that was restored under another VMID.
+func (r *Run) renumberedRecord(s *homelabv1.Step, rec Guest) Guest {
+	if rec.UUID != s.GetUuid() || rec.Generation < s.GetGeneration() {
+		rec = MarkedVM{Fleet: r.fleet, Guest: s.GetGuest(), Host: s.GetHost(), VM: r.VM(s), Generation: s.GetGeneration()}.Record(r.sp, rec)
+		rec.Stale = true
+	}
+	rec.Host = s.GetHost()
+	rec.Renumber(s.GetVmid(), s.GetFormerVmid())
 	return rec
 }
 

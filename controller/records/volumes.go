@@ -60,7 +60,7 @@ const maxPeriods = 16
 // MarkPresent records that the folder is on a disk. The start of the period counts only if the folder was not there before.
 func (v *Volume) MarkPresent(disk VolumeDisk, seen Period) {
 	switch {
-	case disk != v.Disk:
+	case disk.UUID != v.Disk.UUID || disk.Slot != v.Disk.Slot: // a restore may change the VMID
 		v.Periods = []Period{seen}
 	case v.Folder == FolderPresent:
 		v.Extend(seen.To)

@@ -1,6 +1,8 @@
 package request
 
 import (
+	"context"
+	"fmt"
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -36,4 +38,20 @@ func (req Request) WithoutChoices(p *homelabv1.Plan) *homelabv1.Plan {
 	}
 	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool { return slices.Contains(req.Defaulting.Notes, n) })
 	return &homelabv1.Plan{Steps: p.GetSteps(), Notes: notes}
+}
+
+// FinalizeSpec replaces the tentative values of the stage before, if it had any.
+func (req *Request) FinalizeSpec(ctx context.Context) error {
+	final := *req
+	if final.CompleteSpec == nil {
+		return nil
+	}
+
+	final.Spec = req.Written
+	final.CompleteSpec = nil
+	if err := req.CompleteSpec(ctx, &final); err != nil {
+		return fmt.Errorf("the guests were taken back, but the Spec is not applied yet: %w", err)
+	}
+	*req = final
+	return nil
 }

@@ -66,7 +66,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 	}
 
 	pl.addNextStage(ctx, req, w, p)
-	if req.StoresSpec(p) {
+	if req.StoresSpec(p) || req.Is(assess.OpTakeBack) {
 		p.SpecChange = pl.specChange(req, w, p)
 	}
 	req.addChoices(p, first)

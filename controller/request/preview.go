@@ -53,6 +53,11 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 		p.Next.Preview = pl.Make(req.Spec, after)
 	case req.Options.Op == nil:
 		after := pl.assumeRenamed(ctx, req.Spec, w, p)
+		for _, s := range p.GetSteps() {
+			if action.VariantOf(s) == action.ReclaimVM {
+				after = pl.assumeAdopted(req.Spec, after, s)
+			}
+		}
 		p.Next.Preview = renamePreview(p, pl.Make(req.Spec, after))
 		pl.addImpacts(ctx, req.Spec, after, p.GetNext().GetPreview())
 	default:
@@ -61,7 +66,7 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 	p.Digest = goal.Digest(p)
 }
 
-// assumeAdopted returns the state as if a step had adopted the older copy of a guest.
+// assumeAdopted returns the state as if a step had reclaimed a VM.
 func (pl *Planner) assumeAdopted(sp *spec.Spec, w fleet.State, s *homelabv1.Step) fleet.State {
 	host := w.Hosts[s.GetHost()]
 	run := records.NewRun(pl.fleet.Name, sp, records.Purpose{}, nil, map[string]*homelabv1.Observation{s.GetHost(): host.Observation})
@@ -132,13 +137,13 @@ func (pl *Planner) hostAfterRename(host fleet.HostState, s *homelabv1.Step, rec 
 	return host
 }
 
-// renamePreview returns the steps of whole that the first stage does not run, and the notes about the renamed guests.
+// renamePreview returns the steps of whole that the first stage does not run, and the notes about the renamed or renumbered guests.
 func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 	done := map[string]bool{}
 	renamed := map[string]bool{}
 	for _, s := range first.GetSteps() {
 		done[s.GetId()] = true
-		if action.VariantOf(s).Renames() {
+		if action.VariantOf(s).Renames() || s.GetFormerVmid() != 0 {
 			renamed[s.GetGuest()] = true
 		}
 	}

@@ -3,6 +3,7 @@
 package request
 
 import (
+	"context"
 	"crypto/rand"
 	"maps"
 	"slices"
@@ -25,6 +26,8 @@ type Request struct {
 	Written *spec.Spec
 	// Defaulting is nil unless the Spec was written short.
 	Defaulting *Defaulting
+	// CompleteSpec assigns the open values of Spec. It is set only while those are tentative, for assess.OpTakeBack.
+	CompleteSpec func(context.Context, *Request) error
 	// File and Text are the name and the content of the Spec's file. Text is empty for a stored Spec.
 	File string
 	Text []byte

@@ -52,7 +52,7 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		return Request{}, false
 	}
 
-	// The same request is repeated at most once. Only the apply that builds a cluster can have a third stage, after a rename.
+	// The same request is repeated at most once. Only the apply that builds a cluster or follows a take-back can have a third stage.
 	next = req
 	next.Continues = true
 	next.Digest = ""
@@ -76,6 +76,10 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		next.Then = req.Then[1:]
 		next.AllPhases = true
 		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
+	case req.Is(assess.OpTakeBack):
+		next.Options.Op = nil
+		next.AllPhases = true
+		return next, len(p.GetSteps()) > 0 && len(goal.BlockedGuests(p)) == 0
 	case req.Is(assess.OpAdopt):
 		next.Options.Op = new(*req.Options.Op)
 		next.Options.Op.Finishes = true

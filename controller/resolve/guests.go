@@ -152,7 +152,7 @@ func (r *resolver) askAboutUnseenVMs() {
 		e := g.earlier
 		elsewhere := slices.IndexFunc(r.fleet.Ours[g.Name], func(p inventory.Place) bool { return r.hostsByName[p.Host] == nil && !r.Removed[p.Host] })
 		switch {
-		case e.guest != nil, !g.needsEarlier():
+		case e.guest != nil, !g.needsEarlier(), r.Tentative:
 		case e.vm == nil && elsewhere >= 0:
 			r.addQuestion(fmt.Sprintf(unseen+"  start the host agent; if the Spec has a hosts section, add the host there", g.Name, r.fleet.Ours[g.Name][elsewhere].Host), "")
 		case e.exists() && e.hardware == nil:
@@ -189,6 +189,9 @@ func (r *resolver) earlierOf(g *guest, name string) earlierState {
 		return found
 	}
 	vm := here(r.fleet.Ours[name])
+	if renumbered := r.fleet.FindRenumbered(name, r.Records[name].VMIDs()); vm.VM == nil && len(renumbered) > 0 && !e.record.Recreating {
+		vm = here([]inventory.Place{renumbered[0].Place})
+	}
 	placeholder := here(r.fleet.Ours[assess.PlaceholderName(name)])
 	e.placeholder = placeholder.VM
 	e.vm = vm.VM

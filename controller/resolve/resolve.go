@@ -45,6 +45,8 @@ type Input struct {
 	SSHKeys    []string // of the person who applies the Spec
 	Reserved   []string // the addresses of the host agents, and the virtual IPs of other Specs
 	Now        time.Time
+	// Tentative asks for choices that only serve to start the existing VMs. What only a running guest can show gets any valid value.
+	Tentative bool
 	Answers
 }
 
@@ -249,6 +251,8 @@ func (r *resolver) chooseVersion() {
 	case r.Spec.K3s == nil && len(r.result.Surplus) > 0: // they still have to leave the cluster
 		r.result.Choices.K3sVersion = last
 	case channel == "":
+	case r.Tentative:
+		r.result.Choices.K3sVersion = channel.Example()
 	case last != "" && channel.Allows(last) && (channel == r.Written.Channel() || r.K3sVersion == last):
 		r.keepVersion(last)
 	case r.K3sVersion == "":

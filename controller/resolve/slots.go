@@ -78,6 +78,7 @@ func (r *resolver) chooseSlots(g *guest) {
 	case len(open) == 1 && len(had) == 1 && (len(unknown) == 0 || !unclear): // its size or its mount has changed
 		g.choice.Slots[open[0]] = had[0].Slot
 		return
+	case r.Tentative:
 	case leftOnBothSides || unclear:
 		r.askForSlots(g, slices.Concat(all, unknown))
 	}

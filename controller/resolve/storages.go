@@ -1,6 +1,7 @@
 package resolve
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -19,14 +20,22 @@ var (
 
 // chooseStorages gives a host its storages for disks, images and snippets.
 func (r *resolver) chooseStorages(h *host) {
+	// A host that was installed again may have other storages than the recovered Spec remembers.
+	recovered := slices.ContainsFunc(h.existing, func(g *guest) bool { return r.Records[g.Name].Stale })
+	keep := func(key hostKey, storage string) {
+		if gone := fact.IsYes(h.Obs.GetStoragesKnown()) && h.Storages[storage] == nil; !gone || !recovered {
+			h.keepEarlierValue(key, storage)
+		}
+	}
+
 	last := r.lastHost(h.Name)
 	for _, key := range []hostKey{disksKey, imagesKey, snippetsKey} {
-		h.keepEarlierValue(key, last.Storages[key.name])
+		keep(key, last.Storages[key.name])
 	}
 	for _, g := range h.existing {
-		h.keepEarlierValue(disksKey, g.earlier.hardware.GetSystemDisk().GetStorage())
+		keep(disksKey, g.earlier.hardware.GetSystemDisk().GetStorage())
 		for _, snippet := range g.earlier.vm.GetSnippets() {
-			h.keepEarlierValue(snippetsKey, parse.Storage(snippet))
+			keep(snippetsKey, parse.Storage(snippet))
 		}
 	}
 

@@ -13,6 +13,8 @@ const (
 	// These limit a listing in the background, and one that a person waits for.
 	backgroundListTimeout = 10 * time.Minute
 	requestedListTimeout  = 30 * time.Second
+	// lossListTimeout limits the wait of a command that did not ask for a listing.
+	lossListTimeout = 5 * time.Second
 )
 
 // watchArchives lists the backup storages when that is due. Nothing waits for it.
@@ -26,6 +28,11 @@ func (w *Watcher) watchArchives(ctx context.Context) error {
 // RefreshArchives lists the backup storages now, and reports whether the status may have changed.
 func (w *Watcher) RefreshArchives(ctx context.Context) bool {
 	return w.listArchives(ctx, 0, requestedListTimeout)
+}
+
+// RefreshArchivesAfterLoss is RefreshArchives for the storages that were not asked since the latest loss.
+func (w *Watcher) RefreshArchivesAfterLoss(ctx context.Context) bool {
+	return w.fleet.HasLosses() && w.listArchives(ctx, archivesEvery, lossListTimeout)
 }
 
 func (w *Watcher) listArchives(ctx context.Context, maxAge, timeout time.Duration) bool {

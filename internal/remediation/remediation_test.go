@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 var fixCases = []struct {
@@ -35,5 +36,15 @@ func TestFixSurvivesACall(t *testing.T) {
 		if diff := cmp.Diff(sent, remediation.FromProtos(remediation.ToProtos(sent))); diff != "" {
 			t.Errorf("ways after a round trip (-want +got):\n%s", diff)
 		}
+	}
+}
+
+func TestLineQuotesNamesFromOutside(t *testing.T) {
+	for want, fix := range map[string]remediation.Fix{
+		"hlctl apply -f 'my lab.yaml'":   remediation.Apply.To("", "-f", "my lab.yaml"),
+		"hlctl exec web -- du -s '/a b'": remediation.InGuest("web", "", "du -s", "/a b"),
+		"qm set 200 --scsi1 'a{1,2}'":    remediation.OnHost("pve1", "", "qm set %d --%s %s", 200, "scsi1", "a{1,2}"),
+	} {
+		expect.Equal(t, "line", fix.Line(), want)
 	}
 }

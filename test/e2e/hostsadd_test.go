@@ -149,7 +149,7 @@ func (h *sshHost) startDaemon(service string) {
 		h.l.t.Error(err)
 	case strings.Contains(string(text), "\nroot: "):
 	case name == "hl-agent": // whose Proxmox is the lab's
-		err = os.WriteFile(config, append(text, "root: "+h.l.host("pve1")+"\n"...), 0o600)
+		err = os.WriteFile(config, append(text, "root: "+h.l.host("pve1")+"\nsshPort: 2222\n"...), 0o600)
 	default:
 		err = os.WriteFile(config, []byte(strings.ReplaceAll(string(text), " /var/lib/hl-controller", " "+h.path("/var/lib/hl-controller"))), 0o644)
 	}

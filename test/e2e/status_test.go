@@ -26,9 +26,11 @@ type problemDoc struct {
 func (p problemDoc) needsPerson() bool { return p.Cause == "" && (p.Severity != "info" || p.Intended) }
 
 type fixDoc struct {
-	Kind, Purpose, Because string
-	Args                   []string
-	Until                  time.Time
+	Kind, Purpose, Because  string
+	Args                    []string
+	Until                   time.Time
+	Host, Shell, Key, Value string
+	Next                    *fixDoc
 }
 
 // command returns the arguments without the choice of a Spec, in one line.

@@ -13,8 +13,10 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -54,6 +56,27 @@ func judgeVolumes(st *State) (all []*homelabv1.VolumeStatus) {
 	return all
 }
 
+// Losses returns what the guest has lost, each with its newest backup: its volumes, and last a VM that had data. The status of such
+// a VM has no name.
+func (st *State) Losses(g *Guest) []*homelabv1.VolumeStatus {
+	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() })
+	if !g.hasLostVM() || len(g.Placeholders) > 0 {
+		return lost
+	}
+
+	r := st.Desired.Guests[g.Name]
+	hadData := !r.IsBeforeFirstBoot() && (r.Role != spec.RoleAgent || len(r.DataDisks) > 0)
+	if !hadData || r.Recreating || r.Lifecycle().VM != records.HasVM {
+		return lost
+	}
+
+	whole := records.Volume{Guest: g.Name}
+	whole.MarkPresent(records.VolumeDisk{VMID: r.VMID, UUID: r.UUID}, records.Period{})
+	vm := &homelabv1.VolumeStatus{Guest: g.Name, Host: r.Host, Slot: diskslot.System, Lost: true}
+	judgeCoverage(st, whole, vm)
+	return append(lost, vm)
+}
+
 // hasLostVM reports whether the guest's VM is gone, or is on a removed host.
 func (g *Guest) hasLostVM() bool { return g.Situation == Absent || (g.Host != nil && g.Host.Removed) }
 
@@ -66,7 +89,7 @@ func (g *Guest) hasLostDisk(slot string) bool {
 
 // judgeCoverage completes the status of a volume whose disk is known.
 func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
-	found := searchArchives(st, v, s.GetHost())
+	found := searchArchives(st, v, s.GetHost(), s.GetLost())
 	switch {
 	case len(found.proven) > 0:
 		s.Coverage = homelabv1.Coverage_COVERAGE_BACKED_UP
@@ -79,6 +102,9 @@ func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
 		s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
 		s.Reason = found.doubt
 		s.Backup = found.lastSeen
+		if found.lastSeen != nil {
+			s.Reason += "; the last known backup is " + found.lastSeen.GetArchive().GetVolid()
+		}
 	default:
 		s.Coverage = homelabv1.Coverage_COVERAGE_NONE
 		s.Reason = found.mismatch
@@ -93,11 +119,16 @@ type archiveSearch struct {
 	mismatch string                    // why a backup of the VM does not count
 }
 
-func searchArchives(st *State, v records.Volume, host string) archiveSearch {
+// searchArchives finds the backups of a volume. An empty slot stands for the whole VM. For a volume that is lost, the last list of
+// a storage still counts after the storage was removed, because a newly installed host lacks all its storages.
+func searchArchives(st *State, v records.Volume, host string, lost bool) archiveSearch {
 	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID)}
+	vmids := append(st.Desired.Guests[v.Guest].VMIDs(), v.Disk.VMID)
 	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
 		list := st.Desired.Archives[key]
-		if isGone(st, list) {
+		removed := isStorageRemoved(st, list)
+		wentWithHost := st.Desired.Removed[list.Host] && !list.Shared
+		if wentWithHost || (removed && !lost) {
 			continue
 		}
 
@@ -105,16 +136,18 @@ func searchArchives(st *State, v records.Volume, host string) archiveSearch {
 			_, hasDisk := a.GetDisks()[v.Disk.Slot]
 			at := a.GetAt().AsTime()
 			switch {
-			case a.GetVmid() != v.Disk.VMID:
+			case !slices.Contains(vmids, a.GetVmid()):
 			case !at.After(v.Created) || !v.WasOnDiskAt(at):
 			case a.GetUnreadable() != "":
 				found.doubt = cmp.Or(found.doubt, a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()))
 			case a.GetUuid() != v.Disk.UUID || hasForeignMark(st, a):
-			case !hasDisk:
+			case !hasDisk && v.Disk.Slot != "":
 				found.mismatch = fmt.Sprintf("the backups of VM %d exclude disk %s", a.GetVmid(), v.Disk.Slot)
-			case list.Failure != "" || st.Desired.Removed[list.Host]:
+			case list.Failure != "" || removed || st.Desired.Removed[list.Host]:
 				found.doubt = cmp.Or(found.doubt, "storage "+list.Storage+" can no longer be listed on "+list.Host)
-				found.lastSeen = cmp.Or(found.lastSeen, describeBackup(st, a, list, host))
+				if at.After(timeOfBackup(found.lastSeen)) {
+					found.lastSeen = describeBackup(st, a, list, host)
+				}
 			default:
 				found.proven = append(found.proven, describeBackup(st, a, list, host))
 			}
@@ -146,12 +179,10 @@ func whyUnlisted(st *State, host string, vmid int32) string {
 	return ""
 }
 
-// isGone reports whether a listed storage was removed, or was lost with its host.
-func isGone(st *State, list records.ArchiveList) bool {
-	if h := st.Fleet.Hosts[list.Host]; h != nil && fact.IsYes(h.Obs.GetStoragesKnown()) {
-		return !slices.Contains(h.Storages[list.Storage].GetContent(), "backup")
-	}
-	return st.Desired.Removed[list.Host] && !list.Shared
+// isStorageRemoved reports whether the host of a list shows that it has no such storage for backups.
+func isStorageRemoved(st *State, list records.ArchiveList) bool {
+	h := st.Fleet.Hosts[list.Host]
+	return h != nil && fact.IsYes(h.Obs.GetStoragesKnown()) && !slices.Contains(h.Storages[list.Storage].GetContent(), "backup")
 }
 
 // ownerOf verifies the ownership marker in an archive.

@@ -35,8 +35,10 @@ type Guest struct {
 	Probe     *homelabv1.GuestLook // nil unless the host agent probed the guest
 	Abandoned *Intent              // an interrupted creation that must be rolled back first
 	Lost      *LostVM              // its last VM, if that is on a removed host where the Spec no longer wants it
-	Condition Condition
-	Uses      UsedAddresses
+	// Renumbered are its VMs that Proxmox has restored under other VMIDs.
+	Renumbered []inventory.RenumberedVM
+	Condition  Condition
+	Uses       UsedAddresses
 
 	// VMID, UUID and Generation identify the VM, or the VM to create.
 	VMID            int32
@@ -79,6 +81,7 @@ func specGuest(st *State, name string) *Guest {
 		g.Host = cmp.Or(st.Fleet.Hosts[here.Host], g.Host)
 	}
 
+	g.Renumbered = st.Fleet.FindRenumbered(name, record.VMIDs())
 	findLost(st, g)
 	findPlaceholder(st, g)
 	classifyGuest(st, g)

@@ -31,6 +31,9 @@ const (
 	OpSnippets OperationKind = "snippets"
 	// OpReturn starts the guests, or their k3s, that a run has left stopped. Only the controller asks for it.
 	OpReturn OperationKind = "return"
+	// OpTakeBack starts the guests of a Spec that the controller does not know, so that the apply which follows can read the
+	// Spec's open values from them. Only the controller asks for it.
+	OpTakeBack OperationKind = "take-back"
 	// OpDefrag shrinks etcd's databases, and ends the alarm NOSPACE.
 	OpDefrag OperationKind = "defrag"
 	// OpRecreateOutdated recreates all guests that wait for a new system disk, or only the named one.

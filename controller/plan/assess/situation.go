@@ -1,6 +1,7 @@
 package assess
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
@@ -97,7 +98,7 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		if s, reason := restoreInProgress(st, g); s != "" {
 			return s, reason
 		}
-		if reason := st.CheckConflict(g); reason.Blocks() {
+		if reason := cmp.Or(explainRenumbered(g), st.CheckConflict(g)); reason.Blocks() {
 			return Foreign, reason
 		}
 		return Absent, blocker.Reason{}

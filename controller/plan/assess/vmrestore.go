@@ -13,7 +13,9 @@ import (
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/storagerule"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -41,22 +43,26 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	return "", blocker.Reason{}
 }
 
-// RestoreBackupFix returns the fix that gets a guest's lost volumes back from their newest backup, or the zero Fix.
+// RestoreBackupFix returns the fix that gets a guest's lost volumes or VM back from the newest backup, or the zero Fix.
 func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
-	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() || v.GetBackup() == nil })
+	lost := slices.DeleteFunc(st.Losses(g), func(v *homelabv1.VolumeStatus) bool { return v.GetBackup() == nil })
 	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {
 		return remediation.Fix{}
 	}
+	if len(lost) > 1 { // a newer backup of the VM may lack the volumes
+		lost = slices.DeleteFunc(lost, func(v *homelabv1.VolumeStatus) bool { return v.GetName() == "" })
+	}
+
 	v := slices.MaxFunc(lost, func(a, b *homelabv1.VolumeStatus) int {
 		return timeOfBackup(a.GetBackup()).Compare(timeOfBackup(b.GetBackup()))
 	})
 	a := v.GetBackup().GetArchive()
 	storage := parse.Storage(a.GetVolid())
-	what := fmt.Sprintf("%s is in a backup from %s ago", words.VolumeName(v), human.Span(st.Now.Sub(a.GetAt().AsTime())))
+	what := fmt.Sprintf("%s is in a backup from %s ago", cmp.Or(words.VolumeName(v), g.Name), human.Span(st.Now.Sub(a.GetAt().AsTime())))
 
-	h := hostWithBackup(st, g, v.GetBackup())
+	h := hostWithBackup(st, g, v)
 	if h == nil {
-		return remediation.Manual(what + ", " + a.GetVolid() + "; make that storage available on a host").Then(remediation.Status)
+		return remediation.Manual(what + ", " + a.GetVolid() + "; add or enable storage " + storage + " in Proxmox").Then(remediation.Status)
 	}
 	if st.Desired.Removed[v.GetHost()] && h.Storages[a.GetDisks()[v.GetSlot()]].GetShared() {
 		return remediation.Manual("the VM's disk is on shared storage; to keep it, move the VM's configuration in /etc/pve to " + h.Name).
@@ -65,7 +71,8 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 
 	fix := remediation.Manual(what)
 	if !a.GetProtected() {
-		fix = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set /nodes/%s/storage/%s/content/%s --protected 1", h.Obs.GetNodeName(), storage, a.GetVolid())
+		path := fmt.Sprintf("/nodes/%s/storage/%s/content/%s", h.Obs.GetNodeName(), storage, a.GetVolid())
+		fix = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set %s --protected 1", path)
 	}
 
 	switch sameVM := a.GetUuid() == g.Record.UUID; {
@@ -73,15 +80,23 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 		return fix.FollowedBy(restoreLostVMFix(st, g, h, a))
 	case sameVM && g.VM != nil && h == g.Host && !restoreMayDestroyData(st, g, a):
 		return fix.Then(remediation.Stop, g.Name).
-			FollowedBy(qmrestoreFix(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(reclaimFix(st, g, a))
+			FollowedBy(qmrestoreFix(h, a, "then replace all disks of the VM", g.VMID, "--force 1")).FollowedBy(reclaimFix(st, g, a, g.VMID))
 	}
 	return fix.FollowedBy(copyFilesFix(st, h, v))
 }
 
-// hostWithBackup returns a host that can read a backup, preferably the guest's, or nil.
-func hostWithBackup(st *State, g *Guest, b *homelabv1.VolumeBackup) *inventory.Host {
+// hostWithBackup returns a host that can read a volume's backup, preferably the guest's, or nil.
+func hostWithBackup(st *State, g *Guest, v *homelabv1.VolumeStatus) *inventory.Host {
+	b := v.GetBackup()
+	listed := v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP
 	for _, h := range append([]*inventory.Host{g.Host}, st.Fleet.SortedHosts...) {
-		if h != nil && cmp.Or(b.GetHost(), h.Name) == h.Name && isUsable(h.Storages[parse.Storage(b.GetArchive().GetVolid())]) {
+		if h == nil || cmp.Or(b.GetHost(), h.Name) != h.Name {
+			continue
+		}
+
+		// Proxmox reports a storage as inactive for some seconds after it was added.
+		s := h.Storages[parse.Storage(b.GetArchive().GetVolid())]
+		if isUsable(s) || (listed && s != nil && s.GetAssignment() != homelabv1.Assignment_ASSIGNMENT_NONE) {
 			return h
 		}
 	}
@@ -100,14 +115,22 @@ func restoreMayDestroyData(st *State, g *Guest, a *homelabv1.Archive) bool {
 }
 
 func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive) remediation.Fix {
-	fix := qmrestoreFix(h, a, "then restore the VM", a.GetVmid(), "")
+	vmid := a.GetVmid()
+	if slices.ContainsFunc(st.Fleet.Used[vmid], func(at inventory.Place) bool { return at.VM.GetUuid() != a.GetUuid() }) {
+		vmid = findSpareVMID(st, a)
+	}
+
+	fix := qmrestoreFix(h, a, "then restore the VM", vmid, "")
 	for _, old := range h.Obs.GetClusterVmids() {
 		if old.GetVmid() == a.GetVmid() && old.GetUuid() == a.GetUuid() {
 			fix = remediation.OnHost(h.Name, "then, if "+old.GetNode()+" stays off, release the VMID", "mv /etc/pve/nodes/%s/qemu-server/%d.conf /root/", old.GetNode(), a.GetVmid()).FollowedBy(fix)
 		}
 	}
 
-	reclaim := reclaimFix(st, g, a)
+	reclaim := reclaimFix(st, g, a, vmid)
+	if slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Name != g.Name && other.hasLostVM() }) {
+		reclaim.Purpose = "then, after you have restored the other VMs too"
+	}
 	if h != g.Host {
 		fix = fix.FollowedBy(st.SetKeyFix("then ", "guests."+g.Name+".host", h.Name))
 	}
@@ -119,37 +142,46 @@ func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archi
 
 // copyFilesFix returns the fix that recovers a volume's files and leaves the guest's VM as it is.
 func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remediation.Fix {
-	const distance = 10_000 // from the VMIDs that people and Specs usually use
-
 	a := v.GetBackup().GetArchive()
-	spare := a.GetVmid() + distance
-	for len(st.Fleet.Used[spare]) > 0 {
-		spare++
-	}
+	spare := findSpareVMID(st, a)
 	return qmrestoreFix(h, a, "then restore to a spare VMID, which keeps the guest's other data", spare, "--unique 1").
 		FollowedBy(remediation.OnHost(h.Name, "the copy has the guest's address, so keep it off", "qm set %d --onboot 0 --name restored", spare)).
 		FollowedBy(remediation.Manual(fmt.Sprintf("then attach its disk %s to a running VM, and copy the files to %s", v.GetSlot(), v.GetPath())))
 }
 
+// findSpareVMID returns a free VMID to restore an archive to.
+func findSpareVMID(st *State, a *homelabv1.Archive) int32 {
+	const distance = 10_000 // from the VMIDs that people and Specs usually use
+
+	spare := a.GetVmid() + distance
+	for len(st.Fleet.Used[spare]) > 0 {
+		spare++
+	}
+	return spare
+}
+
 // qmrestoreFix returns that command. It names a storage if the host lacks one of the saved disks' storages.
 func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid int32, options string) remediation.Fix {
-	line := human.Join(" ", fmt.Sprintf("qmrestore %s %d", a.GetVolid(), vmid), options)
+	line := human.Join(" ", sh.Format("qmrestore %s %d", a.GetVolid(), vmid), options)
 	for _, saved := range a.GetDisks() {
 		if !isUsable(h.Storages[saved]) {
 			storage, _ := h.Want.Storage(KindDisks)
-			line += " --storage " + storage
+			if !isUsable(h.Storages[storage]) { // the host was installed with other storages
+				storage = cmp.Or(storagerule.Choose(h.Obs)[KindDisks], "STORAGE")
+			}
+			line += " --storage " + sh.Word(storage)
 			break
 		}
 	}
-	return remediation.OnHost(h.Name, purpose, "%s", line)
+	return remediation.OnHost(h.Name, purpose, "%s", sh.Code(line))
 }
 
 // reclaimFix returns the command that puts a restored VM into service.
-func reclaimFix(st *State, g *Guest, a *homelabv1.Archive) remediation.Fix {
+func reclaimFix(st *State, g *Guest, a *homelabv1.Archive, vmid int32) remediation.Fix {
 	switch owner := ownerOf(st, a, g.Name); {
 	case a.GetMark() == "":
-		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(a.GetVmid())).Then(remediation.Apply)
-	case owner.Ours && owner.Generation < g.Record.Generation:
+		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(vmid)).Then(remediation.Apply)
+	case owner.Ours && owner.Generation < g.Record.Generation && !g.Record.Stale:
 		return remediation.Adopt.To("then", g.Name)
 	}
 	return remediation.Apply.To("then")

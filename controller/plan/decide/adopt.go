@@ -33,6 +33,8 @@ func adoptGuest(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Skipped("host " + host + " is unreachable")
 	case len(p.Fleet.Ours[g.Name]) > 0 && (g.VM == nil || !slices.Contains([]int32{0, g.VM.GetVmid()}, op.VMID)):
 		return blocker.Refused("the guest already exists: " + assess.FormatPlaces(p.Fleet.Ours[g.Name]))
+	case g.AwaitsTakeBack() && slices.Contains([]int32{0, g.Renumbered[0].VM.GetVmid()}, op.VMID):
+		return takeBackGuest(p, g)
 	case g.IsOlderCopy():
 		return adoptOlderCopy(p, g)
 	case g.Adopted():
@@ -95,6 +97,18 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 		return reason
 	}
 
+	noteServiceAfterAdoption(p, g)
+	reclaimGuest(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
+		fmt.Sprintf("VM %d, a copy of generation %d, gets the current ownership marker and any missing snippet; its disks are not changed", g.VMID, g.Owner.Generation))
+	return blocker.Reason{}
+}
+
+// noteServiceAfterAdoption says how a restored VM gets back to work after guests adopt.
+func noteServiceAfterAdoption(p *planner, g *assess.Guest) {
+	if !p.Desired.Operation.Is(assess.OpAdopt) {
+		return
+	}
+
 	if !g.NotStopped() {
 		note := blocker.Info("the restored VM is stopped, and is put into service after the adoption")
 		note.Cause = homelabv1.Cause_CAUSE_RESTORED
@@ -102,9 +116,6 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 	} else if g.Want.IsK3sNode() {
 		p.note(g, blocker.Info("adoption alone does not put the guest back into service").With(remediation.Apply.To("afterwards")))
 	}
-	reclaimGuest(p, assess.AdoptedFrom(g, g.Host, g.VM), Requested,
-		fmt.Sprintf("VM %d, a copy of generation %d, gets the current ownership marker and any missing snippet; its disks are not changed", g.VMID, g.Owner.Generation))
-	return blocker.Reason{}
 }
 
 // checkAdoption returns why the guest's VM cannot be adopted.

@@ -79,6 +79,14 @@ func decideGuest(p *planner, g *assess.Guest) need {
 
 	noteRestore(p, g)
 	switch {
+	case g.AwaitsTakeBack():
+		if reason := takeBackGuest(p, g); reason.Blocks() {
+			p.block(g, Reclaim, reason)
+		}
+	case g.IsOlderCopy() && g.Record.Stale && g.Record.UUID == g.UUID && !p.policy.heal: // the newer VM was lost with the controller
+		if reason := adoptOlderCopy(p, g); reason.Blocks() {
+			p.block(g, Reclaim, reason)
+		}
 	case g.Blocked.Blocks():
 		p.block(g, Nothing, g.Blocked)
 	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:

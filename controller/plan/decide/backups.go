@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -29,6 +30,9 @@ func noteRestore(p *planner, g *assess.Guest) {
 	}
 
 	note := blocker.Warning("the guest has lost persistent volumes")
+	if len(p.CoverageOf(g.Name)) == 0 {
+		note = blocker.Warning("the guest has lost its VM")
+	}
 	note.Cause = homelabv1.Cause_CAUSE_HAS_BACKUP
 	if k := p.DiskForUndo(g); k != nil && g.VM != nil {
 		claims, _ := p.ClaimsBlockingExpiry(*k)
@@ -56,6 +60,22 @@ func warnOfBackupJobs(p *planner) {
 			keepsOthers := slices.ContainsFunc(job.GetVmids(), func(vmid int32) bool { return !deleted[vmid] })
 			if slices.Contains(job.GetVmids(), g.VMID) && !keepsOthers {
 				p.note(g, blocker.Warning("Proxmox also deletes the backup job "+job.GetId()+", which has no other VM; the archives remain"))
+			}
+		}
+	}
+}
+
+// warnOfJobsWithFormerVMID names the backup jobs that have missed a guest since it was restored under another VMID.
+func warnOfJobsWithFormerVMID(p *planner, g *assess.Guest) {
+	if g.VM == nil {
+		return
+	}
+
+	for _, former := range g.Record.FormerVMIDs {
+		for _, job := range g.Host.Obs.GetBackupJobs() {
+			if slices.Contains(job.GetVmids(), former) && !slices.Contains(job.GetVmids(), g.VMID) {
+				p.note(g, blocker.Warning(fmt.Sprintf("the backup job %s lists the old VMID %d, so it does not back up this guest", job.GetId(), former)).With(
+					remediation.Manual(fmt.Sprintf("select VM %d for that job in Proxmox, under Datacenter > Backup", g.VMID))))
 			}
 		}
 	}

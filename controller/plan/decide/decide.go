@@ -13,7 +13,7 @@
 // Each other file has the rules, operations and checks of one subject:
 //
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
-//   - The life of a VM: create, adopt, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
+//   - The life of a VM: create, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets, backups, oldstorages.
 //   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.
@@ -50,6 +50,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
 	assess.OpSnippets:         placeSnippets,
 	assess.OpReturn:           returnToService,
+	assess.OpTakeBack:         takeBackAndStart,
 	assess.OpDefrag:           defragmentEtcd,
 	assess.OpClearOrphans:     clearOrphans,
 	assess.OpFetchImages:      fetchImages,
@@ -98,6 +99,7 @@ func All(st *assess.State) Result {
 		}
 		mountAtBoot(p, g)
 		deferChanges(p, g)
+		provideSnippetStorage(p, g)
 	}
 
 	uncordonOnlyServer(p)

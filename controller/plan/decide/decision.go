@@ -217,6 +217,8 @@ type Details struct {
 	Moves       []*homelabv1.Change // the mounts whose folders have files
 	Deletes     []string            // the Kubernetes objects that leave the server's manifests
 	Packages    *homelabv1.Packages
+	FormerVMID  int32  // the VMID in the backup, for the Reclaim of a renumbered VM
+	Storage     string // the storage of an AllowSnippets
 	BootID      string // the boot that a Reboot ends
 	// PausesCluster is true if the plan says that Kubernetes does not answer while the guest is off.
 	PausesCluster bool

@@ -32,7 +32,8 @@ func provideImages(p *planner, g *assess.Guest, reason string) (c *Creation, nee
 	disk := p.Images.For(g, false)
 	needs = fetchImage(p, g.Host, p.Images.For(g, true))
 	c.Clone = p.capacity.CloneKind(g)
-	needs = append(needs, allowSnippets(p, g.Host)...)
+	snippets, _ := g.Host.Want.Storage(assess.KindSnippets)
+	needs = append(needs, allowSnippets(p, g.Host, snippets)...)
 	if disk == nil {
 		return c, needs
 	}

@@ -255,7 +255,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 		stale = &l
 	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Lifecycle().InCluster() && isMembershipKnown(p, g):
 		// The repair brings it back.
-	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && isMembershipKnown(p, g):
+	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && (isMembershipKnown(p, g) || p.Quorum.IsRecovering(nil)):
 		return refuse(waitUntil(p, blocker.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
 	case state == cluster.Unhealthy && g.Condition.Health != assess.Booting && !g.Host.JustBooted():

@@ -100,7 +100,7 @@ func checkDisksMounted(g *assess.Guest) blocker.Reason {
 // mountAtBoot completes the decision that boots a guest with the mounts that it lacks by then.
 func mountAtBoot(p *planner, g *assess.Guest) {
 	boot := p.lastDecision(g, func(d *Decision) bool { return d.Boots })
-	if boot == nil || boot.Kind == Wipe || g.SpecEntry == nil {
+	if boot == nil || boot.Kind == Wipe || boot.Kind == Reclaim || g.SpecEntry == nil {
 		return
 	}
 	if boot.Kind == Migrate && g.Want.IsStandby() { // mountNow has said so

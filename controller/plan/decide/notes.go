@@ -42,6 +42,7 @@ func noteGuests(p *planner) {
 		}
 		noteDrift(p, g)
 		noteLookalikes(p, g)
+		warnOfJobsWithFormerVMID(p, g)
 	}
 }
 
@@ -53,7 +54,11 @@ func noteDrift(p *planner, g *assess.Guest) {
 	has := int(g.VM.GetVmid())
 	wanted := g.Want.VMID
 	if wanted != 0 && has != wanted {
-		p.note(g, blocker.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted)).With(p.SetKeyFix("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
+		reason := blocker.Refused(fmt.Sprintf("VMID %d -> %d is not possible: a VMID cannot change", has, wanted))
+		if slices.Contains(g.Record.FormerVMIDs, int32(wanted)) {
+			reason = blocker.Warning(fmt.Sprintf("the guest was restored as VM %d, but the Spec still says %d", has, wanted))
+		}
+		p.note(g, reason.With(p.SetKeyFix("", "guests."+g.Name+".vmid", fmt.Sprint(has))))
 	}
 	if d := p.Drift(g).Unmanaged(); len(d) > 0 {
 		p.note(g, blocker.Info("differs from the Spec: "+strings.Join(d, ", ")))
@@ -65,13 +70,26 @@ func noteDrift(p *planner, g *assess.Guest) {
 
 // noteLookalikes warns of other VMs that have the guest's mark or name.
 func noteLookalikes(p *planner, g *assess.Guest) {
-	for _, other := range g.WithoutAbandoned(p.Fleet.Copies[g.Name]) {
+	if g.AwaitsTakeBack() {
+		return
+	}
+
+	for _, other := range g.Renumbered {
+		vmid := fmt.Sprint(other.VM.GetVmid())
+		p.noteOn(g.Name, other.Host, blocker.Warning("the restored VM "+vmid+" is not taken back, because the guest has another VM or newer disks; the copy has the guest's address and must not run").With(
+			assess.RetireVMFix(other.Host, "the copy", vmid, g.Name)))
+	}
+
+	isRenumbered := func(at inventory.Place) bool {
+		return slices.ContainsFunc(g.Renumbered, func(other inventory.RenumberedVM) bool { return other.VM == at.VM })
+	}
+	for _, other := range slices.DeleteFunc(slices.Clone(g.WithoutAbandoned(p.Fleet.Copies[g.Name])), isRenumbered) {
 		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d%s has a copy of this guest's ownership marker: %s", other.VM.GetVmid(), assess.InBrackets(other.VM.GetName()), other.Owner.Why)))
 	}
 	if g.VM == nil {
 		return
 	}
-	for _, other := range p.Fleet.Named[g.Name] {
+	for _, other := range slices.DeleteFunc(slices.Clone(p.Fleet.Named[g.Name]), isRenumbered) {
 		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d on %s has the same name: %s", other.VM.GetVmid(), other.Host, other.WhyNotOurs())))
 	}
 }

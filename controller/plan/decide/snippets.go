@@ -111,10 +111,32 @@ func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// allowSnippets adds that content to a host's storage for snippets, if it lacks it. A PVE cluster has one storage.cfg, so
+// provideSnippetStorage lets the storage that a VM's configuration names hold snippets, before the plan starts that VM. A newly
+// installed host has no such storage. The start itself writes the snippets. Only a person changes a host's settings, and heal
+// starts no restored VM.
+func provideSnippetStorage(p *planner, g *assess.Guest) {
+	start := p.lastDecision(g, func(d *Decision) bool { return d.Starts && (!d.Guest.NotStopped() || d.Disrupts == StopsVM) })
+	if start == nil || start.Creation != nil || p.policy.heal || !start.Outcome().Host.Obs.GetAllowsContent() {
+		return
+	}
+
+	own := mark.OwnSnippet(start.Guest.VM.GetSnippets(), p.Desired.Fleet, start.Guest.Generation)
+	needs := allowSnippets(p, start.Outcome().Host, parse.Storage(own.Volume))
+	if len(needs) == 0 {
+		return
+	}
+
+	p.note(g, blocker.Info("missing cloud-init snippets are written before the start"))
+	for _, d := range p.byGuest[g.Name] {
+		if d == start || d.Kind == Change { // a new address goes into a snippet
+			d.Needs = append(d.Needs, needs...)
+		}
+	}
+}
+
+// allowSnippets adds that content to a host's storage, if it lacks it. A PVE cluster has one storage.cfg, so
 // one step serves all its hosts.
-func allowSnippets(p *planner, h *inventory.Host) []*Decision {
-	storage, _ := h.Want.Storage(assess.KindSnippets)
+func allowSnippets(p *planner, h *inventory.Host, storage string) []*Decision {
 	if s := h.Storages[storage]; s == nil || slices.Contains(s.GetContent(), assess.KindSnippets) {
 		return nil
 	}
@@ -124,7 +146,7 @@ func allowSnippets(p *planner, h *inventory.Host) []*Decision {
 		if cluster := h.Obs.GetPveClusterName(); cluster != "" {
 			reason += ", on all hosts of the Proxmox cluster " + cluster
 		}
-		p.shared[key] = p.add(Decision{Kind: AllowSnippets, Cause: Missing, Reason: reason + "; other content types are not changed", Details: Details{Host: h}})
+		p.shared[key] = p.add(Decision{Kind: AllowSnippets, Cause: Missing, Reason: reason + "; other content types are not changed", Details: Details{Host: h, Storage: storage}})
 	}
 	return []*Decision{p.shared[key]}
 }

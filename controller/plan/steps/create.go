@@ -3,7 +3,6 @@ package steps
 import (
 	"fmt"
 
-	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -24,9 +23,8 @@ func createGuest(c *chain) {
 }
 
 func allowSnippets(c *chain) {
-	storage, _ := c.Host.Want.Storage(assess.KindSnippets)
 	c.add(&homelabv1.Step{
-		Id: "allow/" + c.Host.Name + "/" + storage, Action: homelabv1.Action_ACTION_ALLOW, Host: c.Host.Name, Reason: c.Reason, Storage: storage,
+		Id: "allow/" + c.Host.Name + "/" + c.Storage, Action: homelabv1.Action_ACTION_ALLOW, Host: c.Host.Name, Reason: c.Reason, Storage: c.Storage,
 		PveCluster: c.Host.Obs.GetPveClusterName(),
 	})
 }
@@ -47,6 +45,14 @@ func rollBack(c *chain) {
 		Reason: c.Intent.Reason(), Vmid: id.GetVmid(), Uuid: id.GetUuid(), Generation: id.GetGeneration(), Destroys: true,
 	})
 	c.builder.last[id.GetGuest()] = s.GetId()
+}
+
+// reclaimGuest repairs the marker of a VM and the access to it, and starts the VM if the decision says so.
+func reclaimGuest(c *chain) {
+	s := c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason)
+	s.TakesBack = true
+	s.FormerVmid = c.FormerVMID
+	startGuest(c, "the VM is stopped")
 }
 
 // renameGuest writes the new name into the guest's VM, and then into the VMs that retain its disks.

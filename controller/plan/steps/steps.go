@@ -20,7 +20,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Delete:    destroyGuest,
 	decide.Undo:      undoRecreation,
 	decide.Rename:    renameGuest,
-	decide.Reclaim:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason).TakesBack = true },
+	decide.Reclaim:   reclaimGuest,
 	decide.Change:    changeSettings,
 	decide.Protect:   changeSettings,
 	decide.Mount:     mountDisks,

@@ -154,6 +154,10 @@ func (c *markCorrector) correctSpecGuests(st *assess.State) {
 			continue // the VM is an older copy, or its replacement is about to be created
 		case rec.UUID != g.VM.GetUuid() || rec.Generation < generation:
 			rec = c.recoveredRecord(records.MarkedVM{Fleet: c.want.Fleet, Guest: g.Name, Host: g.Want.Host, VM: g.VM, Generation: generation})
+		case rec.VMID != g.VMID:
+			// The VM was taken back after this record was written, or was restored under its former VMID.
+			rec.Renumber(g.VMID, rec.VMID)
+			rec.Host = g.Want.Host
 		case rec.Host != g.Want.Host:
 			// Proxmox moved the VM, and the Spec agrees.
 			rec.MovedFrom = rec.Host

@@ -862,8 +862,10 @@ type Step struct {
 	HoldsK3S bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
 	// For a drain: whether only k3s restarts, so that pods that cannot move keep running. Older agents evict them.
 	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For an adoption with takes_back: the VMID that the VM had when it was backed up; 0 if the VM still has that VMID.
+	FormerVmid    int32 `protobuf:"varint,800,opt,name=former_vmid,json=formerVmid,proto3" json:"former_vmid,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1321,6 +1323,13 @@ func (x *Step) GetKeepsContainers() bool {
 		return x.KeepsContainers
 	}
 	return false
+}
+
+func (x *Step) GetFormerVmid() int32 {
+	if x != nil {
+		return x.FormerVmid
+	}
+	return 0
 }
 
 // SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
@@ -2215,7 +2224,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdc\x10\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2288,7 +2297,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"lostClaims\x12.\n" +
 	"\x12keeps_installation\x18\xee\x05 \x01(\bR\x11keepsInstallation\x12\x1c\n" +
 	"\tholds_k3s\x18\x8c\x06 \x01(\bR\bholdsK3s\x12*\n" +
-	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x1a;\n" +
+	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x12 \n" +
+	"\vformer_vmid\x18\xa0\x06 \x01(\x05R\n" +
+	"formerVmid\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +

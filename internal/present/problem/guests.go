@@ -145,7 +145,11 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 		return add(GuestStarting, "%s is starting")
 	case g.GetConflict():
 		p := add(GuestConflict, "%s conflicts with another VM, or is on another host")
-		p.Fix.Purpose = "to see your options"
+		if p.Fix.Command == remediation.Plan {
+			p.Fix.Purpose = "to see your options"
+		} else { // the planner has advice only for such a VM
+			p.Title = name + " was restored under another VMID"
+		}
 		return p
 	case g.GetPower() == homelabv1.Power_POWER_ABSENT:
 		return describeAbsentGuest(add(GuestAbsent, "%s has no VM"), g)

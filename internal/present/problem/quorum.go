@@ -94,6 +94,7 @@ func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	case c.GetLost() != "":
 		p = j.addAdvised(ClusterLost, wholeCluster, "Kubernetes is down permanently")
 		p.Detail = evidence(c.GetLost())
+		j.offerServerBackups(p)
 	case c.GetSplit() != "":
 		p = j.addAdvised(ClusterSplit, wholeCluster, "The cluster is split")
 		p.Detail = c.GetSplit()

@@ -104,6 +104,17 @@ func offerRestore(p *Problem, g *controllerv1.GuestStatus) {
 	p.Fix = restore
 }
 
+// offerServerBackups puts the restore of a lost server's VM before the other fixes of a lost cluster.
+func (j *judge) offerServerBackups(p *Problem) {
+	for _, g := range j.status.GetGuests() {
+		if g.GetVoter() && len(g.GetToRestore()) > 0 {
+			p.Else = p.Fix
+			offerRestore(p, g)
+			return
+		}
+	}
+}
+
 func (j *judge) addStoppedBackups(g *controllerv1.GuestStatus) {
 	for _, v := range g.GetVolumes() {
 		if v.GetStopped() {

@@ -48,6 +48,8 @@ func NextPhase(p *homelabv1.Plan) string {
 		return "If no other repair helps, and if it is safe, apply continues with"
 	case action.AdoptsRestoredVM(p):
 		return "After the adoption, the guest is put into service"
+	case slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.ReclaimVM }):
+		return "After restoring access, apply continues with"
 	}
 	return "After the rename, apply continues with"
 }

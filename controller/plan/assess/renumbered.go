@@ -1,0 +1,37 @@
+package assess
+
+import (
+	"fmt"
+
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// AwaitsTakeBack reports whether the guest has no VM but one that Proxmox has restored under another VMID.
+func (g *Guest) AwaitsTakeBack() bool {
+	return g.Situation == Foreign && g.VM == nil && explainRenumbered(g).Blocks()
+}
+
+// explainRenumbered refuses all work on a guest without a VM until its renumbered VM is taken back. An interrupted recreation is
+// finished instead, because its disks are newer than any backup.
+func explainRenumbered(g *Guest) blocker.Reason {
+	if len(g.Renumbered) == 0 || g.Record.Recreating || len(g.Disks().Waiting()) > 0 {
+		return blocker.Reason{}
+	}
+	at := g.Renumbered[0]
+	return blocker.Refused(fmt.Sprintf("VM %d on %s was restored from a backup of this guest (VM %d)", at.VM.GetVmid(), at.Host, at.FormerVMID)).With(
+		remediation.Apply.To("to take the VM back"))
+}
+
+// TakenBack returns the guest as the owner of its renumbered VM. Generations never decrease.
+func TakenBack(g *Guest) *Guest {
+	at := g.Renumbered[0]
+	next := *g
+	next.VM = at.VM
+	next.VMID = at.VM.GetVmid()
+	next.Owner = at.Owner
+	next.Owner.Generation = max(at.Owner.Generation, g.Record.Generation)
+	next.Situation, next.Blocked = situationByPower(at.VM)
+	next.setIdentity()
+	return &next
+}

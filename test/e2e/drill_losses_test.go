@@ -1,0 +1,91 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// losses are the disasters in which VMs are gone.
+var losses = []disaster{
+	{name: "dead SSD without our backup, and new VMIDs", commands: 2, strike: func(d *drill) {
+		d.replaceSSD("lvm")
+		d.restoreVM(200, "100")
+		d.restoreVM(201, "101")
+		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "hlctl apply -f homelab.yaml")
+		d.typeCommand("apply", "-f", "homelab.yaml")
+	}},
+	{name: "dead SSD without our backup, and VMs restored after recover", commands: 2, strike: func(d *drill) {
+		d.replaceSSD("lvm")
+		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "restore the VMs", "hlctl apply -f homelab.yaml")
+		d.restoreVM(200, "200")
+		d.restoreVM(201, "201")
+		d.typeCommand("apply", "-f", "homelab.yaml")
+	}},
+	{name: "dead SSD with our backup", commands: 3, strike: func(d *drill) {
+		offSite := d.copyOwnBackups()
+		d.replaceSSD("lvm")
+		d.recoverOverSSH("--from", offSite)
+	}},
+	{name: "dead SSD with our backup, and swapped VMIDs", commands: 3, strike: func(d *drill) {
+		offSite := d.copyOwnBackups()
+		d.replaceSSD("lvm")
+		d.restoreVM(200, "201")
+		d.restoreVM(201, "200")
+		d.recoverOverSSH("--from", offSite)
+	}},
+	{name: "dead SSD replaced by ZFS", commands: 3, strike: func(d *drill) {
+		offSite := d.copyOwnBackups()
+		d.replaceSSD("zfs")
+		d.recoverOverSSH("--from", offSite)
+	}},
+	{name: "lost server with a backup", commands: 2, strike: func(d *drill) {
+		d.qm("pve1", "stop", "200")
+		d.qm("pve1", "destroy", "200")
+	}},
+	{name: "lost server without a backup", commands: 3, strike: func(d *drill) {
+		expect.NoError(d.t, "RemoveAll", os.RemoveAll(filepath.Join(d.nas, "dump")))
+		d.qm("pve1", "stop", "200")
+		d.qm("pve1", "destroy", "200")
+	}},
+}
+
+// copyOwnBackups returns a folder with a new backup of the controller.
+func (d *drill) copyOwnBackups() string {
+	d.mustSay(d.hlctl("backup", "create"), 0)
+	folder := d.t.TempDir()
+	expect.NoError(d.t, "CopyFS", os.CopyFS(folder, os.DirFS(d.path("controllers/controller-1/state/backups"))))
+	return folder
+}
+
+// replaceSSD installs Proxmox again, and adds the NAS. Only the two keys and the Spec are left of homelab.
+func (d *drill) replaceSSD(layout string) {
+	d.config = d.savedKeys()
+	d.mustSay(run(d.t, "hl-lab", "down", "--dir", d.dir), 0)
+	expect.NoError(d.t, "RemoveAll", os.RemoveAll(d.dir))
+
+	d.up("--hosts", "1", "--pve", "standalone", "--layout", layout, realNodeGrace[0], realNodeGrace[1])
+	d.fault("controller-kill", "controller-1")
+	d.fault("agent-kill", "pve1")
+	d.addNAS()
+}
+
+// restoreVM restores the newest backup of a VM.
+func (d *drill) restoreVM(saved int, vmid string) {
+	archives, err := filepath.Glob(fmt.Sprintf("%s/dump/vzdump-qemu-%d-*.vma", d.nas, saved))
+	expect.NoError(d.t, "Glob", err)
+	d.typeOnHost("pve1", "qmrestore nas:backup/"+filepath.Base(slices.Max(archives))+" "+vmid)
+}
+
+// recoverOverSSH sets up the controller and the host agent on the new installation.
+func (d *drill) recoverOverSSH(flags ...string) result {
+	h := newSSHHost(d.lab, "pve1", d.net+".1")
+	args := slices.Concat([]string{"recover", "--yes", "--package", d.path("dist"), "--checksum", h.buildPackage()}, h.loginArgs())
+	d.mustSay(d.hlctl(args...), 1, "nothing was done", "--no-backup, which gives up")
+	return d.typeCommand(append(args, flags...)...)
+}

@@ -1,0 +1,200 @@
+//go:build e2e
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// disaster is one row of the drill.
+type disaster struct {
+	name string
+	// hosts is the size of the Proxmox cluster. Zero means one standalone host.
+	hosts int
+	// strike causes the disaster, and does what a user of Proxmox would do without advice.
+	strike func(*drill)
+	// byHand carries out a step of a fix that has no command. Nil suits fixes whose words only explain.
+	byHand func(*drill, fixDoc)
+	// commands is the most hlctl commands that the way out may take, including each status that gives advice.
+	commands int
+}
+
+// drill is the quick start's cluster on the day of a disaster.
+type drill struct {
+	*lab
+	disaster
+	nas   string   // the folder of the storage nas, which outlives the lab
+	typed []string // the commands of hlctl so far
+}
+
+const drillFolder = k3s.StorageDir + "/pvc-photos_apps_photos"
+
+// After each disaster, the test types only what hlctl prints. CI runs the first row.
+func TestDisasterEndsWithThePrintedCommands(t *testing.T) {
+	t.Parallel()
+	rows := slices.Concat(losses)
+	if !sweepsAll() {
+		rows = rows[:1]
+	}
+
+	for _, row := range rows {
+		t.Run(row.name, func(t *testing.T) {
+			runInParallel(t)
+			d := newDrill(t, row)
+			row.strike(d)
+			d.followStatus()
+
+			d.mustAnswer("worker-1", "cat "+drillFolder+"/data", "rows")
+			d.mustSay(d.hlctl("exec", "server-1", "--", "k3s", "kubectl", "get", "pv", "-o", "json"), 0, "pvc-photos")
+			d.mustSay(d.hlctl("plan", "-f", d.spec), 0)
+			t.Logf("%d commands of hlctl: %s", len(d.typed), strings.Join(d.typed, "; "))
+			if len(d.typed) > row.commands {
+				t.Errorf("the way out took %d commands, want at most %d", len(d.typed), row.commands)
+			}
+		})
+	}
+}
+
+// newDrill builds the cluster with a file in a volume. Both VMs and etcd are backed up, and doctor is green.
+func newDrill(t *testing.T, row disaster) *drill {
+	t.Helper()
+	l := newLab(t, options{hosts: max(row.hosts, 1), standalone: row.hosts == 0, more: append([]string{"--layout", "lvm"}, realNodeGrace...)})
+	d := &drill{lab: l, disaster: row, nas: t.TempDir()}
+	d.addNAS()
+
+	guide, err := os.ReadFile("../../docs/guide/quick-start.md")
+	expect.NoError(t, "ReadFile", err)
+	_, text, _ := strings.Cut(string(guide), "# homelab.yaml\n")
+	text, _, _ = strings.Cut(text, "```")
+	defaults := fmt.Sprintf("defaults: {sshKeys: [%q], timeouts: {soak: 1s}}\n", strings.TrimSpace(d.read("pki/id_ed25519.pub")))
+	d.spec = filepath.Join(t.TempDir(), "homelab.yaml")
+	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net)+defaults)
+
+	d.mustApply(d.spec, 0)
+	d.addVolume("server-1", "worker-1", "photos", drillFolder)
+	d.mustDo(0, "k3s", "snapshot", "--name", "night")
+	d.eventually("the volume is backed up", func() (bool, string) {
+		d.hlctl("volumes")
+		for _, g := range d.guests() {
+			d.typeOnHost(g.Host, fmt.Sprintf("vzdump %d --storage nas", *g.VMID))
+		}
+		r := d.hlctl("volumes", "-o", "json")
+		return strings.Contains(r.stdout, "backed-up"), r.String()
+	})
+	d.mustSay(d.hlctl("doctor"), 0)
+	return d
+}
+
+// addNAS adds the storage for backups in Proxmox.
+func (d *drill) addNAS() {
+	d.t.Helper()
+	for _, host := range d.hostNames() {
+		expect.NoError(d.t, "MkdirAll", os.MkdirAll(d.host(host, "mnt/pve"), 0o755))
+		expect.NoError(d.t, "Symlink", os.Symlink(d.nas, d.host(host, "mnt/pve/nas")))
+	}
+
+	const config = "hosts/pve1/root/etc/pve/storage.cfg"
+	nas := "\nnfs: nas\n\tserver " + d.net + ".9\n\texport /nas\n\tpath /mnt/pve/nas\n\tcontent backup\n"
+	mustWrite(d.t, d.path(config), d.read(config)+nas)
+}
+
+// typeOnHost runs a line in the root shell of a host.
+func (d *drill) typeOnHost(host, line string) {
+	d.t.Helper()
+	address := d.net + "." + strings.TrimPrefix(host, "pve")
+	out, err := inOwnSession(exec.Command("ssh", "-n", "-F", d.path("hosts.ssh_config"), "root@"+address, line)).CombinedOutput()
+	if err != nil {
+		d.t.Fatalf("on %s: %s: %v\n%s", host, line, err, out)
+	}
+}
+
+// typeCommand runs a command of hlctl, answers its questions, and wants it to succeed.
+func (d *drill) typeCommand(args ...string) result {
+	d.t.Helper()
+	d.typed = append(d.typed, strings.Join(args, " "))
+
+	fix := fixDoc{Args: args}
+	args = slices.Clone(args)
+	if i := slices.Index(args, "SNAPSHOT"); i >= 0 {
+		args[i] = "night"
+	}
+	if i := slices.Index(args, "homelab.yaml"); i >= 0 {
+		args[i] = d.spec
+	}
+	if fix.runsPlan() {
+		args = append(args, "--yes")
+	}
+	if strings.HasPrefix(fix.command(), string(remediation.Restore)) {
+		args = append(args, "--confirm", "home")
+	}
+
+	r := d.mustSay(d.hlctl(args...), 0)
+	d.t.Log(r)
+	return r
+}
+
+// followStatus follows the first fix of each problem that needs a person, until all guests are healthy.
+func (d *drill) followStatus() {
+	d.t.Helper()
+	d.eventually("the cluster is back", func() (bool, string) {
+		status := decode[statusDoc](d.lab, 0, d.hlctl("status", "-o", "json"))
+		guests := d.guests()
+		if guests["server-1"].Health == "healthy" && guests["worker-1"].Health == "healthy" {
+			return true, ""
+		}
+
+		var fixes []fixDoc
+		for _, p := range status.Problems {
+			if p.needsPerson() && len(p.WaysOut) > 0 && p.WaysOut[0].leadsToChange() {
+				fixes = append(fixes, p.WaysOut[0])
+			}
+		}
+		if len(fixes) > 0 && !status.isInProgress() {
+			d.typeCommand("status")
+			d.followFixes(fixes)
+		}
+		return false, fmt.Sprintf("%+v", status.Problems)
+	})
+}
+
+// leadsToChange reports whether a fix asks for more than to wait or to read.
+func (w fixDoc) leadsToChange() bool { return w.Kind != "wait" && (w.isMutating() || w.Next != nil) }
+
+// followFixes does the work in Proxmox for all fixes, and then types the commands of hlctl in the first.
+func (d *drill) followFixes(fixes []fixDoc) {
+	d.t.Helper()
+	if len(d.typed) > maxCommands {
+		d.t.Fatalf("the printed commands do not end: %q", d.typed)
+	}
+
+	done := map[string]bool{}
+	var commands [][]string
+	for i, fix := range fixes {
+		for step := &fix; step != nil; step = step.Next {
+			switch {
+			case step.Kind == "command" && i == 0:
+				commands = append(commands, step.Args)
+			case step.Kind == "command", done[step.Shell+step.Purpose]:
+			case step.Kind == "shell":
+				d.typeOnHost(step.Host, step.Shell)
+			case d.byHand != nil:
+				d.byHand(d, *step)
+			}
+			done[step.Shell+step.Purpose] = true
+		}
+	}
+
+	for _, args := range commands {
+		d.typeCommand(args...)
+	}
+}
