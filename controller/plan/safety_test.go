@@ -264,7 +264,7 @@ func TestSafetyCasesHaveEveryOperationAndHazard(t *testing.T) {
 	c := readSafetyCases(t)
 	covered := []assess.OperationKind{ // these take nothing down that works
 		assess.OpAdopt, assess.OpStart, assess.OpJoin, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages,
-		assess.OpSnippets, assess.OpDefrag, assess.OpUndrain, assess.OpFree, assess.OpDownload, assess.OpHealthCheck, assess.OpRemoveKernels, assess.OpReturn,
+		assess.OpSnippets, assess.OpDefrag, assess.OpUndrain, assess.OpFree, assess.OpDownload, assess.OpHealthCheck, assess.OpRemoveKernels, assess.OpReturn, assess.OpTakeBack,
 	}
 	for command := range c.Commands {
 		if op := c.story(t, command, "calm").want.Operation; op != nil {
