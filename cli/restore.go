@@ -26,7 +26,7 @@ func k3sRestoreCommand(env *command.Env) *cobra.Command {
 Files in volumes are not changed. restore works even if all servers are lost, but all
 enabled hosts must be reachable, and servers outside the Spec must be stopped.
 
-  1. It checks a copy of the snapshot, its tokens, and the running nodes.
+  1. It checks a copy of the snapshot, its tokens, and that all nodes can come back.
   2. If the cluster still responds, it takes a new snapshot.
   3. It removes the cluster's state from the nodes. They keep their settings and files.
   4. As apply --no-restart does, it creates missing guests, starts the first server from
@@ -60,6 +60,6 @@ Exit codes: 0 done, 1 failed, 3 partial.`,
 	addNewSpecFlag(cmd, &o.newSpec)
 	cmd.Flags().Var(&confirmed, "confirm", "the name of the Spec, to confirm the restore")
 	cmd.Flags().StringSliceVar(&despite, "despite", nil, "treat this `SERVER` outside the Spec as stopped")
-	cmd.Flags().Lookup("destroy").Usage = "confirm by name that an unhealthy guest is recreated"
+	cmd.Flags().Lookup("destroy").Usage = "confirm by name that a guest is recreated, or that its lost data disk is replaced"
 	return cmd
 }

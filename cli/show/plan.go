@@ -266,11 +266,24 @@ func (pr Printer) showNextPhase(p *homelabv1.Plan) {
 
 	preview := p.GetNext().GetPreview()
 	if len(preview.GetSteps()) == 0 {
+		if p.GetForgetsCluster() || CountNotes(preview).Refused > 0 {
+			pr.showLaterNotes(preview)
+		}
 		return
 	}
 
 	pr.Printf("\n%s:\n\n", words.NextPhase(p))
 	pr.ShowPlan(preview, "")
+}
+
+// showLaterNotes prints the notes of a preview that has no steps.
+func (pr Printer) showLaterNotes(preview *homelabv1.Plan) {
+	if len(preview.GetNotes()) > 0 {
+		pr.Printf("\nIn the next phase:\n\n")
+	}
+	for _, b := range pr.blocks(groupByGuest(preview)) {
+		pr.showBlock(b)
+	}
 }
 
 // showNoSteps prints the summary of a plan without steps. next follows if the plan changes settings of the Spec.

@@ -109,7 +109,7 @@ func (sr *specRecords) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
 		want.Last = &empty
 	}
 
-	refused := sr.req.CheckVersion(sr.fleet, w).Blocks() || plan.RefusesSpec(sr.req.WithoutChoices(p), want, seen, sr.fleet.Now())
+	refused := plan.IsRefused(p) || sr.req.CheckVersion(sr.fleet, w).Blocks() || plan.RefusesSpec(sr.req.WithoutChoices(p), want, seen, sr.fleet.Now())
 	if w.Specs.Own.SetAside || !refused {
 		return false
 	}

@@ -42,7 +42,14 @@ func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.P
 // planWithoutDigest returns the plan without its digest.
 func planWithoutDigest(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	state := assess.Of(want, seen, now)
-	return buildPlan(state, decide.All(state))
+	p := buildPlan(state, decide.All(state))
+
+	if p.GetForgetsCluster() && want.Operation.Is(assess.OpRestore, assess.OpForgetCluster) {
+		if obstacles := findPhaseObstacles(state, seen, p); len(obstacles) > 0 {
+			RefuseDiscard(p, obstacles)
+		}
+	}
+	return p
 }
 
 // buildPlan runs the last two stages of the planner, rollout and steps.

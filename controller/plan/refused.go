@@ -42,6 +42,19 @@ func RefusesSpec(p *homelabv1.Plan, want assess.Desired, seen assess.Observed, n
 	})
 }
 
+// refusedDigest is the digest of a plan that Refuse has emptied.
+const refusedDigest = "refused"
+
+// Refuse replaces a whole plan with the notes that say why it must not run.
+func Refuse(p *homelabv1.Plan, notes ...*homelabv1.Note) {
+	p.Reset()
+	p.Notes = notes
+	p.Digest = refusedDigest
+}
+
+// IsRefused reports whether Refuse has emptied a plan.
+func IsRefused(p *homelabv1.Plan) bool { return p.GetDigest() == refusedDigest }
+
 // CheckK3sVersion returns why a node cannot go to the Spec's version of k3s.
 func CheckK3sVersion(st *assess.State) blocker.Reason { return decide.CheckK3sVersion(st) }
 

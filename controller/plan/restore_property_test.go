@@ -62,12 +62,16 @@ func TestRehearsalPredictsARestoreThatWaitsForNothingElse(t *testing.T) {
 		w := drawRecoverable(t)
 		snap := &homelabv1.Snapshot{Name: "newest", At: timestamppb.New(w.Now), K3SVersion: w.Spec.K3s.Version}
 		obstacles := plan.RehearseRestore(assess.Of(w.Desired(), w.Observed(), w.Now), w.Observed(), snap)
+		obstacles = slices.DeleteFunc(obstacles, func(n *homelabv1.Note) bool { return strings.HasPrefix(n.GetText(), "if the servers' VMs were lost") })
 
 		for _, m := range w.Nodes {
 			m.VM.Active = !m.Server
 		}
 		w.ObserveFor(rapid.SampledFrom([]time.Duration{0, time.Hour}).Draw(t, "outage"))
-		first := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap} })
+		first := w.PlanWith(func(want *assess.Desired) {
+			want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap}
+			want.NoRestart = true
+		})
 		if planned := first.GetForgetsCluster() && !plantest.IsBlocked(first); planned != (len(obstacles) == 0) {
 			t.Fatalf("%s\nthe rehearsal found %v, but the plan is:\n%s", strings.Join(w.story, "\n"), obstacles, render(first))
 		}

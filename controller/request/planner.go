@@ -70,6 +70,9 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		p.SpecChange = pl.specChange(req, w, p)
 	}
 	req.addChoices(p, first)
+	if unplaced := plan.Obstacles(p); len(unplaced) > 0 && p.GetForgetsCluster() && p.GetNext() != nil {
+		plan.RefuseDiscard(p, unplaced)
+	}
 	warnOfMisread(req.Spec, p)
 	pl.addWindowNote(req, w, p)
 
@@ -80,7 +83,11 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 	if !w.Specs.Own.IsStored() {
 		return // --spec would not find it yet
 	}
-	for _, n := range p.GetNotes() {
+	notes := p.GetNotes()
+	if p.GetForgetsCluster() {
+		notes = slices.Concat(notes, p.GetNext().GetPreview().GetNotes())
+	}
+	for _, n := range notes {
 		n.Text, n.WaysOut = remediation.TextIn(n).ForSpec(p.GetSpec()).Fields()
 	}
 }

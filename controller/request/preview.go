@@ -9,11 +9,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -42,9 +42,8 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 	p.Next = &homelabv1.NextPart{}
 	switch {
 	case p.GetForgetsCluster():
-		after := pl.assumeClusterForgotten(ctx, req, w, p)
-		after.Request = next.Options
-		p.Next.Preview = clusterPreview(req.Spec, p, pl.Make(req.Spec, after))
+		want, seen := plan.SecondPhase(pl.fleet.Assess(req.Spec, w), fleet.Observed(req.Spec, w), p)
+		p.Next.Preview = clusterPreview(req.Spec, p, pl.MakePlan(want, seen, pl.fleet.Now()))
 	case len(req.Then) > 0:
 		pl.previewOtherSpecs(ctx, req, p)
 	case req.Is(assess.OpAdopt):
@@ -64,6 +63,27 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 		p.Next.Recreates = goal.PostponedGuests(p)
 	}
 	p.Digest = goal.Digest(p)
+
+	if !req.Continues && (req.Options.Op == nil || req.Is(assess.OpAdopt)) {
+		refuseWithPreview(p)
+	}
+}
+
+// refuseWithPreview takes all steps out of a rename or an adoption whose next stage is refused. It leaves a plan that brings guests back,
+// and a refusal that another command resolves, because that command needs the first stage. The preview shows those refusals.
+func refuseWithPreview(p *homelabv1.Plan) {
+	refusals := slices.DeleteFunc(plan.Obstacles(p.GetNext().GetPreview()), func(n *homelabv1.Note) bool {
+		hasCommand := slices.ContainsFunc(remediation.FromProtos(n.GetWaysOut()), func(fix remediation.Fix) bool {
+			return fix.Kind == remediation.KindCommand && !fix.Command.IsReadOnly()
+		})
+		return hasCommand || n.GetKind() != homelabv1.NoteKind_NOTE_KIND_REFUSED
+	})
+	repairs := slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Repair != "" })
+	if len(refusals) == 0 || repairs {
+		return
+	}
+
+	plan.Refuse(p, append(plan.Obstacles(p), refusals...)...)
 }
 
 // assumeAdopted returns the state as if a step had reclaimed a VM.
@@ -160,39 +180,15 @@ func renamePreview(first, whole *homelabv1.Plan) *homelabv1.Plan {
 	}
 }
 
-// assumeClusterForgotten returns the state as if p had removed k3s from the running nodes, and the cluster were forgotten.
-func (pl *Planner) assumeClusterForgotten(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) fleet.State {
-	w.Cluster = req.NextCluster()
-	w.Guests = maps.Clone(w.Guests)
-	w.Hosts = maps.Clone(w.Hosts)
-	for _, name := range w.OwnGuests(req.Spec) {
-		rec := w.Guests[name]
-		rec.Joined = false
-		w.Guests[name] = rec
-	}
-
-	for _, s := range p.GetSteps() {
-		host := w.Hosts[s.GetHost()]
-		if s.GetAction() != homelabv1.Action_ACTION_CLEAN || host.Probes[s.GetGuest()] == nil {
-			continue
-		}
-		probe := proto.CloneOf(host.Probes[s.GetGuest()])
-		no := fact.No("")
-		probe.K3S = &homelabv1.K3SLook{Looked: fact.Yes(""), ServerActive: no, ServerData: no, AgentActive: no, AgentData: no}
-		host.Probes = maps.Clone(host.Probes)
-		host.Probes[s.GetGuest()] = probe
-		w.Hosts[s.GetHost()] = host
-	}
-
-	pl.fleet.TrackGuests(ctx, req.Spec, &w, false)
-	return w
-}
-
-// clusterPreview returns what whole does besides building the cluster. It omits the guests that the first stage starts
-// or destroys, because whole was planned on their state before that.
+// clusterPreview returns what whole does besides building the cluster, what it refuses, and why it needs names. It omits
+// the steps of the guests that the first stage starts or destroys, because their state after that is not known in full.
 func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan {
 	outdated := map[string]bool{}
 	shown := map[string]bool{}
+	named := map[string]bool{}
+	for _, name := range whole.GetByName() {
+		named[name] = true
+	}
 	for _, s := range first.GetSteps() {
 		if action.Of(s.GetAction()).Starts || s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			outdated[s.GetGuest()] = true
@@ -204,13 +200,18 @@ func clusterPreview(sp *spec.Spec, first, whole *homelabv1.Plan) *homelabv1.Plan
 		if g == nil || outdated[g.Name] {
 			continue
 		}
-		if !g.IsK3sNode() || goal.NeedsApproval(s) || len(s.GetChanges()) > 0 || action.VariantOf(s).Renames() {
+		if !g.IsK3sNode() || named[g.Name] || goal.NeedsApproval(s) || len(s.GetChanges()) > 0 || action.VariantOf(s).Renames() {
 			shown[g.Name] = true
 		}
 	}
 
 	return &homelabv1.Plan{
 		ByName: slices.DeleteFunc(whole.GetByName(), func(name string) bool { return outdated[name] }),
+		Notes: slices.DeleteFunc(whole.GetNotes(), func(n *homelabv1.Note) bool {
+			explainsName := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING && named[n.GetGuest()]
+			refuses := n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED && !outdated[n.GetGuest()]
+			return !explainsName && !refuses
+		}),
 		Steps: slices.DeleteFunc(whole.GetSteps(), func(s *homelabv1.Step) bool {
 			return !shown[s.GetGuest()] && (outdated[s.GetGuest()] || !goal.NeedsApproval(s))
 		}),

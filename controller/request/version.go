@@ -36,7 +36,5 @@ func (pl *Planner) refuseForVersion(req Request, w fleet.State, p *homelabv1.Pla
 		return
 	}
 	notes := append(p.GetNotes(), blocker.Info("nothing else is changed until k3s.version is corrected").Note("", ""))
-	p.Reset()
-	p.Notes = notes
-	p.Digest = "refused"
+	plan.Refuse(p, notes...)
 }

@@ -54,6 +54,8 @@ type Desired struct {
 	History map[string]History
 	// Destroy are the guests whose destruction a person confirmed by name.
 	Destroy map[string]bool
+	// AsksForNames is true in the preview of a later phase. A person confirms the names in that preview before the first phase.
+	AsksForNames bool
 	// IgnoreBudgets are the guests that may lose their disk although pods cannot be evicted from their Nodes.
 	IgnoreBudgets map[string]bool
 	// TakeOver names the guests, or the Spec, whose k3s installations a person lets homelab take over.

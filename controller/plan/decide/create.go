@@ -48,6 +48,9 @@ func createGuest(p *planner, g *assess.Guest) {
 	}
 
 	warnOfLoss(p, g)
+	if g.Situation != assess.Unfinished {
+		warnOfEmptyDisks(p, g, missingSlots(g))
+	}
 	noteNewDisks(p, g)
 	warnOfBridges(p, g)
 	warnOfUSB(p, g)
@@ -130,7 +133,7 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 	var f blocker.Reasons
 	f.Add(g.Host.Blocked)
 	f.Add(checkPlaceholder(p, g))
-	f.Add(checkOldDisksFound(g))
+	f.AddOnce(checkOldDisksFound(p, g))
 	if len(p.Fleet.Unseen) > 0 {
 		f.Unknown("not created, because the guest may exist on a host that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}

@@ -192,8 +192,8 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 		f.Unknown("not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(checkNameFree(p, g))
-	f.Add(checkOldDisksFound(g))
-	f.Add(checkRetainedElsewhere(old, g.Disks().Wanted()))
+	f.AddOnce(checkOldDisksFound(p, g))
+	f.AddOnce(checkRetainedElsewhere(old, g.Disks().Wanted()))
 	checkImageNames(p, g, f)
 	checkNewAddresses(p, g, f)
 	if w := int32(g.Want.VMID); w != 0 && w != g.VMID {

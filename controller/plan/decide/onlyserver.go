@@ -47,6 +47,11 @@ func checkRecreation(p *planner, g *assess.Guest, named bool) (cluster.Removal, 
 // startForSnapshot starts the only server, which an interrupted recreation has left stopped with its disk. The next plan
 // recreates it from a new snapshot.
 func startForSnapshot(p *planner, g *assess.Guest) {
+	if reason := checkLaterRecreation(p, g, true); reason.Blocks() {
+		p.block(g, Recreate, reason.With(remediation.Apply.To("to start the server with its old disk")))
+		return
+	}
+
 	snap := p.Desired.Cluster.GetRestoration().GetSnapshot()
 	age := human.Span(p.Now.Sub(snap.GetAt().AsTime()))
 	fromEarlier := remediation.Restore.To("if the server does not start, restore the snapshot from "+age+" ago", snap.GetName(), "--destroy", g.Name)

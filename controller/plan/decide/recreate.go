@@ -84,6 +84,7 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 	c.Slots = next.Disks().Returning()
 	noteNewDisks(p, next)
 	warnOfNewSystem(p, g, next)
+	warnOfEmptyDisks(p, g, missingSlots(g))
 
 	d := Decision{Guest: g, Kind: Recreate, Cause: cause, Disrupts: StopsVM, Reason: reason, Becomes: next}
 	d.Needs = needs
@@ -308,18 +309,42 @@ func isHalfRecreated(g *assess.Guest) bool {
 	return g.Record.Recreating && health != assess.Healthy && health != assess.Standby
 }
 
-// noteNextInLine notes the outdated guests that are left to the next plan.
+// noteNextInLine notes the outdated guests that are left to the next plan, and refuses those that the next plan would refuse.
 func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 	for _, g := range guests {
-		if o := p.Outdated(g); g != first && o.Any() {
-			reason := blocker.Info(outdatedPrefix(o) + "; the guest is recreated after " + first.Name + ", whose recreation was interrupted")
-			reason.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
-			p.note(g, reason)
-			if isOnlyServer(p, g) && p.Desired.Destroy[g.Name] {
-				p.note(g, warnOfOutage(p, g))
-			}
+		o := p.Outdated(g)
+		if g == first || !o.Any() {
+			continue
+		}
+
+		keeps := ""
+		if p.Cluster.Answers() { // otherwise the volumes are known only after this plan
+			keeps = whyKeepDisk(p, g)
+		}
+		if reason := cmp.Or(checkOutdatedConfirmed(p, g, o, keeps), checkLaterRecreation(p, g, p.Desired.Destroy[g.Name])); reason.Blocks() {
+			p.block(g, Recreate, reason.WithPrefix(outdatedPrefix(o)+", but the guest is not recreated: "))
+			continue
+		}
+
+		reason := blocker.Info(outdatedPrefix(o) + "; the guest is recreated after " + first.Name + ", whose recreation was interrupted")
+		reason.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
+		p.note(g, reason)
+		if isOnlyServer(p, g) && p.Desired.Destroy[g.Name] {
+			p.note(g, warnOfOutage(p, g))
 		}
 	}
+}
+
+// checkLaterRecreation returns the refusals of a recreation in the next phase that no recovery of the cluster would end.
+func checkLaterRecreation(p *planner, g *assess.Guest, named bool) blocker.Reason {
+	var f blocker.Reasons
+	f.Add(checkChangeable(p, g))
+	checkContents(p, g, named, &f)
+	checkNewVM(p, g, &f)
+	if reason := f.Reason(); reason.Kind == homelabv1.NoteKind_NOTE_KIND_REFUSED {
+		return reason
+	}
+	return blocker.Reason{}
 }
 
 // outdatedPrefix begins a sentence about an outdated guest.
@@ -392,29 +417,45 @@ func hasNewSource(p *planner, g *assess.Guest) bool {
 	return image != nil && sameName && p.Images.Current(image).SHA256 == "" && !p.Images.Rebuilt(image)
 }
 
-// checkOutdatedRecreation returns why an outdated guest must not be recreated. A system disk that may hold the only copy of something
-// stays until a person confirms the guest by name. So does that of a guest whose role changes, and with it the quorum.
+// checkOutdatedRecreation returns why an outdated guest must not be recreated.
 func checkOutdatedRecreation(p *planner, g *assess.Guest, o assess.Outdated) (cluster.Removal, blocker.Reason) {
 	named := p.Desired.Destroy[g.Name]
-	keeps := whyKeepDisk(p, g)
+	reason := checkOutdatedConfirmed(p, g, o, whyKeepDisk(p, g))
+	if named {
+		reason = cmp.Or(reason, checkNotOnlyCopy(p, g))
+	}
+	if reason.Blocks() {
+		return cluster.Removal{}, reason
+	}
+
+	l, reason := checkRecreation(p, g, named)
+	if !reason.Blocks() && !named {
+		reason = checkBackoff(p, g)
+	}
+	return l, reason
+}
+
+// checkOutdatedConfirmed returns what a person must do before an outdated guest is recreated. A system disk that may hold the only copy
+// of something stays until a person confirms the guest by name. So does that of a guest whose role changes, and with it the quorum.
+// keeps is the result of whyKeepDisk.
+func checkOutdatedConfirmed(p *planner, g *assess.Guest, o assess.Outdated, keeps string) blocker.Reason {
+	isComingBack := func(s *assess.Guest) bool { return s != g && isHalfRecreated(s) && len(p.servers) > 2 }
 	kind := blocker.Refused
 	switch {
 	case hasNewSource(p, g):
-		return cluster.Removal{}, explainNotFetched(p, g)
-	case named:
-		if reason := checkNotOnlyCopy(p, g); reason.Blocks() {
-			return cluster.Removal{}, reason
-		}
+		return explainNotFetched(p, g)
+	case p.Desired.Destroy[g.Name]:
+		return blocker.Reason{}
 	case g.Want.IsStandby():
 		keeps = "the Spec says state: stopped"
 		kind = blocker.Info
 	case g.Policy() == spec.PolicyReport:
 		keeps = "onUnhealthy is report"
 	case isOnlyServer(p, g):
-		return cluster.Removal{}, blocker.Refused("the only server must be confirmed by name\n" +
+		return blocker.Refused("the only server must be confirmed by name\n" +
 			"Kubernetes pauses while the VM is recreated. The cluster's data is saved in an etcd snapshot, and restored on the new VM.").With(
 			withDestroyFlags(remediation.RecreateOutdated.To("", g.Name), "to replace the VM and keep the cluster", g.Name))
-	case isOneOfTwoServers(p, g):
+	case isOneOfTwoServers(p, g) && !slices.ContainsFunc(p.servers, isComingBack):
 		keeps = "this is one of only two servers"
 	case o.Role() != nil:
 		keeps = "the k3s role would change"
@@ -422,12 +463,8 @@ func checkOutdatedRecreation(p *planner, g *assess.Guest, o assess.Outdated) (cl
 		keeps = "" // its own entry in the Spec allows the recreation
 	}
 
-	if keeps != "" && !named {
-		return cluster.Removal{}, kind(keeps + ", so the system disk is not replaced").With(withDestroyFlags(remediation.RecreateOutdated.To("", g.Name), "to recreate the guest with a new disk", g.Name))
+	if keeps != "" {
+		return kind(keeps + ", so the system disk is not replaced").With(withDestroyFlags(remediation.RecreateOutdated.To("", g.Name), "to recreate the guest with a new disk", g.Name))
 	}
-	l, reason := checkRecreation(p, g, named)
-	if !reason.Blocks() && !named {
-		reason = checkBackoff(p, g)
-	}
-	return l, reason
+	return blocker.Reason{}
 }

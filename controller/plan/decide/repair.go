@@ -48,7 +48,7 @@ func chooseRepair(p *planner, g *assess.Guest) repair {
 
 func repairByPolicy(p *planner, g *assess.Guest) repair {
 	c := g.Condition
-	named := p.Desired.Destroy[g.Name]
+	named := p.Desired.Destroy[g.Name] && len(lostSlots(g)) == 0 // otherwise the name confirms only an empty data disk
 	switch {
 	case onlyNeedsStart(p, g):
 		return repair{kind: Start}

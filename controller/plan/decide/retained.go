@@ -155,50 +155,6 @@ func checkPlaceholder(p *planner, g *assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// checkOldDisksFound refuses to create a guest with empty data disks while its old ones are not found.
-func checkOldDisksFound(g *assess.Guest) blocker.Reason {
-	if g.HadNoData() {
-		return blocker.Reason{}
-	}
-
-	var missing []string
-	for _, slot := range g.Disks().Recorded() {
-		found := slices.Contains(g.Disks().Returning(), slot)
-		if slices.Contains(g.Disks().Wanted(), slot) && !found && g.Disks().ForeignAt(slot) == nil {
-			missing = append(missing, slot)
-		}
-	}
-	if len(missing) == 0 {
-		return blocker.Reason{}
-	}
-
-	key := "guests." + g.Name + ".dataDisks"
-	return blocker.Refused("not created, because data disk "+strings.Join(missing, ", ")+" is missing and would be replaced by an empty disk").With(
-		remediation.Orphans.To("to look for the disk"), remediation.Edit(key, "", "to continue without the disk, remove it from "+key))
-}
-
-// lostSlots returns the slots of the data disks that the guest's VM lacks, and that no placeholder VM has.
-func lostSlots(g *assess.Guest) []string {
-	return slices.DeleteFunc(g.Disks().Lacking(), func(slot string) bool {
-		detached := len(detachedDisks(g, &homelabv1.Change{Setting: slot})) > 0
-		return detached || assess.HasDiskAt(g.Disks().InPlaceholder(), slot) || checkRetainedElsewhere(g, []string{slot}).Blocks()
-	})
-}
-
-// refuseLostDisks says that a guest's VM lacks data disks, which it does not get again as empty ones.
-func refuseLostDisks(p *planner, g *assess.Guest) {
-	if g.Blocked.Blocks() || len(g.Disks().Lacking()) == 0 {
-		return
-	}
-	if p.has(g, Create, Recreate) || p.blockReason(g, Recreate).Blocks() || !coversGuest(p, g) {
-		return
-	}
-	for _, slot := range lostSlots(g) {
-		p.block(g, Attach, blocker.Refused(fmt.Sprintf("data disk %[1]s is missing from VM %[2]d, and is not replaced by an empty disk", slot, g.VMID)).With(
-			remediation.Orphans.To("to look for the volume").FollowedBy(remediation.OnHost(g.Host.Name, "to attach the volume (use the VMID in its name)", "qm set VMID --%s VOLUME", slot)), otherSlotFix(g)))
-	}
-}
-
 // checkStrandedVolumes refuses a stopped guest whose configuration may name a volume that an interrupted move has renamed.
 func checkStrandedVolumes(p *planner, g *assess.Guest) blocker.Reason {
 	refuse := func(vm *homelabv1.VirtualMachine, slot string) blocker.Reason {

@@ -36,7 +36,7 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 
 	now, offline, restarts := classifyChanges(p, g)
 	pending := pendingRestart(p, g)
-	if urgent := p.Quorum.TooFewRun && g.HasClusterData(); urgent || len(now)+len(offline) == 0 {
+	if urgent := p.Quorum.TooFewRun && g.HasClusterData() && !replacesLostDisks(p, g); urgent || len(now)+len(offline) == 0 {
 		return restartNeed{reason: pending}
 	}
 	if reason := checkChangeable(p, g); reason.Blocks() {
@@ -60,8 +60,11 @@ func changeSettings(p *planner, g *assess.Guest) restartNeed {
 	return restartNeed{reason: human.Join(", ", append(restarts, pending)...), offline: offline}
 }
 
-// warnOfChanges warns of the bridges and USB devices that the changes are about.
+// warnOfChanges warns of the lost disks, bridges and USB devices that the changes are about.
 func warnOfChanges(p *planner, g *assess.Guest, changes []*homelabv1.Change) {
+	if setsKey(changes, "dataDisks") && replacesLostDisks(p, g) {
+		warnOfEmptyDisks(p, g, lostSlots(g))
+	}
 	if setsKey(changes, "networks") {
 		warnOfBridges(p, g)
 	}
@@ -102,7 +105,12 @@ func classifyChanges(p *planner, g *assess.Guest) (now, offline []*homelabv1.Cha
 			continue
 		}
 		if slices.Contains(lostSlots(g), c.GetSetting()) {
-			continue // refuseLostDisks says so
+			if !replacesLostDisks(p, g) {
+				continue // refuseLostDisks says so
+			}
+			if slot := c.GetSetting(); g.Disks().Mounts()[slot] != "" && !g.Disks().MountFailed(slot) {
+				c.Cost = homelabv1.ChangeCost_CHANGE_COST_RESTART // the guest still has the mount of the unplugged disk
+			}
 		}
 
 		if assess.HasDiskAt(g.Disks().InPlaceholder(), c.GetSetting()) && !setting.Parse(c).HasOldValue() {
