@@ -14,16 +14,16 @@ import (
 // These points of the sweep each test one rule, so make test always runs them.
 func TestEarlyEndLeavesNothingDown(t *testing.T) {
 	t.Parallel()
-	update := sweptCommand{guests: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")}
-	reboot := sweptCommand{guests: 1, line: "hosts reboot pve1"}
+	update := sweptCommand{hosts: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")}
+	reboot := sweptCommand{hosts: 1, line: "hosts reboot pve1"}
 	for name, tc := range map[string]struct {
 		command sweptCommand
 		fault   sweepFault
 		step    string
 	}{
-		"a stopped guest starts":       {sweptCommand{guests: 1, line: "guests restart k3s-1"}, personCancels, "stop/pve1/k3s-1"},
-		"a disabled k3s starts":        {sweptCommand{guests: 3, line: "k3s rejoin k3s-2"}, callFails, "leave/pve1/k3s-2"},
-		"a removed server is named":    {sweptCommand{guests: 3, line: "k3s rejoin k3s-2"}, personCancels, "leave/pve1/k3s-2"},
+		"a stopped guest starts":       {sweptCommand{hosts: 1, line: "guests restart k3s-1"}, personCancels, "stop/pve1/k3s-1"},
+		"a disabled k3s starts":        {sweptCommand{hosts: 3, line: "k3s rejoin k3s-2"}, callFails, "leave/pve1/k3s-2"},
+		"a removed server is named":    {sweptCommand{hosts: 3, line: "k3s rejoin k3s-2"}, personCancels, "leave/pve1/k3s-2"},
 		"a reboot is called off":       {reboot, personCancels, "stop/pve1/k3s-1"},
 		"a reboot is awaited":          {reboot, personCancels, "reboot/pve1"},
 		"a paused reboot fails doctor": {reboot, pauseBegins, "stop/pve1/k3s-1"},
@@ -32,7 +32,7 @@ func TestEarlyEndLeavesNothingDown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := runWithFault(t, tc.command, tc.fault, tc.step)
-			r.check(&sweptRun{sweptFleet: &sweptFleet{lostQuorum: tc.command.guests < 3}})
+			r.check(&sweptRun{sweptFleet: &sweptFleet{lostQuorum: tc.command.hosts < 3}})
 		})
 	}
 }
@@ -107,7 +107,7 @@ func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 
 func TestStallChangesNoOutcome(t *testing.T) {
 	t.Parallel()
-	command := sweptCommand{guests: 3, line: "update --hosts", prepare: withKernels("k3s-1", "pve2")}
+	command := sweptCommand{hosts: 3, line: "update --hosts", prepare: withKernels("k3s-1", "pve2")}
 	for fault, step := range map[sweepFault]string{
 		replyIsLost: "stop/pve1/k3s-1", guestStalls: "join/pve1/k3s-1", peerStallsAfter: "drain/pve1/k3s-2", agentStallsAfter: "download/pve1/k3s-1",
 	} {

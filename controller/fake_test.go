@@ -135,7 +135,7 @@ func (f *fakeFleet) startAgent(name string) {
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
 		agentv1.AgentService_Exec_FullMethodName, agentv1.AgentService_Credentials_FullMethodName,
 		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName,
-		agentv1.AgentService_Inspect_FullMethodName,
+		agentv1.AgentService_Inspect_FullMethodName, agentv1.AgentService_ProbeAddresses_FullMethodName,
 	}
 	if f.mayLeave != nil {
 		methods = append(methods, agentv1.AgentService_MayLeave_FullMethodName)
@@ -207,6 +207,7 @@ type fakeAgent struct {
 	inFlight        map[string]*homelabv1.StepInFlight
 	system          fakeSystem
 	off             bool
+	snippetsEnabled bool
 	staysOff        bool // after its next reboot
 
 	snapshotFault      string // why its snapshots cannot be restored
@@ -236,14 +237,17 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 	o := &homelabv1.Observation{
 		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
-		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400,
+		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400, AllowsContent: true,
 		Capabilities: []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION},
 		KeepsDisks:   f.retainsDisks, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
 		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
-			Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
+			Name: "local", Type: "dir", Content: []string{"images", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
 			TotalBytes: 1000 * gib, FreeBytes: 900 * gib, Path: "/var/lib/vz",
 		}},
+	}
+	if a.allowsSnippets() {
+		o.Storages[0].Content = append(o.Storages[0].Content, "snippets")
 	}
 	if f.supportsMaintenance {
 		o.BootId = a.system.bootID()
@@ -296,6 +300,16 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		o.Host = a.claimedHost
 	}
 	return &agentv1.ObserveResponse{Observation: o}, nil
+}
+
+// allowsSnippets reports whether a step has enabled snippets on the host, or in its PVE cluster. The fleet's mutex is held.
+func (a *fakeAgent) allowsSnippets() bool {
+	for _, other := range a.f.agents {
+		if other.snippetsEnabled && (other == a || !a.f.standaloneHosts) {
+			return true
+		}
+	}
+	return false
 }
 
 // cloneMessages returns copies for a response, because a response is marshalled after the mutex is released.
@@ -453,6 +467,11 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 		})
 	}
 
+	if s.GetAction() == homelabv1.Action_ACTION_ALLOW {
+		change("pvesm", "set", s.GetStorage())
+		a.snippetsEnabled = true
+		return result, events, nil
+	}
 	if action.Of(s.GetAction()).Subject == action.Image {
 		told, err := a.executeImageStep(req, result, change)
 		return result, append(events, told...), err

@@ -439,8 +439,8 @@ func TestFaultySourceIsReadByOneHostOnly(t *testing.T) {
 	if o.summary.GetFailed() != 3 {
 		t.Errorf("failed steps = %v, want 3", o.summary.GetFailed())
 	}
-	if o.summary.GetDone() != 0 {
-		t.Errorf("done steps = %v, want 0", o.summary.GetDone())
+	if o.summary.GetDone() != 1 {
+		t.Errorf("done steps = %v, want only the step that enables snippets", o.summary.GetDone())
 	}
 	if text := o.failures(); strings.Count(text, "HTML page") != 3 {
 		t.Errorf("want the source's fault in all 3 failures, got:\n%s", text)

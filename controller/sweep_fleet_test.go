@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/cli"
-	"github.com/homeiac/homelab/controller/fleettest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -33,7 +31,8 @@ const (
 // lose its quorum, and hosts and guests can stall. The real hlctl drives it.
 type sweptFleet struct {
 	*fakeFleet
-	c *testController
+	c          *testController
+	quickStart bool
 	// around carries a step out by calling do, and adds a fault.
 	around atomic.Pointer[func(s *homelabv1.Step, do func() error) error]
 
@@ -46,8 +45,14 @@ type sweptFleet struct {
 	lostQuorum      bool
 }
 
-// newSweptFleet returns hosts with one running guest each. k3s-2 has a data disk.
+// newSweptFleet returns hosts with one running guest each.
 func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
+	t.Helper()
+	return newSweptFleetFor(t, sweptCommand{hosts: hosts})
+}
+
+// newSweptFleetFor returns the running guests for a command.
+func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 	t.Helper()
 	f := &sweptFleet{
 		fakeFleet: newFleet(t), halted: map[*fakeVM]bool{}, servers: map[*fakeVM]bool{},
@@ -55,10 +60,14 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 	}
 	f.supportsMaintenance = true
 	f.retainsDisks = true
+	f.quickStart = command.quickStart
+	if f.quickStart {
+		f.sourceDigest = strings.Repeat("b", 64)
+	}
 	f.prepared = make(chan string, 1000)
 	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return sweptAgent{a, f} }
 	f.whileWaiting = func() { f.stall("") } // minutes pass
-	f.addHosts(hostNames(hosts))
+	f.addHosts(hostNames(command.hosts))
 
 	f.tune = func(c *Controller) {
 		c.watcher.ObserveEvery = time.Hour
@@ -71,8 +80,7 @@ func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
 	f.c = f.startController()
 	f.writeHlctlConfig()
 
-	const second = "    vmid: 202\n"
-	f.Write("homelab.yaml", bytes.Replace(fleettest.Spec(hosts), []byte(second), []byte(second+"    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n"), 1))
+	f.Write("homelab.yaml", command.spec())
 	f.mustRun("apply -f homelab.yaml --yes")
 	return f
 }
@@ -191,7 +199,37 @@ func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*
 			}
 		})
 	}
+	if err == nil && a.swept.quickStart {
+		addQuickStartFacts(resp.GetObservation())
+	}
 	return resp, err
+}
+
+// addQuickStartFacts adds what a short Spec takes from its host, and a claim on the data disk of worker-1.
+func addQuickStartFacts(o *homelabv1.Observation) {
+	o.MountsDisks = true
+	o.ReportsNetworks = true
+	o.Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: "10.0.0.1" + strings.TrimPrefix(o.GetHost(), "pve") + "/24", Gateway: "10.0.0.1"}}
+	for _, vm := range o.GetVms() {
+		for _, d := range vm.GetDisks() {
+			d.SizeBytes = 32 << 30
+		}
+	}
+
+	for _, probe := range o.GetLooks() {
+		if nodes := probe.GetK3S().GetNodes(); fact.IsYes(nodes.GetKnown()) {
+			nodes.ListsLocalVolumes = true
+			nodes.LocalVolumes = []*homelabv1.LocalVolume{{Name: "pvc-1", Node: "worker-1", Claim: "apps/photos", Path: k3s.StorageDir + "/pvc-1"}}
+		}
+	}
+}
+
+func (sweptAgent) ProbeAddresses(context.Context, *agentv1.ProbeAddressesRequest) (*agentv1.ProbeAddressesResponse, error) {
+	return &agentv1.ProbeAddressesResponse{}, nil
+}
+
+func (sweptAgent) ResolveChannel(context.Context, *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
+	return &agentv1.ResolveChannelResponse{Version: "v1.35.0+k3s1"}, nil
 }
 
 // correctProbe adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
@@ -295,6 +333,12 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
 	result = &agentv1.StepResult{}
 	switch s.GetAction() {
+	case homelabv1.Action_ACTION_MOUNT: // the records have the mounts
+	case homelabv1.Action_ACTION_LABEL:
+		node := f.nodes[s.GetGuest()]
+		for _, c := range s.GetChanges() {
+			node.Labels = append(node.Labels, c.GetTo())
+		}
 	case homelabv1.Action_ACTION_UPDATE:
 		f.nodes[vm.k3s].Version = req.GetK3S().GetVersion()
 	case homelabv1.Action_ACTION_TAKEOVER:
@@ -309,6 +353,9 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 
 	if s.GetAction() == homelabv1.Action_ACTION_HALT || action.Of(s.GetAction()).Joins {
 		f.halted[vm] = s.GetAction() == homelabv1.Action_ACTION_HALT
+	}
+	if action.Of(s.GetAction()).Joins && f.quickStart && len(f.nodes[vm.k3s].GetLabels()) == 0 {
+		f.nodes[vm.k3s].Labels = []string{"topology.kubernetes.io/region=lab"}
 	}
 	f.results[key] = result
 	return result, nil

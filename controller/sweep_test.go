@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/cli/firstspec/firstspectest"
+	"github.com/homeiac/homelab/controller/fleettest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
@@ -22,13 +24,41 @@ import (
 // The sweep repeats each disruptive command with one fault at each of its steps. It finds the steps in an undisturbed run.
 // agent/sweep_test.go does the same inside the steps. make sweep runs all points, and make test a seeded sample.
 
-// sweptCommand is a command line, and the fleet on which it runs. The first three guests are servers.
+// sweptCommand is a command line, and the fleet on which it runs.
 type sweptCommand struct {
-	guests  int
-	line    string
-	prepare func(*sweptFleet) // may be nil
+	hosts int
+	// quickStart chooses the Spec of hlctl init. Otherwise each host has one guest, the first three are servers, and k3s-2 has a data disk.
+	quickStart bool
+	line       string
+	prepare    func(*sweptFleet) // may be nil
 	// stops and takesOut name a guest that the command is meant to leave off, or out of the cluster.
 	stops, takesOut string
+}
+
+func (c sweptCommand) spec() []byte {
+	if c.quickStart {
+		return firstspectest.Spec("lab", c.hosts, "10.0.0")
+	}
+	const second = "    vmid: 202\n"
+	return bytes.Replace(fleettest.Spec(c.hosts), []byte(second), []byte(second+"    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n"), 1)
+}
+
+// guests returns the names of the guests, the servers first.
+func (c sweptCommand) guests() []string {
+	if c.quickStart {
+		return []string{"server-1", "worker-1", "worker-2"}[:c.hosts+1]
+	}
+	return []string{"k3s-1", "k3s-2", "k3s-3", "k3s-4"}[:c.hosts]
+}
+
+func withLostServer(f *sweptFleet) {
+	f.mustRun("k3s snapshot --yes")
+	f.eachVM(func(vm *fakeVM) {
+		if vm.name == "server-1" {
+			f.powerOff(vm)
+			delete(f.agents["pve1"].vms, vm.id.GetVmid())
+		}
+	})
 }
 
 func withKernels(names ...string) func(*sweptFleet) {
@@ -44,24 +74,34 @@ func withForeignK3s(f *sweptFleet) {
 }
 
 var sweptCommands = []sweptCommand{
-	{guests: 1, line: "guests restart k3s-1"},
-	{guests: 4, line: "guests restart k3s-2 k3s-4"},
-	{guests: 3, line: "guests stop k3s-2", stops: "k3s-2"},
-	{guests: 1, line: "guests recreate k3s-1 --destroy k3s-1"},
-	{guests: 2, line: "guests recreate k3s-2"},
-	{guests: 3, line: "guests recreate k3s-2"},
-	{guests: 4, line: "guests undo k3s-4", prepare: afterRunning("guests recreate k3s-4 --yes")},
-	{guests: 4, line: "guests delete k3s-4 --destroy k3s-4", takesOut: "k3s-4"},
-	{guests: 3, line: "k3s rejoin k3s-2"},
-	{guests: 4, line: "k3s rejoin k3s-4"},
-	{guests: 3, line: "k3s remove k3s-2", takesOut: "k3s-2"},
-	{guests: 3, line: "k3s upgrade v1.35.1+k3s1"},
-	{guests: 3, line: "k3s restore snapshot-0 --confirm lab", prepare: afterRunning("k3s snapshot --yes")},
-	{guests: 3, line: "apply -f homelab.yaml --take-over lab", prepare: withForeignK3s},
-	{guests: 3, line: "hosts drain pve2", stops: "k3s-2"},
-	{guests: 1, line: "hosts reboot pve1"},
-	{guests: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")},
-	{guests: 3, line: "update --hosts", prepare: withKernels("k3s-1", "k3s-2", "pve2", "pve3")},
+	{hosts: 1, line: "guests restart k3s-1"},
+	{hosts: 4, line: "guests restart k3s-2 k3s-4"},
+	{hosts: 3, line: "guests stop k3s-2", stops: "k3s-2"},
+	{hosts: 1, line: "guests recreate k3s-1 --destroy k3s-1"},
+	{hosts: 2, line: "guests recreate k3s-2"},
+	{hosts: 3, line: "guests recreate k3s-2"},
+	{hosts: 4, line: "guests undo k3s-4", prepare: afterRunning("guests recreate k3s-4 --yes")},
+	{hosts: 4, line: "guests delete k3s-4 --destroy k3s-4", takesOut: "k3s-4"},
+	{hosts: 3, line: "k3s rejoin k3s-2"},
+	{hosts: 4, line: "k3s rejoin k3s-4"},
+	{hosts: 3, line: "k3s remove k3s-2", takesOut: "k3s-2"},
+	{hosts: 3, line: "k3s upgrade v1.35.1+k3s1"},
+	{hosts: 3, line: "k3s restore snapshot-0 --confirm lab", prepare: afterRunning("k3s snapshot --yes")},
+	{hosts: 3, line: "apply -f homelab.yaml --take-over lab", prepare: withForeignK3s},
+	{hosts: 3, line: "hosts drain pve2", stops: "k3s-2"},
+	{hosts: 1, line: "hosts reboot pve1"},
+	{hosts: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")},
+	{hosts: 3, line: "update --hosts", prepare: withKernels("k3s-1", "k3s-2", "pve2", "pve3")},
+
+	{hosts: 1, quickStart: true, line: "guests restart server-1 worker-1"},
+	{hosts: 1, quickStart: true, line: "guests recreate worker-1"},
+	{hosts: 2, quickStart: true, line: "guests recreate server-1 --destroy server-1"},
+	{hosts: 2, quickStart: true, line: "k3s rejoin worker-1"},
+	{hosts: 1, quickStart: true, line: "k3s upgrade v1.35.1+k3s1"},
+	{hosts: 2, quickStart: true, line: "k3s restore snapshot-0 --confirm lab", prepare: afterRunning("k3s snapshot --yes")},
+	{hosts: 1, quickStart: true, line: "k3s restore snapshot-0 --confirm lab --destroy server-1", prepare: withLostServer},
+	{hosts: 1, quickStart: true, line: "hosts reboot pve1"},
+	{hosts: 2, quickStart: true, line: "update --hosts", prepare: withKernels("server-1", "worker-1", "pve1", "pve2")},
 }
 
 type sweepFault string
@@ -90,12 +130,12 @@ func TestSweepOfCommandsLeavesNothingDown(t *testing.T) {
 	var points atomic.Int64
 	t.Cleanup(func() { t.Logf("%d points", points.Load()) })
 
-	for _, command := range sweptCommands {
-		if !whole && random.IntN(4) > 0 {
+	for n, command := range sweptCommands {
+		if !whole && n%6 > 0 {
 			continue
 		}
 		sample := random.Int()
-		t.Run(fmt.Sprint(command.line, " of ", command.guests), func(t *testing.T) {
+		t.Run(fmt.Sprint(command.line, " of ", strings.Join(command.guests(), ",")), func(t *testing.T) {
 			t.Parallel()
 			clean := runWithFault(t, command, noFault, "")
 			if clean.code != 0 || len(clean.sent) == 0 {
@@ -129,6 +169,7 @@ type sweptRun struct {
 	sent      []string // the ids of the steps, sorted
 	faultStep *homelabv1.Step
 	removed   bool // an irreversible step has run
+	lost      int  // guests that were gone before the command
 	code      int
 	output    string
 	state     string
@@ -136,7 +177,7 @@ type sweptRun struct {
 
 func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step string) *sweptRun {
 	t.Helper()
-	f := newSweptFleet(t, command.guests)
+	f := newSweptFleetFor(t, command)
 	if command.prepare != nil {
 		command.prepare(f)
 	}
@@ -146,6 +187,9 @@ func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step str
 	ctx, ctrlC := context.WithCancel(t.Context())
 	defer ctrlC()
 	r := &sweptRun{sweptFleet: f, command: command, fault: fault, ctrlC: ctrlC}
+	stopped, _ := r.outOfService()
+	r.lost = len(stopped)
+	r.removed = r.lost > 0 // no rollback brings back a guest that was lost before
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if r.recordSentStep(s, step) {
 			return r.runStepWithFault(s, do)
@@ -194,9 +238,10 @@ func (r *sweptRun) runStepWithFault(s *homelabv1.Step, do func() error) error {
 	case agentStallsAfter:
 		defer r.stall(s.GetHost())
 	case peerStallsAfter:
-		peer := fmt.Sprint("k3s-", min(r.command.guests, 3))
+		guests := r.command.guests()
+		peer := guests[min(len(guests), 3)-1]
 		if peer == s.GetGuest() {
-			peer = "k3s-1"
+			peer = guests[0]
 		}
 		defer r.stall(peer)
 	case replyIsLost:
@@ -244,13 +289,17 @@ func (r *sweptRun) check(clean *sweptRun) {
 	canRollBack := !r.removed && r.fault != pauseBegins
 	if len(stopped) > 0 && canRollBack {
 		r.errorf("guests were not started again: %v", stopped)
-	} else if len(stopped) > 0 && r.fault != callFails && !strings.Contains(r.output, "out of service: ") {
+	} else if len(stopped) > r.lost && r.fault != callFails && !strings.Contains(r.output, "out of service: ") {
 		r.errorf("the output does not say what is down")
 	}
 
 	r.recover()
-	if !strings.Contains(r.describe(), "scsi1:of generation 1") && r.command.guests > 1 {
-		r.errorf("the data disk is lost")
+	withData := min(r.command.hosts-1, 1)
+	if r.command.quickStart {
+		withData = len(r.command.guests()) - r.lost
+	}
+	if strings.Count(r.describe(), "scsi1:of generation 1") < withData {
+		r.errorf("a data disk is lost")
 	}
 }
 
@@ -288,11 +337,17 @@ func (r *sweptRun) recover() {
 
 // typeCommand runs a command, and confirms what it asks.
 func (r *sweptRun) typeCommand(args []string) int {
+	if i := slices.Index(args, "SNAPSHOT"); i >= 0 {
+		args[i] = "snapshot-0"
+	}
 	if slices.Contains(args, "restore") {
 		args = append(args, "--confirm", "lab")
 	}
 	code, out := r.hlctl(r.T.Context(), append(args, "--yes")...)
 	r.output += out
+	if _, name, asks := strings.Cut(out, "; add --destroy "); asks {
+		return r.typeCommand(append(args, "--destroy", strings.TrimSpace(name)))
+	}
 	return code
 }
 
@@ -300,8 +355,7 @@ func (r *sweptRun) typeCommand(args []string) int {
 func (r *sweptRun) outOfService() (stopped, cordoned []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range r.command.guests {
-		name := fmt.Sprint("k3s-", i+1)
+	for _, name := range r.command.guests() {
 		switch node := r.nodes[name]; {
 		case name == r.command.stops, name == r.command.takesOut && r.removed:
 		case !fact.IsYes(node.GetReady()):

@@ -129,7 +129,7 @@ func (u *user) failsInRuinedGuest(p *homelabv1.Plan) bool {
 // injectFault injects one random fault, or one user request that coincides with the faults.
 func (u *user) injectFault() {
 	g := u.Spec.Guests[rapid.SampledFrom(u.Spec.GuestNames()).Draw(u.t, "guest")]
-	vm := u.Hosts[g.Host].VMs[int32(g.VMID)]
+	vm := (&userFleet{World: u.World}).vm(g.Name)
 	kind := rapid.SampledFrom([]string{
 		"breaks", "breaks", "hangs", "ruined", "k3s ruined", "stopped on purpose", "claims", "cpus", "upgrade", "new server", "role",
 		"fails verify", "k3s.verify fails", "needs a reboot",
@@ -148,7 +148,7 @@ func (u *user) injectFault() {
 		g.CPUs++
 	case kind == "new server" && g.K3s == nil:
 		g.K3s = &spec.K3sNode{Role: spec.RoleServer}
-	case kind == "role" && g.IsServer() && g.Name != "k3s-1":
+	case kind == "role" && g.IsServer() && g.Name != firstServer(u.World):
 		g.K3s = &spec.K3sNode{Role: spec.RoleAgent}
 	case vm == nil || vm.Guest != g.Name || vm.Power != homelabv1.Power_POWER_RUNNING:
 	case kind == "fails verify":

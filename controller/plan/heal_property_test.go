@@ -15,11 +15,15 @@ import (
 )
 
 // drawFleet draws a healthy fleet of three to six guests, each on its own host. Two to five guests are servers, some have data
-// disks, and one may be a standby.
+// disks, and one may be a standby. Some fleets are those of the quick start instead.
 func drawFleet(t *rapid.T) *plantest.World { return drawFleetOn(t, 6) }
 
-// drawFleetOn is drawFleet with at most that many hosts.
+// drawFleetOn is drawFleet with the guests spread over that many hosts.
 func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
+	if drawsQuickStart(t) {
+		return applyFirstPlan(t, drawQuickStart(t))
+	}
+
 	s := &spec.Spec{
 		Name: plantest.Fleet, VMIDs: spec.VMIDRange{First: 200, Last: 240},
 		Networks: map[string]*spec.Network{"lan": {Name: "lan"}},
@@ -58,14 +62,7 @@ func drawFleetOn(t *rapid.T, hosts int) *plantest.World {
 		s.Guests[g.Name] = g
 	}
 
-	w := plantest.New(s)
-	well := func(*homelabv1.Step) plantest.Outcome { return plantest.Succeeds }
-	w.Apply(w.Plan(), well)
-	w.Now = w.Now.Add(time.Hour)
-	if p := w.Plan(); len(p.GetSteps()) > 0 {
-		t.Fatalf("a fresh fleet is not well: %v", p)
-	}
-	return w
+	return applyFirstPlan(t, plantest.New(s))
 }
 
 // injectFault injects one random fault that can be repaired.

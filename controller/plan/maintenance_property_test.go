@@ -180,7 +180,7 @@ func (k *operator) drawRollout() (run func() bool, ends bool) {
 	case "restart":
 		return request(&assess.Operation{Kind: assess.OpRestart, Guests: guests}), false
 	case "recreate --outdated":
-		k.Spec.Images["noble"].SHA256 = "bb"
+		k.Spec.Images[k.Spec.ImageNames()[0]].SHA256 = "bb"
 		return request(&assess.Operation{Kind: assess.OpRecreateOutdated}), true
 	case "stop --all":
 		return func() bool {

@@ -21,7 +21,7 @@ func TestServerRecreationInSmallClusterSurvivesInterruption(t *testing.T) {
 			return
 		}
 
-		op := assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-1"}
+		op := assess.Operation{Kind: assess.OpRecreate, Guest: firstServer(w.World)}
 		left := rapid.IntRange(0, 14).Draw(t, "steps")
 		end := plantest.Outcome(rapid.IntRange(1, plantest.Outcomes-1).Draw(t, "end"))
 		p, _ := w.RunOperationWith(op, func(*homelabv1.Step) plantest.Outcome {
@@ -41,7 +41,7 @@ func TestServerRecreationInSmallClusterSurvivesInterruption(t *testing.T) {
 		}
 		for range 3 {
 			w.PassTime(20 * time.Minute)
-			p = w.ApplyWithDestroy("k3s-1")
+			p = w.ApplyWithDestroy(firstServer(w.World))
 		}
 
 		if len(w.Violations) > 0 {

@@ -45,7 +45,7 @@ func TestApplyCreatesClusterAndIsIdempotent(t *testing.T) {
 	n := summarizePlan(first)
 	expect.Equal(t, "created guests", n.Create, 3)
 	expect.Equal(t, "guests with steps", n.Guests, 3)
-	expect.Equal(t, "steps", n.Steps, 15)
+	expect.Equal(t, "steps", n.Steps, 16)
 	expect.Equal(t, "partial", n.isPartial(), false)
 
 	mustApply(t, w, first)

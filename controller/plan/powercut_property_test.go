@@ -61,7 +61,7 @@ func (w *userFleet) doRandomEvent() string {
 		w.cutPower()
 		return "the power failed and came back"
 	case kind == 7:
-		w.Spec.Images["noble"].SHA256 = rapid.StringMatching("[0-9a-f]{64}").Draw(w.t, "image")
+		w.Spec.Images[w.Spec.ImageNames()[0]].SHA256 = rapid.StringMatching("[0-9a-f]{64}").Draw(w.t, "image")
 		w.RunOperation(assess.Operation{Kind: assess.OpRecreateOutdated})
 		return "there is a newer image, and outdated guests are recreated"
 	}

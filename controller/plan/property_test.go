@@ -117,7 +117,13 @@ func drawSpec(t *rapid.T) *spec.Spec {
 
 // drawWorld draws a world with a history of partly successful runs, and of accidents between them.
 func drawWorld(t *rapid.T, accidents bool) *plantest.World {
-	w := plantest.New(drawSpec(t))
+	var w *plantest.World
+	if drawsQuickStart(t) {
+		w = drawQuickStart(t)
+	} else {
+		w = plantest.New(drawSpec(t))
+	}
+
 	alone := rapid.IntRange(0, 3).Draw(t, "alone") == 0
 	for _, name := range w.Spec.HostNames() {
 		if alone {
@@ -187,7 +193,7 @@ func injectAccident(t *rapid.T, w *plantest.World) {
 	case kind == 6:
 		h.Paused = !h.Paused
 	case kind == 7:
-		name := rapid.SampledFrom([]string{"web", "k3s-1", "k3s-2"}).Draw(t, "name")
+		name := rapid.SampledFrom([]string{"web", "k3s-1", "k3s-2", "server-1"}).Draw(t, "name")
 		h.VMs[free] = &plantest.VM{VMID: free, Name: name, UUID: w.UUID(), Power: homelabv1.Power_POWER_RUNNING, Memory: 1 << 30}
 	case kind == 8:
 		h.Containers = append(h.Containers, free)
@@ -341,6 +347,8 @@ func changingSteps(p *homelabv1.Plan) map[string]bool {
 			if !strings.HasPrefix(s.GetReason(), "wait for the node") { // a node that comes back is waited for
 				ids[s.GetId()] = true
 			}
+		case homelabv1.Action_ACTION_ALLOW: // any host of a PVE cluster can do it for all
+			ids["allow/"+s.GetStorage()] = true
 		case homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_DRAIN:
 			ids[s.GetAction().String()+"/"+s.GetGuest()] = true
 		default:

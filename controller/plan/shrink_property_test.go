@@ -22,8 +22,11 @@ func shrinkSpec(t *rapid.T, w *plantest.World) {
 			delete(w.Spec.Guests, name)
 		}
 	}
+
+	server := w.Spec.Guests[firstServer(w)]
 	for i := range rapid.IntRange(0, 2).Draw(t, "new") {
-		g := *w.Spec.Guests["k3s-1"]
+		g := *server
+		g.NICs = []spec.NIC{{Network: "lan"}}
 		g.Name, g.VMID, g.Host = fmt.Sprint("new-", i+1), 0, rapid.SampledFrom(w.Spec.HostNames()).Draw(t, "host")
 		g.K3s = &spec.K3sNode{Role: rapid.SampledFrom([]spec.Role{spec.RoleServer, spec.RoleAgent}).Draw(t, "role")}
 		w.Spec.Guests[g.Name] = &g

@@ -37,7 +37,7 @@ func TestExamplesBecomeClusters(t *testing.T) {
 	for _, name := range sample(slices.Sorted(maps.Keys(examples)), 1) {
 		example := examples[name]
 		t.Run(name, func(t *testing.T) {
-			l := newLab(t, options{hosts: example.hosts, unprepared: true, more: []string{"--layout", "lvm"}})
+			l := newLab(t, options{hosts: example.hosts, more: []string{"--layout", "lvm"}})
 			if err := os.MkdirAll(l.host("pve1", "sys/bus/pci/devices/0000:01:00.0"), 0o755); err != nil {
 				t.Fatal(err)
 			}

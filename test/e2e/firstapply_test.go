@@ -125,7 +125,9 @@ func oneCreateEach(l *lab) {
 	verbs := map[string][]string{}
 	for _, c := range l.calls() {
 		if !c.byHand() && c.isMutating() {
-			verbs[c.Host] = append(verbs[c.Host], c.Argv[1])
+			if filepath.Base(c.Argv[0]) == "qm" {
+				verbs[c.Host] = append(verbs[c.Host], c.Argv[1])
+			}
 			for _, v := range c.Environment {
 				if name, _, _ := strings.Cut(v, "="); !slices.Contains([]string{"PATH", "LANG", "HOME", "TERM"}, name) {
 					l.t.Errorf("%q was called with %s in its environment", c.Argv, v)

@@ -79,7 +79,7 @@ func TestGuideWorksFromFirstPageToLast(t *testing.T) {
 	needsProgram(t, "kubectl")
 
 	runInParallel(t)
-	g := newGuideReader(newLab(t, options{hosts: 1, unprepared: true, more: []string{"--layout", "lvm"}}))
+	g := newGuideReader(newLab(t, options{hosts: 1, more: []string{"--layout", "lvm"}}))
 	g.followParts(guideParts(t), g.scenes())
 	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
 		t.Errorf("after leaving, only the adopted VM should exist: %v", left)

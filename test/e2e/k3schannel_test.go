@@ -23,7 +23,7 @@ guests:
 // Seven lines become a cluster, on hosts that are in use. Its version stays whatever the channel does, until k3s upgrade moves it.
 func TestK3sChannelMovesAClusterOnlyOnUpgrade(t *testing.T) {
 	runInParallel(t)
-	l := newLab(t, options{hosts: 3, unprepared: true, more: []string{"--layout", "lvm", "--lived-in"}})
+	l := newLab(t, options{hosts: 3, more: []string{"--layout", "lvm", "--lived-in"}})
 	spec := l.path("short.yaml")
 
 	write := func(more string) {

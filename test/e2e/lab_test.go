@@ -22,9 +22,8 @@ import (
 
 // options of a lab; zero values are those of most tests.
 type options struct {
-	unprepared  bool // no storage has the content snippets, as after the installation
-	hosts       int  // 3
-	controllers int  // 1
+	hosts       int // 3
+	controllers int // 1
 	// standalone hosts are no PVE cluster.
 	standalone bool
 	// real makes the simulated programs take their time.
@@ -39,9 +38,8 @@ type options struct {
 
 // lab is a running lab in a folder of its own.
 type lab struct {
-	unprepared bool
-	t          *testing.T
-	dir        string
+	t   *testing.T
+	dir string
 	// config is hlctl's configuration, spec the Spec that hl-lab wrote.
 	config, spec string
 	net          string // 127.X.Y
@@ -56,7 +54,6 @@ type lab struct {
 func newLab(t *testing.T, o options) *lab {
 	t.Helper()
 	l := emptyLab(t)
-	l.unprepared = o.unprepared
 
 	if o.hosts == 0 {
 		o.hosts = 3
@@ -105,31 +102,11 @@ func (l *lab) up(args ...string) {
 	if got := strings.TrimSpace(r.stdout); got != "ready" {
 		l.t.Fatalf("stdout = %q, want ready\n%s", got, r)
 	}
-	if !l.unprepared {
-		allowSnippets(l.t, l.dir)
-	}
-}
-
-// allowSnippets does on the hosts of a lab what a first apply would, so that plans hold only the steps that a test is about.
-func allowSnippets(t *testing.T, dir string) {
-	t.Helper()
-	links, _ := filepath.Glob(filepath.Join(dir, "hosts", "*", "root", "etc", "pve", "storage.cfg"))
-	for _, link := range links {
-		file, _ := filepath.EvalSymlinks(link)
-		text, err := os.ReadFile(file)
-		if err == nil && !strings.Contains(string(text), "snippets") {
-			text = []byte(strings.Replace(string(text), ",import", ",import,snippets", 1))
-			err = errors.Join(os.WriteFile(file+".new", text, 0o640), os.Rename(file+".new", file))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 }
 
 // in returns the lab for a subtest.
 func (l *lab) in(t *testing.T) *lab {
-	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, enter: l.enter, home: l.home, runTimeout: l.runTimeout, unprepared: l.unprepared}
+	return &lab{t: t, dir: l.dir, config: l.config, spec: l.spec, net: l.net, enter: l.enter, home: l.home, runTimeout: l.runTimeout}
 }
 
 // stage runs a subtest. Later stages build on it, so its failure ends the test.

@@ -240,7 +240,7 @@ var episodes = []lifeEvent{
 	{"the power fails", func(l *life) {
 		l.quorumMayEnd = true
 		for _, kind := range []string{"host-off", "host-on"} {
-			for _, i := range l.random.Perm(4) {
+			for _, i := range l.random.Perm(l.hosts) {
 				l.mustInjectFault("%s pve%d", kind, i+1)
 			}
 		}
@@ -331,6 +331,9 @@ func (l *life) drawEvent() lifeEvent {
 	switch l.random.IntN(9) {
 	case 0, 1:
 		all := slices.Concat(episodes, maintenanceEpisodes, hazardEpisodes)
+		if l.isSmall() {
+			all = append(l.selectEvents(episodes, sharedEpisodes), smallEpisodes...)
+		}
 		return all[l.random.IntN(len(all))]
 	case 2, 3:
 		return lifeEvent{operation.name + " during " + one.begin, func(l *life) { l.runDuringFaults(operation, one) }}
@@ -360,6 +363,9 @@ func (l *life) drawOnly(only *regexp.Regexp) lifeEvent {
 
 func (l *life) anyOperation() lifeEvent {
 	all := slices.Concat(operations, maintenanceOperations, trialOperations)
+	if l.isSmall() {
+		all = l.selectEvents(operations, sharedOperations)
+	}
 	return all[l.random.IntN(len(all))]
 }
 
@@ -368,7 +374,7 @@ func (l *life) anyGuest() string            { return l.pick(l.names[:]...) }
 func (l *life) anyNode() string             { return l.pick(l.names[:4]...) }
 func (l *life) anyServer() string           { return l.pick(l.names[:3]...) }
 func (l *life) anyButServer() string        { return l.pick(l.names[3:]...) }
-func (l *life) anyHost() string             { return l.pick(pveNames(4)...) }
+func (l *life) anyHost() string             { return l.pick(pveNames(l.hosts)...) }
 
 // anyPlainHost returns a host with directory storage. The others have ZFS and LVM, and a move there can be refused.
 func (l *life) anyPlainHost() string { return l.pick("pve1", "pve4") }
@@ -406,7 +412,12 @@ func (l *life) change(edit func(doc)) {
 }
 
 func (l *life) set(guest, key string, value any) {
-	l.change(func(d doc) { at(d, "guests", guest)[key] = value })
+	l.change(func(d doc) {
+		if at(d, "guests")[guest] == nil { // a guest of a count
+			at(d, "guests")[guest] = doc{}
+		}
+		at(d, "guests", guest)[key] = value
+	})
 }
 
 func (l *life) specFlags() string {

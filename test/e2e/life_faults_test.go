@@ -67,14 +67,14 @@ func (l *life) startFault(t faultPair, targets *strings.Replacer) (end func()) {
 	}
 }
 
-// runDuringFaults runs an operation during faults. Each fault is on another host, so that one can clear while the other lasts.
+// runDuringFaults runs an operation during faults. Each fault is on another host if there is one, so that one can clear while the other lasts.
 func (l *life) runDuringFaults(operation lifeEvent, faults ...faultPair) {
 	l.faulty = true
 	l.quorumMayEnd = len(faults) > 1
-	hosts := l.random.Perm(4)
+	hosts := l.random.Perm(l.hosts)
 	var ends []func()
 	for i, t := range faults {
-		ends = append(ends, l.startFault(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyNode(), "HOST", pveNames(4)[hosts[i]])))
+		ends = append(ends, l.startFault(t, strings.NewReplacer("GUEST", l.anyGuest(), "MEMBER", l.anyNode(), "HOST", pveNames(l.hosts)[hosts[i%l.hosts]])))
 	}
 	operation.happen(l)
 	for _, end := range ends {

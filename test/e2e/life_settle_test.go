@@ -25,7 +25,7 @@ func (l *life) settle() (typed int) {
 	typedFor := map[string]int{}
 	l.eventually("nothing to do", func() (bool, string) {
 		name, unapplied, plan := homeSpec, l.unapplied, l.hlctl(strings.Fields("plan -o json "+l.specFlags())...)
-		if plan.exit == 0 && !unapplied {
+		if plan.exit == 0 && !unapplied && l.trial.file != "" {
 			name, unapplied, plan = trialSpec, l.trial.unapplied, l.hlctl("plan", "-o", "json", "--prune", "-f", l.trial.file)
 		}
 		if plan.exit == 0 && !unapplied && l.isHealthy() && l.isIdle() {
@@ -129,7 +129,7 @@ func (l *life) firstMutatingFix(fixes []fixDoc) (command string, waits bool) {
 	for _, w := range fixes {
 		switch {
 		case w.Kind == "wait" && time.Until(w.Until) > longestWait:
-			for _, host := range pveNames(4) {
+			for _, host := range l.hostNames() {
 				l.mustInjectFault("host-on %s 20m", host)
 			}
 		case w.Kind == "wait":

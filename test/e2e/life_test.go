@@ -21,7 +21,7 @@ import (
 
 const (
 	// lifeVar chooses the lives to run, as SEED:EVENTS, separated by commas.
-	lifeVar, fixedLives = "HOMELAB_LIFE", "10:2,19:2"
+	lifeVar, fixedLives = "HOMELAB_LIFE", "10:2,11:2,12:2,19:2"
 	// onlyVar limits a life to the events whose names match a regular expression.
 	onlyVar = "HOMELAB_LIFE_ONLY"
 	// maxCommands may be typed for each Spec after an event. settleTimeout also covers the time that the fleet needs by itself.
@@ -39,7 +39,9 @@ type life struct {
 	*lab
 	random  *rand.Rand
 	counted int
+	hosts   int
 	// names are the present names of three servers, an agent, and a guest that is not a node. The last two have a data disk.
+	// A small life repeats its server and its workers.
 	names [5]string
 	// replaced holds the indexes of the names whose system disk a confirmed plan or an administrator has replaced.
 	replaced map[int]bool
@@ -104,8 +106,12 @@ func TestLifeOfRandomEventsLosesNothing(t *testing.T) {
 	}
 }
 
-// newLife starts a lab with both Specs. With an even seed, its hosts are lived-in.
+// newLife starts a lab with both Specs. With an even seed, its hosts are lived-in. Two of five seeds give a small life instead.
 func newLife(t *testing.T, seed uint64) *life {
+	if hosts := int(seed % 5); hosts == 1 || hosts == 2 {
+		return newSmallLife(t, seed, hosts)
+	}
+
 	var flags []string
 	vlanTag := ""
 	if seed%2 == 0 {
@@ -114,7 +120,7 @@ func newLife(t *testing.T, seed uint64) *life {
 	}
 
 	l := &life{
-		lab: newLab(t, options{hosts: 4, more: flags}), vlanTag: vlanTag, random: rand.New(rand.NewPCG(seed, 0)),
+		lab: newLab(t, options{hosts: 4, more: flags}), hosts: 4, vlanTag: vlanTag, random: rand.New(rand.NewPCG(seed, 0)),
 		names: [5]string{"k3s-1", "k3s-2", "k3s-3", "k3s-4", "files"}, replaced: map[int]bool{}, drawn: map[string]bool{},
 		pool: pool{count: 1, places: map[string]string{}, written: map[string]bool{}},
 	}
@@ -185,14 +191,20 @@ func (l *life) runEvent(number int, e lifeEvent) {
 	endWatch := watchQuorum(l.servers...)
 	e.happen(l)
 	typed := l.settle()
-	if saw := endWatch(); saw.few != "" && !l.quorumMayEnd {
+	saw := endWatch()
+	l.t.Logf("%d: %s; %d commands, %.0f s", number, e.name, typed, time.Since(began).Seconds())
+
+	if l.isSmall() {
+		l.checkClaim()
+		return
+	}
+	if saw.few != "" && !l.quorumMayEnd {
 		l.t.Errorf("%s, want a quorum throughout", saw.few)
 	}
 	l.checkMarkers()
 	l.checkPool()
 	l.checkSpecs()
 	l.checkOneCluster(strconv.Itoa(number))
-	l.t.Logf("%d: %s; %d commands, %.0f s", number, e.name, typed, time.Since(began).Seconds())
 }
 
 // ask types a command that runs no plan. It may fail, but not crash.

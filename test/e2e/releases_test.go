@@ -14,13 +14,14 @@ import (
 
 // The first release that has a feature.
 const (
-	sinceMetrics      = "5e43cae"
-	sinceNewSpec      = "5e43cae"
-	sinceBackups      = "a7c18d1"
-	sinceShortSpecs   = "a7c18d1"
-	sinceSeveralSpecs = "c594e4f"
-	sinceUpdates      = "c594e4f"
-	sinceShortHelp    = "c594e4f"
+	sinceMetrics        = "5e43cae"
+	sinceNewSpec        = "5e43cae"
+	sinceBackups        = "a7c18d1"
+	sinceShortSpecs     = "a7c18d1"
+	sinceSeveralSpecs   = "c594e4f"
+	sinceAllowsSnippets = "c594e4f"
+	sinceUpdates        = "c594e4f"
+	sinceShortHelp      = "c594e4f"
 )
 
 // lastToUninstall is the last release whose restore uninstalls k3s.
@@ -137,9 +138,28 @@ func newReleasedLab(t *testing.T, r release) *releasedLab {
 	l := &releasedLab{lab: emptyLab(t), release: r, starter: starter}
 	// Health is compared, so a busy machine must not make a Node NotReady.
 	l.mustSay(runFrom(t, starter, "hl-lab", "up", "--dir", l.dir, "--detach", "--hosts", "2", "--learner-tick", "200ms", "--node-grace", "40s"), 0, "ready")
-	allowSnippets(t, l.dir) // the first release cannot
+	if !r.has(sinceAllowsSnippets) {
+		allowSnippets(t, l.dir)
+	}
 	l.net = l.readConfig().Net
 	return l
+}
+
+// allowSnippets prepares the hosts for a release that cannot enable snippets.
+func allowSnippets(t *testing.T, dir string) {
+	t.Helper()
+	links, _ := filepath.Glob(filepath.Join(dir, "hosts", "*", "root", "etc", "pve", "storage.cfg"))
+	for _, link := range links {
+		file, _ := filepath.EvalSymlinks(link)
+		text, err := os.ReadFile(file)
+		if err == nil && !strings.Contains(string(text), "snippets") {
+			text = []byte(strings.Replace(string(text), ",import", ",import,snippets", 1))
+			err = errors.Join(os.WriteFile(file+".new", text, 0o640), os.Rename(file+".new", file))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // releasedHlctl runs the release's hlctl.

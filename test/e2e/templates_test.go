@@ -32,7 +32,7 @@ func disksOnLocal(d doc) {
 func (l *lab) vmCalls(host string) (verbs []string) {
 	l.t.Helper()
 	for _, c := range l.calls() {
-		if c.Host == host && !c.byHand() && c.isMutating() {
+		if c.Host == host && !c.byHand() && c.isMutating() && strings.HasSuffix(c.Argv[0], "qm") {
 			verbs = append(verbs, c.Argv[1]+" "+c.Argv[2])
 		}
 	}

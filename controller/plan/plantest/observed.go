@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
@@ -61,7 +62,7 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		VmsKnown: Yes(), ClusterVmidsKnown: Yes(), LeftoverVmids: slices.Clone(h.Leftovers), Intents: h.Intents,
 		Pools: []string{"nightly"}, PoolsKnown: Yes(),
 		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, InstallsPackages: true, KeepsDisks: true, MovesUnusedDisks: true,
-		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, BootId: h.bootID(),
+		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, ReportsNetworks: true, BootId: h.bootID(),
 	}
 	if !h.OldAgent {
 		o.Capabilities = []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION, homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT}
@@ -241,5 +242,24 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 			k.Etcd.Members = append(k.Etcd.Members, &homelabv1.EtcdMember{Id: m.ID, Name: fmt.Sprintf("%s-%08s", node, m.ID), Learner: m.Learner, Healthy: factOf(w.isK3sUp(m.VM), "connection refused")})
 		}
 	}
+	w.listVolumes(k.Nodes)
 	return l
+}
+
+// listVolumes adds the volumes with their folders, if there are claims on data disks.
+func (w *World) listVolumes(view *homelabv1.NodesView) {
+	if len(w.DataClaims) == 0 {
+		return
+	}
+
+	view.ListsLocalVolumes = true
+	for _, node := range view.GetNodes() {
+		for _, claim := range node.GetLocalClaims() {
+			view.LocalVolumes = append(view.LocalVolumes, &homelabv1.LocalVolume{Node: node.GetName(), Claim: claim, Path: "/srv/" + claim})
+		}
+	}
+	for _, guest := range slices.Sorted(maps.Keys(w.DataClaims)) {
+		name := "pvc-" + guest
+		view.LocalVolumes = append(view.LocalVolumes, &homelabv1.LocalVolume{Name: name, Node: guest, Claim: w.DataClaims[guest], Path: k3s.StorageDir + "/" + name})
+	}
 }

@@ -105,6 +105,9 @@ func (w *World) applyStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 	case homelabv1.Action_ACTION_ROLLBACK:
 		w.rollback(h, s, how)
 	case homelabv1.Action_ACTION_CREATE:
+		if !h.allowsSnippets() {
+			w.recordViolation("step %s needs snippets, which %s does not allow", s.GetId(), h.Name)
+		}
 		err = w.createVM(h, s, how)
 	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LABEL,
 		homelabv1.Action_ACTION_VERIFY_CLUSTER:
@@ -123,6 +126,10 @@ func (w *World) applyStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 
 func (w *World) recordViolation(format string, args ...any) {
 	w.Violations = append(w.Violations, fmt.Sprintf(format, args...))
+}
+
+func (h *Host) allowsSnippets() bool {
+	return slices.ContainsFunc(h.Storages, func(s *homelabv1.Storage) bool { return slices.Contains(s.GetContent(), "snippets") })
 }
 
 func (w *World) allowSnippets(h *Host, s *homelabv1.Step, how Outcome) {

@@ -43,6 +43,8 @@ type World struct {
 	Failed map[string]bool
 	// Data lists every data volume ever created, by guest and slot. None may be lost.
 	Data map[string]map[string]string
+	// DataClaims has, by guest, a claim whose volume is in the folder of local volumes.
+	DataClaims map[string]string
 
 	Violations []string
 
@@ -152,7 +154,7 @@ type K3sNode struct {
 	Address        string // the node-ip in its config.yaml
 }
 
-// New returns a world with the Spec's hosts and no VMs.
+// New returns a world with the Spec's hosts as they are installed: they have no VMs, and allow no snippets.
 func New(s *spec.Spec) *World {
 	key, err := mark.NewKey(bytes.Repeat([]byte{42}, mark.KeySize))
 	if err != nil {
@@ -162,7 +164,7 @@ func New(s *spec.Spec) *World {
 	w := &World{
 		Spec: s, Now: time.Date(2026, 11, 22, 14, 2, 0, 0, time.UTC), Hosts: map[string]*Host{},
 		Records: map[string]records.Guest{}, Dropped: map[string]*spec.Guest{}, LastVMIDs: map[string][]int32{}, key: key, Data: map[string]map[string]string{}, started: map[string]bool{},
-		Drained: map[string]records.Drain{}, Failed: map[string]bool{},
+		Drained: map[string]records.Drain{}, Failed: map[string]bool{}, DataClaims: map[string]string{},
 	}
 	for _, name := range s.HostNames() {
 		w.Hosts[name] = &Host{
@@ -170,7 +172,7 @@ func New(s *spec.Spec) *World {
 			MemoryBytes: 64 << 30, CPUs: 16, Processor: "Example CPU", VMs: map[int32]*VM{},
 			Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: Yes(), Carrier: Yes(), VlanAware: Yes(), Mtu: 1500}},
 			Storages: []*homelabv1.Storage{
-				{Name: "local", Type: "dir", Content: []string{"images", "snippets", "iso"}, Active: Yes(), TotalBytes: 4 << 40, FreeBytes: 2 << 40, SpaceKnown: Yes(), Path: "/var/lib/vz"},
+				{Name: "local", Type: "dir", Content: []string{"images", "iso"}, Active: Yes(), TotalBytes: 4 << 40, FreeBytes: 2 << 40, SpaceKnown: Yes(), Path: "/var/lib/vz"},
 			},
 		}
 	}
@@ -265,6 +267,9 @@ func (w *World) AddGuestVM(guest string, vmid int32) *VM {
 	s := &homelabv1.Step{Action: homelabv1.Action_ACTION_CREATE, Guest: guest, Host: g.Host, Vmid: vmid, Generation: 1}
 	if err := w.recordStepStart(w.runWithoutPlan(), s); err != nil {
 		w.recordViolation("%s cannot be made: %v", guest, err)
+	}
+	if h := w.Hosts[g.Host]; !h.allowsSnippets() {
+		w.allowSnippets(h, &homelabv1.Step{Storage: w.Spec.Hosts[g.Host].Storages[assess.KindSnippets]}, Succeeds)
 	}
 	vm := w.newVM(g, w.Records[guest])
 	w.Hosts[g.Host].VMs[vmid] = vm
