@@ -128,6 +128,8 @@ func (a *Adviser) repairFixes(g *assess.Guest) (fixes []remediation.Fix) {
 	switch {
 	case g.Restored():
 		return []remediation.Fix{remediation.Apply.To("to put the restored VMs into service")}
+	case g.Off() && g.Want.IsK3sNode() && g.NeverBooted() && a.st.UnfinishedRestore() != "":
+		fixes = append(fixes, remediation.Apply.To("to continue the restore"))
 	case g.Off() && (g.Record.Recreating || leftInRun): // it may have left the cluster, and a start does not join it
 		fixes = append(fixes, remediation.Apply.To("to continue"))
 	case wake.Command == remediation.Restart:
