@@ -183,3 +183,16 @@ func TestRehearsalTriesTheLossOfTheServers(t *testing.T) {
 	h.Bridges = nil
 	expect.Contains(t, fmt.Sprint(rehearse()), "if the servers' VMs were lost", "vmbr0")
 }
+
+func TestRestoreWaitsForTheTakeBackOfARestoredVM(t *testing.T) {
+	w := applyFirstPlan(t, newQuickStart(t, 1))
+	server := w.Nodes["server-1"].VM
+	w.Hosts["pve1"].VMs[100] = &plantest.VM{VMID: 100, Name: server.Name, UUID: server.UUID, Mark: server.Mark, Power: homelabv1.Power_POWER_STOPPED}
+	snap := newestSnapshot(w)
+	expect.None(t, "obstacles of the rehearsal", plan.RehearseRestore(assess.Of(w.Desired(), w.Observed(), w.Now), w.Observed(), snap))
+
+	loseVM(w, "server-1")
+	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap} })
+	expect.None(t, "steps", p.GetSteps())
+	expect.Contains(t, render(p), "to take the VM back")
+}

@@ -23,7 +23,8 @@ func RehearseRestore(st *assess.State, seen assess.Observed, snap *homelabv1.Sna
 	}
 
 	for _, g := range st.Servers {
-		if g.VM != nil && !g.Adopted() && !g.Record.HasAdoptedDisk() {
+		isOurBuild := g.VM != nil && !g.Adopted() && !g.Record.HasAdoptedDisk()
+		if isOurBuild && len(g.Renumbered) == 0 { // otherwise its restored copy would take its place
 			assumeVMGone(down, g, "")
 		}
 	}

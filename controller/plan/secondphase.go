@@ -83,7 +83,8 @@ func findPhaseObstacles(st *assess.State, seen assess.Observed, first *homelabv1
 		}
 	}
 	causes := slices.DeleteFunc(sortNotes(second.Notes), func(n *homelabv1.Note) bool {
-		explains := isObstacle(n.GetKind()) || n.GetCause() == homelabv1.Cause_CAUSE_HAS_BACKUP
+		offersBackup := n.GetCause() == homelabv1.Cause_CAUSE_HAS_BACKUP && !want.OutageAssumed // a rehearsal has lost nothing
+		explains := isObstacle(n.GetKind()) || offersBackup
 		return !explains || !keptOut[n.GetGuest()]
 	})
 

@@ -33,7 +33,8 @@ func (st *State) CheckDisksLost(g *Guest, slots []string) blocker.Reason {
 	}
 	for _, vmid := range []int32{g.Record.VMID, g.Placeholder.VMID} {
 		if g.Abandoned == nil && slices.Contains(h.Obs.GetLeftoverVmids(), vmid) {
-			f.Refuse("an orphaned volume with VMID %d may be the disk", vmid)
+			f.Refuse("an orphaned volume with VMID %d may be the disk", vmid).AddFixes(
+				remediation.OnHost(h.Name, "if you no longer need the files in that volume", "pvesm free VOLUME"))
 		}
 	}
 

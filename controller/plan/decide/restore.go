@@ -116,6 +116,9 @@ func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 
 	var f blocker.Reasons
 	for _, g := range p.guests {
+		if g.Want.IsK3sNode() && g.AwaitsTakeBack() { // the second phase would bring the old cluster's state back with that VM
+			f.Add(g.Blocked.WithPrefix(g.Name + ": "))
+		}
 		if !isDiscarded(p, g) && !hasNothingToWipe(g) {
 			f.Add(cmp.Or(p.CheckDeclared(g), p.CheckReproducible(g, assess.SameDisk)))
 		}
