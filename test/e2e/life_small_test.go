@@ -37,6 +37,8 @@ var smallEpisodes = []lifeEvent{
 	{"the server's data disk is lost", func(l *life) {
 		l.runQM("server-1", "set", "--delete", "scsi1")
 		l.runQM("server-1", "set", "--delete", "unused0")
+		l.mustSay(l.ask("plan"), 3, "apply --destroy server-1")
+		l.mustSucceed(l.do("apply --destroy server-1"))
 	}},
 	{"a host reboots", func(l *life) { l.do("hosts reboot %s", l.anyHost()) }},
 }
