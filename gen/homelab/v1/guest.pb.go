@@ -1944,8 +1944,12 @@ type VirtualMachine struct {
 	TemplateDisk *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
 	// The settings without the pending changes. It is set only if there are such changes.
 	RunningHardware *Hardware `protobuf:"bytes,600,opt,name=running_hardware,json=runningHardware,proto3" json:"running_hardware,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether it has a lock that no task on its host will release. False for a hibernated VM, and from older agents.
+	StaleLock bool `protobuf:"varint,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
+	// Whether it is suspended to disk, and the driver's Start resumes it despite its lock. False from older agents.
+	Hibernated    bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VirtualMachine) Reset() {
@@ -2277,6 +2281,20 @@ func (x *VirtualMachine) GetRunningHardware() *Hardware {
 		return x.RunningHardware
 	}
 	return nil
+}
+
+func (x *VirtualMachine) GetStaleLock() bool {
+	if x != nil {
+		return x.StaleLock
+	}
+	return false
+}
+
+func (x *VirtualMachine) GetHibernated() bool {
+	if x != nil {
+		return x.Hibernated
+	}
+	return false
 }
 
 // TemplateDisk is the disk that a template boots from.
@@ -2708,6 +2726,8 @@ type K3SLook struct {
 	System *GuestSystem `protobuf:"bytes,800,opt,name=system,proto3" json:"system,omitempty"`
 	// Whether the server has an SQLite database, even if it does not use it. A conversion to etcd renames that file when it finishes.
 	HasSqliteFile bool `protobuf:"varint,801,opt,name=has_sqlite_file,json=hasSqliteFile,proto3" json:"has_sqlite_file,omitempty"`
+	// Whether k3s does not start because etcd cannot read its own files. False from older agents.
+	EtcdDamaged   bool `protobuf:"varint,900,opt,name=etcd_damaged,json=etcdDamaged,proto3" json:"etcd_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2899,6 +2919,13 @@ func (x *K3SLook) GetSystem() *GuestSystem {
 func (x *K3SLook) GetHasSqliteFile() bool {
 	if x != nil {
 		return x.HasSqliteFile
+	}
+	return false
+}
+
+func (x *K3SLook) GetEtcdDamaged() bool {
+	if x != nil {
+		return x.EtcdDamaged
 	}
 	return false
 }
@@ -3429,7 +3456,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xe2\v\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xa3\f\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3481,7 +3508,12 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0eother_settings\x18- \x03(\tR\rotherSettings\x12\x13\n" +
 	"\x04user\x18\x8c\x01 \x01(\tR\x04user\x12>\n" +
 	"\rtemplate_disk\x18\xd6\x03 \x01(\v2\x18.homelab.v1.TemplateDiskR\ftemplateDisk\x12@\n" +
-	"\x10running_hardware\x18\xd8\x04 \x01(\v2\x14.homelab.v1.HardwareR\x0frunningHardware\"\x8c\x01\n" +
+	"\x10running_hardware\x18\xd8\x04 \x01(\v2\x14.homelab.v1.HardwareR\x0frunningHardware\x12\x1e\n" +
+	"\n" +
+	"stale_lock\x18\x84\a \x01(\bR\tstaleLock\x12\x1f\n" +
+	"\n" +
+	"hibernated\x18\x85\a \x01(\bR\n" +
+	"hibernated\"\x8c\x01\n" +
 	"\fTemplateDisk\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12\x12\n" +
@@ -3522,7 +3554,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\x83\b\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xa7\b\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3552,7 +3584,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"user_files\x18\xee\x05 \x03(\tR\tuserFiles\x12*\n" +
 	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x120\n" +
 	"\x06system\x18\xa0\x06 \x01(\v2\x17.homelab.v1.GuestSystemR\x06system\x12'\n" +
-	"\x0fhas_sqlite_file\x18\xa1\x06 \x01(\bR\rhasSqliteFile\"V\n" +
+	"\x0fhas_sqlite_file\x18\xa1\x06 \x01(\bR\rhasSqliteFile\x12\"\n" +
+	"\fetcd_damaged\x18\x84\a \x01(\bR\vetcdDamaged\"V\n" +
 	"\bEtcdDisk\x126\n" +
 	"\tfsync_p99\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\bfsyncP99\x12\x12\n" +
 	"\x04slow\x18\x02 \x01(\bR\x04slow\"\xed\x01\n" +

@@ -1724,7 +1724,9 @@ type Observation struct {
 	// What the agent can do, and older agents cannot.
 	Capabilities []Capability `protobuf:"varint,750,rep,packed,name=capabilities,proto3,enum=homelab.v1.Capability" json:"capabilities,omitempty"`
 	// The backup jobs of the PVE cluster that list their VMs. Empty from older agents.
-	BackupJobs    []*BackupJob `protobuf:"bytes,780,rep,name=backup_jobs,json=backupJobs,proto3" json:"backup_jobs,omitempty"`
+	BackupJobs []*BackupJob `protobuf:"bytes,780,rep,name=backup_jobs,json=backupJobs,proto3" json:"backup_jobs,omitempty"`
+	// Whether the configuration of its PVE cluster was read, and names no QDevice. False from older agents.
+	LacksQdevice  bool `protobuf:"varint,900,opt,name=lacks_qdevice,json=lacksQdevice,proto3" json:"lacks_qdevice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2247,6 +2249,13 @@ func (x *Observation) GetBackupJobs() []*BackupJob {
 		return x.BackupJobs
 	}
 	return nil
+}
+
+func (x *Observation) GetLacksQdevice() bool {
+	if x != nil {
+		return x.LacksQdevice
+	}
+	return false
 }
 
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
@@ -2875,7 +2884,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xa8\x17\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xce\x17\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2960,7 +2969,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\x12;\n" +
 	"\fcapabilities\x18\xee\x05 \x03(\x0e2\x16.homelab.v1.CapabilityR\fcapabilities\x127\n" +
 	"\vbackup_jobs\x18\x8c\x06 \x03(\v2\x15.homelab.v1.BackupJobR\n" +
-	"backupJobs\"x\n" +
+	"backupJobs\x12$\n" +
+	"\rlacks_qdevice\x18\x84\a \x01(\bR\flacksQdevice\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +

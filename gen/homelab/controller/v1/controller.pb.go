@@ -1291,7 +1291,11 @@ type GuestStatus struct {
 	// How to get its lost volumes back from a backup; empty if it has lost none, or no backup is known.
 	ToRestore []*v1.WayOut `protobuf:"bytes,782,rep,name=to_restore,json=toRestore,proto3" json:"to_restore,omitempty"`
 	// Whether it has a VM, and no record names the image of that VM's system disk.
-	ImageUnknown  bool `protobuf:"varint,783,opt,name=image_unknown,json=imageUnknown,proto3" json:"image_unknown,omitempty"`
+	ImageUnknown bool `protobuf:"varint,783,opt,name=image_unknown,json=imageUnknown,proto3" json:"image_unknown,omitempty"`
+	// Says that its VM has a lock without a task; unset otherwise, and from older controllers.
+	StaleLock *v1.Note `protobuf:"bytes,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
+	// Whether its VM is suspended to disk. False from older controllers.
+	Hibernated    bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1662,6 +1666,20 @@ func (x *GuestStatus) GetImageUnknown() bool {
 	return false
 }
 
+func (x *GuestStatus) GetStaleLock() *v1.Note {
+	if x != nil {
+		return x.StaleLock
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetHibernated() bool {
+	if x != nil {
+		return x.Hibernated
+	}
+	return false
+}
+
 // OldVm is a VM that another one replaced after its host was removed.
 type OldVm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1786,8 +1804,10 @@ type ClusterStatus struct {
 	VolumesListed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=volumes_listed,json=volumesListed,proto3" json:"volumes_listed,omitempty"`
 	// Set if the conversion from SQLite to etcd has not finished.
 	FailedConversion *v1.Note `protobuf:"bytes,800,opt,name=failed_conversion,json=failedConversion,proto3" json:"failed_conversion,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Set if the etcd files of so many servers are damaged that only a restore helps. Unset from older controllers.
+	DamagedEtcd   *v1.Note `protobuf:"bytes,900,opt,name=damaged_etcd,json=damagedEtcd,proto3" json:"damaged_etcd,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -2040,6 +2060,13 @@ func (x *ClusterStatus) GetVolumesListed() *timestamppb.Timestamp {
 func (x *ClusterStatus) GetFailedConversion() *v1.Note {
 	if x != nil {
 		return x.FailedConversion
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetDamagedEtcd() *v1.Note {
+	if x != nil {
+		return x.DamagedEtcd
 	}
 	return nil
 }
@@ -2439,8 +2466,8 @@ type StatusResponse struct {
 	Backups []*BackupStatus `protobuf:"bytes,16,rep,name=backups,proto3" json:"backups,omitempty"`
 	// The state of that Spec itself; unset from older controllers.
 	SpecState *SpecState `protobuf:"bytes,17,opt,name=spec_state,json=specState,proto3" json:"spec_state,omitempty"`
-	// The other Specs, oldest first, unless the call names a Spec. Each has only spec, spec_state, guests, dropped, kept
-	// and cluster.
+	// The other Specs, oldest first, unless the call names a Spec. Each has only spec, spec_state, guests, dropped, kept,
+	// cluster and changed_networks.
 	OtherSpecs []*StatusResponse `protobuf:"bytes,18,rep,name=other_specs,json=otherSpecs,proto3" json:"other_specs,omitempty"`
 	// The Specs of which an earlier release kept only the names and the guests, so that they are not watched.
 	SetAside []string `protobuf:"bytes,19,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
@@ -2452,6 +2479,8 @@ type StatusResponse struct {
 	HeartbeatFailed string `protobuf:"bytes,360,opt,name=heartbeat_failed,json=heartbeatFailed,proto3" json:"heartbeat_failed,omitempty"`
 	// The failed updates that block package versions, by machine (guest/NAME or host/NAME). It includes deleted machines. Empty from older controllers.
 	BlockingUpdates map[string]*v1.Maintenance `protobuf:"bytes,560,rep,name=blocking_updates,json=blockingUpdates,proto3" json:"blocking_updates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The networks of that Spec that no longer match the hosts, by name. Empty from older controllers.
+	ChangedNetworks []*ChangedNetwork `protobuf:"bytes,900,rep,name=changed_networks,json=changedNetworks,proto3" json:"changed_networks,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2647,6 +2676,86 @@ func (x *StatusResponse) GetBlockingUpdates() map[string]*v1.Maintenance {
 	return nil
 }
 
+func (x *StatusResponse) GetChangedNetworks() []*ChangedNetwork {
+	if x != nil {
+		return x.ChangedNetworks
+	}
+	return nil
+}
+
+// ChangedNetwork is a network whose subnet or gateway was taken from the hosts, which now have another one.
+type ChangedNetwork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its name in the Spec.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The difference, with the keys to change.
+	Note *v1.Note `protobuf:"bytes,2,opt,name=note,proto3" json:"note,omitempty"`
+	// Whether its guests or its gateway are outside the hosts' subnets. Otherwise only the gateway differs.
+	OutsideSubnet bool `protobuf:"varint,3,opt,name=outside_subnet,json=outsideSubnet,proto3" json:"outside_subnet,omitempty"`
+	// Its running guests that their hosts cannot reach, sorted.
+	UnreachableGuests []string `protobuf:"bytes,4,rep,name=unreachable_guests,json=unreachableGuests,proto3" json:"unreachable_guests,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ChangedNetwork) Reset() {
+	*x = ChangedNetwork{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedNetwork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedNetwork) ProtoMessage() {}
+
+func (x *ChangedNetwork) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedNetwork.ProtoReflect.Descriptor instead.
+func (*ChangedNetwork) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ChangedNetwork) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangedNetwork) GetNote() *v1.Note {
+	if x != nil {
+		return x.Note
+	}
+	return nil
+}
+
+func (x *ChangedNetwork) GetOutsideSubnet() bool {
+	if x != nil {
+		return x.OutsideSubnet
+	}
+	return false
+}
+
+func (x *ChangedNetwork) GetUnreachableGuests() []string {
+	if x != nil {
+		return x.UnreachableGuests
+	}
+	return nil
+}
+
 // SelftestStatus is the state of hlctl selftest.
 type SelftestStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2660,7 +2769,7 @@ type SelftestStatus struct {
 
 func (x *SelftestStatus) Reset() {
 	*x = SelftestStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2781,7 @@ func (x *SelftestStatus) String() string {
 func (*SelftestStatus) ProtoMessage() {}
 
 func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2794,7 @@ func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelftestStatus.ProtoReflect.Descriptor instead.
 func (*SelftestStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SelftestStatus) GetBy() string {
@@ -2711,7 +2820,7 @@ type HoldSelftestRequest struct {
 
 func (x *HoldSelftestRequest) Reset() {
 	*x = HoldSelftestRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2723,7 +2832,7 @@ func (x *HoldSelftestRequest) String() string {
 func (*HoldSelftestRequest) ProtoMessage() {}
 
 func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2736,7 +2845,7 @@ func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestRequest.ProtoReflect.Descriptor instead.
 func (*HoldSelftestRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 // HoldSelftestResponse says that the caller has it.
@@ -2748,7 +2857,7 @@ type HoldSelftestResponse struct {
 
 func (x *HoldSelftestResponse) Reset() {
 	*x = HoldSelftestResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2760,7 +2869,7 @@ func (x *HoldSelftestResponse) String() string {
 func (*HoldSelftestResponse) ProtoMessage() {}
 
 func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2773,7 +2882,7 @@ func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestResponse.ProtoReflect.Descriptor instead.
 func (*HoldSelftestResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 // Advice is what the planner would accept against one problem.
@@ -2787,7 +2896,7 @@ type Advice struct {
 
 func (x *Advice) Reset() {
 	*x = Advice{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2799,7 +2908,7 @@ func (x *Advice) String() string {
 func (*Advice) ProtoMessage() {}
 
 func (x *Advice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2812,7 +2921,7 @@ func (x *Advice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advice.ProtoReflect.Descriptor instead.
 func (*Advice) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Advice) GetWaysOut() []*v1.WayOut {
@@ -2859,7 +2968,7 @@ type SpecState struct {
 
 func (x *SpecState) Reset() {
 	*x = SpecState{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2980,7 @@ func (x *SpecState) String() string {
 func (*SpecState) ProtoMessage() {}
 
 func (x *SpecState) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2993,7 @@ func (x *SpecState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecState.ProtoReflect.Descriptor instead.
 func (*SpecState) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SpecState) GetOneOfSeveral() bool {
@@ -3008,7 +3117,7 @@ type GoalStatus struct {
 
 func (x *GoalStatus) Reset() {
 	*x = GoalStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3129,7 @@ func (x *GoalStatus) String() string {
 func (*GoalStatus) ProtoMessage() {}
 
 func (x *GoalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3142,7 @@ func (x *GoalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoalStatus.ProtoReflect.Descriptor instead.
 func (*GoalStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GoalStatus) GetWhat() string {
@@ -3120,7 +3229,7 @@ type ImageStatus struct {
 
 func (x *ImageStatus) Reset() {
 	*x = ImageStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3241,7 @@ func (x *ImageStatus) String() string {
 func (*ImageStatus) ProtoMessage() {}
 
 func (x *ImageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3254,7 @@ func (x *ImageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageStatus.ProtoReflect.Descriptor instead.
 func (*ImageStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImageStatus) GetName() string {
@@ -3273,7 +3382,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3394,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +3407,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RunRecord) GetRun() int64 {
@@ -3396,7 +3505,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3517,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3530,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRunsRequest) GetLimit() int32 {
@@ -3442,7 +3551,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3454,7 +3563,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3467,7 +3576,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunRecord {
@@ -3490,7 +3599,7 @@ type FollowRunRequest struct {
 
 func (x *FollowRunRequest) Reset() {
 	*x = FollowRunRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3611,7 @@ func (x *FollowRunRequest) String() string {
 func (*FollowRunRequest) ProtoMessage() {}
 
 func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3624,7 @@ func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunRequest.ProtoReflect.Descriptor instead.
 func (*FollowRunRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FollowRunRequest) GetRun() int64 {
@@ -3548,7 +3657,7 @@ type FollowRunResponse struct {
 
 func (x *FollowRunResponse) Reset() {
 	*x = FollowRunResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3560,7 +3669,7 @@ func (x *FollowRunResponse) String() string {
 func (*FollowRunResponse) ProtoMessage() {}
 
 func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3573,7 +3682,7 @@ func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunResponse.ProtoReflect.Descriptor instead.
 func (*FollowRunResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FollowRunResponse) GetPart() isFollowRunResponse_Part {
@@ -3634,7 +3743,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3755,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3768,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExecRequest) GetGuest() string {
@@ -3700,7 +3809,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3712,7 +3821,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3725,7 +3834,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ExecResponse) GetPart() isExecResponse_Part {
@@ -3796,7 +3905,7 @@ type KubeconfigRequest struct {
 
 func (x *KubeconfigRequest) Reset() {
 	*x = KubeconfigRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3808,7 +3917,7 @@ func (x *KubeconfigRequest) String() string {
 func (*KubeconfigRequest) ProtoMessage() {}
 
 func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3821,7 +3930,7 @@ func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigRequest.ProtoReflect.Descriptor instead.
 func (*KubeconfigRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
 }
 
 // KubeconfigResponse holds the kubeconfig.
@@ -3837,7 +3946,7 @@ type KubeconfigResponse struct {
 
 func (x *KubeconfigResponse) Reset() {
 	*x = KubeconfigResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3958,7 @@ func (x *KubeconfigResponse) String() string {
 func (*KubeconfigResponse) ProtoMessage() {}
 
 func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3971,7 @@ func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigResponse.ProtoReflect.Descriptor instead.
 func (*KubeconfigResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KubeconfigResponse) GetKubeconfig() []byte {
@@ -3890,7 +3999,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +4011,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4024,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *VersionRequest) GetRevocations() int64 {
@@ -3942,7 +4051,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4063,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4076,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -4011,7 +4120,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4023,7 +4132,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4036,7 +4145,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WhyRequest) GetGuest() string {
@@ -4070,7 +4179,7 @@ type WhyEntry struct {
 
 func (x *WhyEntry) Reset() {
 	*x = WhyEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4191,7 @@ func (x *WhyEntry) String() string {
 func (*WhyEntry) ProtoMessage() {}
 
 func (x *WhyEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4204,7 @@ func (x *WhyEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyEntry.ProtoReflect.Descriptor instead.
 func (*WhyEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WhyEntry) GetTime() *timestamppb.Timestamp {
@@ -4139,7 +4248,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4260,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4273,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WhyResponse) GetEntries() []*WhyEntry {
@@ -4194,7 +4303,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4206,7 +4315,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4219,7 +4328,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PauseRequest) GetReason() string {
@@ -4249,7 +4358,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4370,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4383,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PauseResponse) GetPaused() string {
@@ -4303,7 +4412,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4315,7 +4424,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4328,7 +4437,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResumeRequest) GetGuest() string {
@@ -4349,7 +4458,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4470,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4483,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ResumeResponse) GetText() string {
@@ -4393,7 +4502,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4514,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4527,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
 }
 
 // OrphansResponse holds the volumes.
@@ -4438,7 +4547,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4559,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4572,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *OrphansResponse) GetOrphans() []*v1.Orphan {
@@ -4515,7 +4624,7 @@ type HolderStatus struct {
 
 func (x *HolderStatus) Reset() {
 	*x = HolderStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4527,7 +4636,7 @@ func (x *HolderStatus) String() string {
 func (*HolderStatus) ProtoMessage() {}
 
 func (x *HolderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4540,7 +4649,7 @@ func (x *HolderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderStatus.ProtoReflect.Descriptor instead.
 func (*HolderStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HolderStatus) GetHost() string {
@@ -4594,7 +4703,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4606,7 +4715,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4619,7 +4728,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
 }
 
 // ListSnapshotsResponse holds the snapshots.
@@ -4637,7 +4746,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4758,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +4771,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
@@ -4697,7 +4806,7 @@ type DeleteSnapshotsRequest struct {
 
 func (x *DeleteSnapshotsRequest) Reset() {
 	*x = DeleteSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4709,7 +4818,7 @@ func (x *DeleteSnapshotsRequest) String() string {
 func (*DeleteSnapshotsRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4722,7 +4831,7 @@ func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DeleteSnapshotsRequest) GetSnapshots() []*v1.Snapshot {
@@ -4745,7 +4854,7 @@ type DeleteSnapshotsResponse struct {
 
 func (x *DeleteSnapshotsResponse) Reset() {
 	*x = DeleteSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4757,7 +4866,7 @@ func (x *DeleteSnapshotsResponse) String() string {
 func (*DeleteSnapshotsResponse) ProtoMessage() {}
 
 func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4770,7 +4879,7 @@ func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DeleteSnapshotsResponse) GetDeleted() []*v1.Snapshot {
@@ -4802,7 +4911,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4814,7 +4923,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4827,7 +4936,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListAuditRequest) GetLimit() int32 {
@@ -4862,7 +4971,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +4983,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +4996,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListAuditResponse) GetEntries() []*AuditEntry {
@@ -4927,7 +5036,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4939,7 +5048,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4952,7 +5061,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuditEntry) GetTime() *timestamppb.Timestamp {
@@ -5038,7 +5147,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5050,7 +5159,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5063,7 +5172,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -5101,7 +5210,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5222,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5235,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RevokeCertificateResponse) GetSerials() []string {
@@ -5190,7 +5299,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5311,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5324,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -5268,7 +5377,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5389,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5402,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -5346,7 +5455,7 @@ type TokenStatus struct {
 
 func (x *TokenStatus) Reset() {
 	*x = TokenStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5467,7 @@ func (x *TokenStatus) String() string {
 func (*TokenStatus) ProtoMessage() {}
 
 func (x *TokenStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5480,7 @@ func (x *TokenStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenStatus.ProtoReflect.Descriptor instead.
 func (*TokenStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TokenStatus) GetId() string {
@@ -5453,7 +5562,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5574,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5587,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
 }
 
 // ListTokensResponse holds the tokens.
@@ -5492,7 +5601,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5504,7 +5613,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5517,7 +5626,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListTokensResponse) GetTokens() []*TokenStatus {
@@ -5538,7 +5647,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +5659,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +5672,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -5582,7 +5691,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5594,7 +5703,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5607,7 +5716,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
 }
 
 // CreateSessionRequest says who gets access to the web pages.
@@ -5623,7 +5732,7 @@ type CreateSessionRequest struct {
 
 func (x *CreateSessionRequest) Reset() {
 	*x = CreateSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5635,7 +5744,7 @@ func (x *CreateSessionRequest) String() string {
 func (*CreateSessionRequest) ProtoMessage() {}
 
 func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5648,7 +5757,7 @@ func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CreateSessionRequest) GetRole() string {
@@ -5678,7 +5787,7 @@ type CreateSessionResponse struct {
 
 func (x *CreateSessionResponse) Reset() {
 	*x = CreateSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5690,7 +5799,7 @@ func (x *CreateSessionResponse) String() string {
 func (*CreateSessionResponse) ProtoMessage() {}
 
 func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5703,7 +5812,7 @@ func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CreateSessionResponse) GetUrl() string {
@@ -5743,7 +5852,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5755,7 +5864,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5768,7 +5877,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SessionStatus) GetId() string {
@@ -5829,7 +5938,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +5950,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +5963,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
 }
 
 // ListSessionsResponse holds the sessions.
@@ -5868,7 +5977,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5880,7 +5989,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5893,7 +6002,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionStatus {
@@ -5914,7 +6023,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +6035,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6048,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RevokeSessionRequest) GetId() string {
@@ -5958,7 +6067,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5970,7 +6079,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5983,7 +6092,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
 }
 
 // TrustRequest asks for the certificates of the fleet.
@@ -5995,7 +6104,7 @@ type TrustRequest struct {
 
 func (x *TrustRequest) Reset() {
 	*x = TrustRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6007,7 +6116,7 @@ func (x *TrustRequest) String() string {
 func (*TrustRequest) ProtoMessage() {}
 
 func (x *TrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6020,7 +6129,7 @@ func (x *TrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustRequest.ProtoReflect.Descriptor instead.
 func (*TrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
 }
 
 // TrustResponse holds the certificates of the fleet.
@@ -6038,7 +6147,7 @@ type TrustResponse struct {
 
 func (x *TrustResponse) Reset() {
 	*x = TrustResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6159,7 @@ func (x *TrustResponse) String() string {
 func (*TrustResponse) ProtoMessage() {}
 
 func (x *TrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6172,7 @@ func (x *TrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustResponse.ProtoReflect.Descriptor instead.
 func (*TrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TrustResponse) GetAuthorities() []*CertificateStatus {
@@ -6116,7 +6225,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6237,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6250,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CertificateStatus) GetSerial() string {
@@ -6223,7 +6332,7 @@ type RotateGossipRequest struct {
 
 func (x *RotateGossipRequest) Reset() {
 	*x = RotateGossipRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6344,7 @@ func (x *RotateGossipRequest) String() string {
 func (*RotateGossipRequest) ProtoMessage() {}
 
 func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6357,7 @@ func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipRequest.ProtoReflect.Descriptor instead.
 func (*RotateGossipRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
 }
 
 // RotateGossipResponse says which hosts do not have the new key yet.
@@ -6262,7 +6371,7 @@ type RotateGossipResponse struct {
 
 func (x *RotateGossipResponse) Reset() {
 	*x = RotateGossipResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6383,7 @@ func (x *RotateGossipResponse) String() string {
 func (*RotateGossipResponse) ProtoMessage() {}
 
 func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6396,7 @@ func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipResponse.ProtoReflect.Descriptor instead.
 func (*RotateGossipResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RotateGossipResponse) GetLate() []string {
@@ -6313,7 +6422,7 @@ type OfferRootRequest struct {
 
 func (x *OfferRootRequest) Reset() {
 	*x = OfferRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6325,7 +6434,7 @@ func (x *OfferRootRequest) String() string {
 func (*OfferRootRequest) ProtoMessage() {}
 
 func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6338,7 +6447,7 @@ func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootRequest.ProtoReflect.Descriptor instead.
 func (*OfferRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *OfferRootRequest) GetRoot() []byte {
@@ -6375,7 +6484,7 @@ type OfferRootResponse struct {
 
 func (x *OfferRootResponse) Reset() {
 	*x = OfferRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6496,7 @@ func (x *OfferRootResponse) String() string {
 func (*OfferRootResponse) ProtoMessage() {}
 
 func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6509,7 @@ func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootResponse.ProtoReflect.Descriptor instead.
 func (*OfferRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OfferRootResponse) GetIssuing() []*IssuingCertificate {
@@ -6430,7 +6539,7 @@ type IssuingCertificate struct {
 
 func (x *IssuingCertificate) Reset() {
 	*x = IssuingCertificate{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6442,7 +6551,7 @@ func (x *IssuingCertificate) String() string {
 func (*IssuingCertificate) ProtoMessage() {}
 
 func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6455,7 +6564,7 @@ func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuingCertificate.ProtoReflect.Descriptor instead.
 func (*IssuingCertificate) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IssuingCertificate) GetController() string {
@@ -6486,7 +6595,7 @@ type AddRootRequest struct {
 
 func (x *AddRootRequest) Reset() {
 	*x = AddRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6607,7 @@ func (x *AddRootRequest) String() string {
 func (*AddRootRequest) ProtoMessage() {}
 
 func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6620,7 @@ func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootRequest.ProtoReflect.Descriptor instead.
 func (*AddRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *AddRootRequest) GetSha256() string {
@@ -6541,7 +6650,7 @@ type AddRootResponse struct {
 
 func (x *AddRootResponse) Reset() {
 	*x = AddRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6553,7 +6662,7 @@ func (x *AddRootResponse) String() string {
 func (*AddRootResponse) ProtoMessage() {}
 
 func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6566,7 +6675,7 @@ func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootResponse.ProtoReflect.Descriptor instead.
 func (*AddRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AddRootResponse) GetRoots() []byte {
@@ -6598,7 +6707,7 @@ type TrustHolder struct {
 
 func (x *TrustHolder) Reset() {
 	*x = TrustHolder{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6610,7 +6719,7 @@ func (x *TrustHolder) String() string {
 func (*TrustHolder) ProtoMessage() {}
 
 func (x *TrustHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6623,7 +6732,7 @@ func (x *TrustHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustHolder.ProtoReflect.Descriptor instead.
 func (*TrustHolder) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TrustHolder) GetHolder() string {
@@ -6661,7 +6770,7 @@ type DropRootsRequest struct {
 
 func (x *DropRootsRequest) Reset() {
 	*x = DropRootsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6673,7 +6782,7 @@ func (x *DropRootsRequest) String() string {
 func (*DropRootsRequest) ProtoMessage() {}
 
 func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6686,7 +6795,7 @@ func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsRequest.ProtoReflect.Descriptor instead.
 func (*DropRootsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DropRootsRequest) GetSha256() string {
@@ -6719,7 +6828,7 @@ type DropRootsResponse struct {
 
 func (x *DropRootsResponse) Reset() {
 	*x = DropRootsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6731,7 +6840,7 @@ func (x *DropRootsResponse) String() string {
 func (*DropRootsResponse) ProtoMessage() {}
 
 func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6744,7 +6853,7 @@ func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsResponse.ProtoReflect.Descriptor instead.
 func (*DropRootsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DropRootsResponse) GetDropped() bool {
@@ -6777,7 +6886,7 @@ type TestNotificationsRequest struct {
 
 func (x *TestNotificationsRequest) Reset() {
 	*x = TestNotificationsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6789,7 +6898,7 @@ func (x *TestNotificationsRequest) String() string {
 func (*TestNotificationsRequest) ProtoMessage() {}
 
 func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6802,7 +6911,7 @@ func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsRequest.ProtoReflect.Descriptor instead.
 func (*TestNotificationsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
 }
 
 // TestNotificationsResponse holds the result for each service.
@@ -6816,7 +6925,7 @@ type TestNotificationsResponse struct {
 
 func (x *TestNotificationsResponse) Reset() {
 	*x = TestNotificationsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6828,7 +6937,7 @@ func (x *TestNotificationsResponse) String() string {
 func (*TestNotificationsResponse) ProtoMessage() {}
 
 func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6841,7 +6950,7 @@ func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsResponse.ProtoReflect.Descriptor instead.
 func (*TestNotificationsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TestNotificationsResponse) GetResults() []*NotificationResult {
@@ -6864,7 +6973,7 @@ type NotificationResult struct {
 
 func (x *NotificationResult) Reset() {
 	*x = NotificationResult{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6876,7 +6985,7 @@ func (x *NotificationResult) String() string {
 func (*NotificationResult) ProtoMessage() {}
 
 func (x *NotificationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6889,7 +6998,7 @@ func (x *NotificationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationResult.ProtoReflect.Descriptor instead.
 func (*NotificationResult) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NotificationResult) GetService() string {
@@ -6919,7 +7028,7 @@ type GetSpecRequest struct {
 
 func (x *GetSpecRequest) Reset() {
 	*x = GetSpecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6931,7 +7040,7 @@ func (x *GetSpecRequest) String() string {
 func (*GetSpecRequest) ProtoMessage() {}
 
 func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6944,7 +7053,7 @@ func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
 func (*GetSpecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetSpecRequest) GetResolved() bool {
@@ -6978,7 +7087,7 @@ type GetSpecResponse struct {
 
 func (x *GetSpecResponse) Reset() {
 	*x = GetSpecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6990,7 +7099,7 @@ func (x *GetSpecResponse) String() string {
 func (*GetSpecResponse) ProtoMessage() {}
 
 func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7003,7 +7112,7 @@ func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
 func (*GetSpecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GetSpecResponse) GetFile() string {
@@ -7055,7 +7164,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7067,7 +7176,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7080,7 +7189,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BackupStatus) GetKind() BackupPlaceKind {
@@ -7134,7 +7243,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7146,7 +7255,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7159,7 +7268,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
 }
 
 // CreateBackupResponse describes the new backup.
@@ -7179,7 +7288,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7191,7 +7300,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7204,7 +7313,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
@@ -7244,7 +7353,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7256,7 +7365,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7269,7 +7378,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
 }
 
 // BackupCopy is a backup at one destination.
@@ -7287,7 +7396,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7408,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7421,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -7349,7 +7458,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7361,7 +7470,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7374,7 +7483,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -7402,7 +7511,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7414,7 +7523,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7427,7 +7536,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -7448,7 +7557,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7460,7 +7569,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7473,7 +7582,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -7500,7 +7609,7 @@ type MissingVolume struct {
 
 func (x *MissingVolume) Reset() {
 	*x = MissingVolume{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7621,7 @@ func (x *MissingVolume) String() string {
 func (*MissingVolume) ProtoMessage() {}
 
 func (x *MissingVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7634,7 @@ func (x *MissingVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
 func (*MissingVolume) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *MissingVolume) GetVolume() *v1.LocalVolume {
@@ -7569,7 +7678,7 @@ type InspectK3SRequest struct {
 
 func (x *InspectK3SRequest) Reset() {
 	*x = InspectK3SRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7581,7 +7690,7 @@ func (x *InspectK3SRequest) String() string {
 func (*InspectK3SRequest) ProtoMessage() {}
 
 func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7594,7 +7703,7 @@ func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
 func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *InspectK3SRequest) GetHost() string {
@@ -7622,7 +7731,7 @@ type InspectK3SResponse struct {
 
 func (x *InspectK3SResponse) Reset() {
 	*x = InspectK3SResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7634,7 +7743,7 @@ func (x *InspectK3SResponse) String() string {
 func (*InspectK3SResponse) ProtoMessage() {}
 
 func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7647,7 +7756,7 @@ func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
 func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
@@ -7735,7 +7844,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xe3\r\n" +
+	"\x04part\"\xb6\x0e\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -7791,11 +7900,16 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fcannot_start\x18\x8d\x06 \x01(\v2\x10.homelab.v1.NoteR\vcannotStart\x122\n" +
 	"\n" +
 	"to_restore\x18\x8e\x06 \x03(\v2\x12.homelab.v1.WayOutR\ttoRestore\x12$\n" +
-	"\rimage_unknown\x18\x8f\x06 \x01(\bR\fimageUnknownB\v\n" +
+	"\rimage_unknown\x18\x8f\x06 \x01(\bR\fimageUnknown\x120\n" +
+	"\n" +
+	"stale_lock\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\tstaleLock\x12\x1f\n" +
+	"\n" +
+	"hibernated\x18\x85\a \x01(\bR\n" +
+	"hibernatedB\v\n" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\x9d\v\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xd3\v\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7835,7 +7949,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x11unmanaged_servers\x18\xef\x05 \x03(\tR\x10unmanagedServers\x123\n" +
 	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x12B\n" +
 	"\x0evolumes_listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rvolumesListed\x12>\n" +
-	"\x11failed_conversion\x18\xa0\x06 \x01(\v2\x10.homelab.v1.NoteR\x10failedConversion\"\x88\x01\n" +
+	"\x11failed_conversion\x18\xa0\x06 \x01(\v2\x10.homelab.v1.NoteR\x10failedConversion\x124\n" +
+	"\fdamaged_etcd\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\vdamagedEtcd\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -7860,7 +7975,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
 	"\x05looks\x18\x02 \x01(\bR\x05looks\x12$\n" +
-	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xf7\f\n" +
+	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xca\r\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -7888,7 +8003,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x12B\n" +
 	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x12*\n" +
 	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x12f\n" +
-	"\x10blocking_updates\x18\xb0\x04 \x03(\v2:.homelab.controller.v1.StatusResponse.BlockingUpdatesEntryR\x0fblockingUpdates\x1aX\n" +
+	"\x10blocking_updates\x18\xb0\x04 \x03(\v2:.homelab.controller.v1.StatusResponse.BlockingUpdatesEntryR\x0fblockingUpdates\x12Q\n" +
+	"\x10changed_networks\x18\x84\a \x03(\v2%.homelab.controller.v1.ChangedNetworkR\x0fchangedNetworks\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\x1a`\n" +
@@ -7900,7 +8016,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1d.homelab.controller.v1.AdviceR\x05value:\x028\x01\x1a[\n" +
 	"\x14BlockingUpdatesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
-	"\x05value\x18\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\x05value:\x028\x01\"R\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\x05value:\x028\x01\"\xa0\x01\n" +
+	"\x0eChangedNetwork\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
+	"\x04note\x18\x02 \x01(\v2\x10.homelab.v1.NoteR\x04note\x12%\n" +
+	"\x0eoutside_subnet\x18\x03 \x01(\bR\routsideSubnet\x12-\n" +
+	"\x12unreachable_guests\x18\x04 \x03(\tR\x11unreachableGuests\"R\n" +
 	"\x0eSelftestStatus\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x15\n" +
@@ -8333,7 +8454,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -8355,339 +8476,344 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*MemberStatus)(nil),              // 17: homelab.controller.v1.MemberStatus
 	(*StatusRequest)(nil),             // 18: homelab.controller.v1.StatusRequest
 	(*StatusResponse)(nil),            // 19: homelab.controller.v1.StatusResponse
-	(*SelftestStatus)(nil),            // 20: homelab.controller.v1.SelftestStatus
-	(*HoldSelftestRequest)(nil),       // 21: homelab.controller.v1.HoldSelftestRequest
-	(*HoldSelftestResponse)(nil),      // 22: homelab.controller.v1.HoldSelftestResponse
-	(*Advice)(nil),                    // 23: homelab.controller.v1.Advice
-	(*SpecState)(nil),                 // 24: homelab.controller.v1.SpecState
-	(*GoalStatus)(nil),                // 25: homelab.controller.v1.GoalStatus
-	(*ImageStatus)(nil),               // 26: homelab.controller.v1.ImageStatus
-	(*RunRecord)(nil),                 // 27: homelab.controller.v1.RunRecord
-	(*ListRunsRequest)(nil),           // 28: homelab.controller.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),          // 29: homelab.controller.v1.ListRunsResponse
-	(*FollowRunRequest)(nil),          // 30: homelab.controller.v1.FollowRunRequest
-	(*FollowRunResponse)(nil),         // 31: homelab.controller.v1.FollowRunResponse
-	(*ExecRequest)(nil),               // 32: homelab.controller.v1.ExecRequest
-	(*ExecResponse)(nil),              // 33: homelab.controller.v1.ExecResponse
-	(*KubeconfigRequest)(nil),         // 34: homelab.controller.v1.KubeconfigRequest
-	(*KubeconfigResponse)(nil),        // 35: homelab.controller.v1.KubeconfigResponse
-	(*VersionRequest)(nil),            // 36: homelab.controller.v1.VersionRequest
-	(*VersionResponse)(nil),           // 37: homelab.controller.v1.VersionResponse
-	(*WhyRequest)(nil),                // 38: homelab.controller.v1.WhyRequest
-	(*WhyEntry)(nil),                  // 39: homelab.controller.v1.WhyEntry
-	(*WhyResponse)(nil),               // 40: homelab.controller.v1.WhyResponse
-	(*PauseRequest)(nil),              // 41: homelab.controller.v1.PauseRequest
-	(*PauseResponse)(nil),             // 42: homelab.controller.v1.PauseResponse
-	(*ResumeRequest)(nil),             // 43: homelab.controller.v1.ResumeRequest
-	(*ResumeResponse)(nil),            // 44: homelab.controller.v1.ResumeResponse
-	(*OrphansRequest)(nil),            // 45: homelab.controller.v1.OrphansRequest
-	(*OrphansResponse)(nil),           // 46: homelab.controller.v1.OrphansResponse
-	(*HolderStatus)(nil),              // 47: homelab.controller.v1.HolderStatus
-	(*ListSnapshotsRequest)(nil),      // 48: homelab.controller.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),     // 49: homelab.controller.v1.ListSnapshotsResponse
-	(*DeleteSnapshotsRequest)(nil),    // 50: homelab.controller.v1.DeleteSnapshotsRequest
-	(*DeleteSnapshotsResponse)(nil),   // 51: homelab.controller.v1.DeleteSnapshotsResponse
-	(*ListAuditRequest)(nil),          // 52: homelab.controller.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),         // 53: homelab.controller.v1.ListAuditResponse
-	(*AuditEntry)(nil),                // 54: homelab.controller.v1.AuditEntry
-	(*RevokeCertificateRequest)(nil),  // 55: homelab.controller.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil), // 56: homelab.controller.v1.RevokeCertificateResponse
-	(*CreateTokenRequest)(nil),        // 57: homelab.controller.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 58: homelab.controller.v1.CreateTokenResponse
-	(*TokenStatus)(nil),               // 59: homelab.controller.v1.TokenStatus
-	(*ListTokensRequest)(nil),         // 60: homelab.controller.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 61: homelab.controller.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 62: homelab.controller.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 63: homelab.controller.v1.RevokeTokenResponse
-	(*CreateSessionRequest)(nil),      // 64: homelab.controller.v1.CreateSessionRequest
-	(*CreateSessionResponse)(nil),     // 65: homelab.controller.v1.CreateSessionResponse
-	(*SessionStatus)(nil),             // 66: homelab.controller.v1.SessionStatus
-	(*ListSessionsRequest)(nil),       // 67: homelab.controller.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 68: homelab.controller.v1.ListSessionsResponse
-	(*RevokeSessionRequest)(nil),      // 69: homelab.controller.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),     // 70: homelab.controller.v1.RevokeSessionResponse
-	(*TrustRequest)(nil),              // 71: homelab.controller.v1.TrustRequest
-	(*TrustResponse)(nil),             // 72: homelab.controller.v1.TrustResponse
-	(*CertificateStatus)(nil),         // 73: homelab.controller.v1.CertificateStatus
-	(*RotateGossipRequest)(nil),       // 74: homelab.controller.v1.RotateGossipRequest
-	(*RotateGossipResponse)(nil),      // 75: homelab.controller.v1.RotateGossipResponse
-	(*OfferRootRequest)(nil),          // 76: homelab.controller.v1.OfferRootRequest
-	(*OfferRootResponse)(nil),         // 77: homelab.controller.v1.OfferRootResponse
-	(*IssuingCertificate)(nil),        // 78: homelab.controller.v1.IssuingCertificate
-	(*AddRootRequest)(nil),            // 79: homelab.controller.v1.AddRootRequest
-	(*AddRootResponse)(nil),           // 80: homelab.controller.v1.AddRootResponse
-	(*TrustHolder)(nil),               // 81: homelab.controller.v1.TrustHolder
-	(*DropRootsRequest)(nil),          // 82: homelab.controller.v1.DropRootsRequest
-	(*DropRootsResponse)(nil),         // 83: homelab.controller.v1.DropRootsResponse
-	(*TestNotificationsRequest)(nil),  // 84: homelab.controller.v1.TestNotificationsRequest
-	(*TestNotificationsResponse)(nil), // 85: homelab.controller.v1.TestNotificationsResponse
-	(*NotificationResult)(nil),        // 86: homelab.controller.v1.NotificationResult
-	(*GetSpecRequest)(nil),            // 87: homelab.controller.v1.GetSpecRequest
-	(*GetSpecResponse)(nil),           // 88: homelab.controller.v1.GetSpecResponse
-	(*BackupStatus)(nil),              // 89: homelab.controller.v1.BackupStatus
-	(*CreateBackupRequest)(nil),       // 90: homelab.controller.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil),      // 91: homelab.controller.v1.CreateBackupResponse
-	(*ListBackupsRequest)(nil),        // 92: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 93: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 94: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 95: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 96: homelab.controller.v1.GetBackupResponse
-	(*MissingVolume)(nil),             // 97: homelab.controller.v1.MissingVolume
-	(*InspectK3SRequest)(nil),         // 98: homelab.controller.v1.InspectK3sRequest
-	(*InspectK3SResponse)(nil),        // 99: homelab.controller.v1.InspectK3sResponse
-	nil,                               // 100: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 101: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 102: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 103: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 104: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 105: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*v1.Plan)(nil),                   // 106: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 107: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 108: homelab.v1.Event
-	(*v1.Summary)(nil),                // 109: homelab.v1.Summary
-	(v1.Power)(0),                     // 110: homelab.v1.Power
-	(v1.Role)(0),                      // 111: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 112: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 113: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 114: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 115: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 116: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 117: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 118: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 119: homelab.v1.Note
-	(*v1.VolumeStatus)(nil),           // 120: homelab.v1.VolumeStatus
-	(*v1.Fact)(nil),                   // 121: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 122: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 123: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 124: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 125: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 126: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 127: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 128: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 129: homelab.v1.ImageType
-	(v1.Verification)(0),              // 130: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 131: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 132: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 133: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 134: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 135: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 136: homelab.v1.K3sLook
+	(*ChangedNetwork)(nil),            // 20: homelab.controller.v1.ChangedNetwork
+	(*SelftestStatus)(nil),            // 21: homelab.controller.v1.SelftestStatus
+	(*HoldSelftestRequest)(nil),       // 22: homelab.controller.v1.HoldSelftestRequest
+	(*HoldSelftestResponse)(nil),      // 23: homelab.controller.v1.HoldSelftestResponse
+	(*Advice)(nil),                    // 24: homelab.controller.v1.Advice
+	(*SpecState)(nil),                 // 25: homelab.controller.v1.SpecState
+	(*GoalStatus)(nil),                // 26: homelab.controller.v1.GoalStatus
+	(*ImageStatus)(nil),               // 27: homelab.controller.v1.ImageStatus
+	(*RunRecord)(nil),                 // 28: homelab.controller.v1.RunRecord
+	(*ListRunsRequest)(nil),           // 29: homelab.controller.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),          // 30: homelab.controller.v1.ListRunsResponse
+	(*FollowRunRequest)(nil),          // 31: homelab.controller.v1.FollowRunRequest
+	(*FollowRunResponse)(nil),         // 32: homelab.controller.v1.FollowRunResponse
+	(*ExecRequest)(nil),               // 33: homelab.controller.v1.ExecRequest
+	(*ExecResponse)(nil),              // 34: homelab.controller.v1.ExecResponse
+	(*KubeconfigRequest)(nil),         // 35: homelab.controller.v1.KubeconfigRequest
+	(*KubeconfigResponse)(nil),        // 36: homelab.controller.v1.KubeconfigResponse
+	(*VersionRequest)(nil),            // 37: homelab.controller.v1.VersionRequest
+	(*VersionResponse)(nil),           // 38: homelab.controller.v1.VersionResponse
+	(*WhyRequest)(nil),                // 39: homelab.controller.v1.WhyRequest
+	(*WhyEntry)(nil),                  // 40: homelab.controller.v1.WhyEntry
+	(*WhyResponse)(nil),               // 41: homelab.controller.v1.WhyResponse
+	(*PauseRequest)(nil),              // 42: homelab.controller.v1.PauseRequest
+	(*PauseResponse)(nil),             // 43: homelab.controller.v1.PauseResponse
+	(*ResumeRequest)(nil),             // 44: homelab.controller.v1.ResumeRequest
+	(*ResumeResponse)(nil),            // 45: homelab.controller.v1.ResumeResponse
+	(*OrphansRequest)(nil),            // 46: homelab.controller.v1.OrphansRequest
+	(*OrphansResponse)(nil),           // 47: homelab.controller.v1.OrphansResponse
+	(*HolderStatus)(nil),              // 48: homelab.controller.v1.HolderStatus
+	(*ListSnapshotsRequest)(nil),      // 49: homelab.controller.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),     // 50: homelab.controller.v1.ListSnapshotsResponse
+	(*DeleteSnapshotsRequest)(nil),    // 51: homelab.controller.v1.DeleteSnapshotsRequest
+	(*DeleteSnapshotsResponse)(nil),   // 52: homelab.controller.v1.DeleteSnapshotsResponse
+	(*ListAuditRequest)(nil),          // 53: homelab.controller.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),         // 54: homelab.controller.v1.ListAuditResponse
+	(*AuditEntry)(nil),                // 55: homelab.controller.v1.AuditEntry
+	(*RevokeCertificateRequest)(nil),  // 56: homelab.controller.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil), // 57: homelab.controller.v1.RevokeCertificateResponse
+	(*CreateTokenRequest)(nil),        // 58: homelab.controller.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 59: homelab.controller.v1.CreateTokenResponse
+	(*TokenStatus)(nil),               // 60: homelab.controller.v1.TokenStatus
+	(*ListTokensRequest)(nil),         // 61: homelab.controller.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 62: homelab.controller.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 63: homelab.controller.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 64: homelab.controller.v1.RevokeTokenResponse
+	(*CreateSessionRequest)(nil),      // 65: homelab.controller.v1.CreateSessionRequest
+	(*CreateSessionResponse)(nil),     // 66: homelab.controller.v1.CreateSessionResponse
+	(*SessionStatus)(nil),             // 67: homelab.controller.v1.SessionStatus
+	(*ListSessionsRequest)(nil),       // 68: homelab.controller.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),      // 69: homelab.controller.v1.ListSessionsResponse
+	(*RevokeSessionRequest)(nil),      // 70: homelab.controller.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),     // 71: homelab.controller.v1.RevokeSessionResponse
+	(*TrustRequest)(nil),              // 72: homelab.controller.v1.TrustRequest
+	(*TrustResponse)(nil),             // 73: homelab.controller.v1.TrustResponse
+	(*CertificateStatus)(nil),         // 74: homelab.controller.v1.CertificateStatus
+	(*RotateGossipRequest)(nil),       // 75: homelab.controller.v1.RotateGossipRequest
+	(*RotateGossipResponse)(nil),      // 76: homelab.controller.v1.RotateGossipResponse
+	(*OfferRootRequest)(nil),          // 77: homelab.controller.v1.OfferRootRequest
+	(*OfferRootResponse)(nil),         // 78: homelab.controller.v1.OfferRootResponse
+	(*IssuingCertificate)(nil),        // 79: homelab.controller.v1.IssuingCertificate
+	(*AddRootRequest)(nil),            // 80: homelab.controller.v1.AddRootRequest
+	(*AddRootResponse)(nil),           // 81: homelab.controller.v1.AddRootResponse
+	(*TrustHolder)(nil),               // 82: homelab.controller.v1.TrustHolder
+	(*DropRootsRequest)(nil),          // 83: homelab.controller.v1.DropRootsRequest
+	(*DropRootsResponse)(nil),         // 84: homelab.controller.v1.DropRootsResponse
+	(*TestNotificationsRequest)(nil),  // 85: homelab.controller.v1.TestNotificationsRequest
+	(*TestNotificationsResponse)(nil), // 86: homelab.controller.v1.TestNotificationsResponse
+	(*NotificationResult)(nil),        // 87: homelab.controller.v1.NotificationResult
+	(*GetSpecRequest)(nil),            // 88: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 89: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 90: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 91: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 92: homelab.controller.v1.CreateBackupResponse
+	(*ListBackupsRequest)(nil),        // 93: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 94: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 95: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 96: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 97: homelab.controller.v1.GetBackupResponse
+	(*MissingVolume)(nil),             // 98: homelab.controller.v1.MissingVolume
+	(*InspectK3SRequest)(nil),         // 99: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 100: homelab.controller.v1.InspectK3sResponse
+	nil,                               // 101: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 102: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 103: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 104: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 105: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 106: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 107: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 108: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 109: homelab.v1.Event
+	(*v1.Summary)(nil),                // 110: homelab.v1.Summary
+	(v1.Power)(0),                     // 111: homelab.v1.Power
+	(v1.Role)(0),                      // 112: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 113: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 114: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 115: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 116: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 117: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 118: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 119: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 120: homelab.v1.Note
+	(*v1.VolumeStatus)(nil),           // 121: homelab.v1.VolumeStatus
+	(*v1.Fact)(nil),                   // 122: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 123: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 124: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 125: homelab.v1.Datastore
+	(*v1.EtcdMember)(nil),             // 126: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 127: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 128: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 129: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 130: homelab.v1.ImageType
+	(v1.Verification)(0),              // 131: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 132: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 133: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 134: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 135: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 136: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 137: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	106, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	107, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	107, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	108, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	108, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	106, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	109, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	106, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	110, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	109, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	107, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	110, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	107, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	111, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	111, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	112, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	113, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	113, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	114, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	112, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	113, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	114, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	114, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	115, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	115, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	116, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	116, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	117, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	118, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	119, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	120, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	119, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
-	116, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
-	121, // 27: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	122, // 28: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	121, // 29: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	17,  // 30: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	16,  // 31: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	113, // 32: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	123, // 33: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	121, // 34: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	15,  // 35: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	97,  // 36: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	124, // 37: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	14,  // 38: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	120, // 39: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	113, // 40: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	119, // 41: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	119, // 42: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	119, // 43: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	116, // 44: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	125, // 45: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	107, // 46: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 47: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 48: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	113, // 49: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	26,  // 50: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	73,  // 51: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	126, // 52: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 53: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	100, // 54: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	101, // 55: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	89,  // 56: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	24,  // 57: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	19,  // 58: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	102, // 59: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	20,  // 60: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	103, // 61: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	113, // 62: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 63: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	25,  // 64: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	127, // 65: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	25,  // 66: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	128, // 67: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	113, // 68: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 69: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	129, // 70: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	130, // 71: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	113, // 72: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	113, // 73: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	109, // 74: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	27,  // 75: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	108, // 76: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	27,  // 77: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	113, // 78: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	39,  // 79: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 80: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	25,  // 81: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	131, // 82: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	119, // 83: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	47,  // 84: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	126, // 85: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	132, // 86: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	133, // 87: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	119, // 88: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	104, // 89: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	133, // 90: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	133, // 91: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	119, // 92: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	113, // 93: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	54,  // 94: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	113, // 95: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	113, // 96: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	66,  // 97: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	59,  // 98: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	134, // 99: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	59,  // 100: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	113, // 101: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 102: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	113, // 103: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	59,  // 104: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	66,  // 105: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	113, // 106: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	113, // 107: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	113, // 108: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	66,  // 109: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	73,  // 110: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	73,  // 111: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	113, // 112: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	113, // 113: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	113, // 114: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	78,  // 115: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	78,  // 116: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	81,  // 117: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 118: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	113, // 119: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	81,  // 120: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	86,  // 121: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	113, // 122: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 123: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	113, // 124: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	135, // 125: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	89,  // 126: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	133, // 127: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	135, // 128: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 129: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	93,  // 130: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	119, // 131: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	117, // 132: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	105, // 133: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	113, // 134: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	113, // 135: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	23,  // 136: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	118, // 137: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	136, // 138: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 139: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 140: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 141: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 142: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	21,  // 143: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	28,  // 144: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	30,  // 145: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	32,  // 146: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	34,  // 147: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	36,  // 148: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	38,  // 149: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	41,  // 150: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	43,  // 151: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	45,  // 152: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	48,  // 153: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	50,  // 154: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	87,  // 155: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	90,  // 156: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	92,  // 157: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	95,  // 158: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	52,  // 159: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	55,  // 160: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	57,  // 161: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	60,  // 162: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	62,  // 163: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	64,  // 164: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	67,  // 165: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	69,  // 166: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	71,  // 167: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	74,  // 168: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	76,  // 169: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	79,  // 170: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	82,  // 171: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	84,  // 172: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	98,  // 173: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 174: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 175: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 176: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 177: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	22,  // 178: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	29,  // 179: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	31,  // 180: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	33,  // 181: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	35,  // 182: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	37,  // 183: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	40,  // 184: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	42,  // 185: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	44,  // 186: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	46,  // 187: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	49,  // 188: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	51,  // 189: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	88,  // 190: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	91,  // 191: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	94,  // 192: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	96,  // 193: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	53,  // 194: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	56,  // 195: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	58,  // 196: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	61,  // 197: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	63,  // 198: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	65,  // 199: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	68,  // 200: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	70,  // 201: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	72,  // 202: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	75,  // 203: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	77,  // 204: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	80,  // 205: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	83,  // 206: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	85,  // 207: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	99,  // 208: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	174, // [174:209] is the sub-list for method output_type
-	139, // [139:174] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	116, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	117, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	117, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	118, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	119, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	120, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	121, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	120, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	117, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	120, // 27: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
+	122, // 28: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	123, // 29: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	122, // 30: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	17,  // 31: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	16,  // 32: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	114, // 33: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	124, // 34: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	122, // 35: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	15,  // 36: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	98,  // 37: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	125, // 38: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	14,  // 39: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
+	121, // 40: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	114, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	120, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	120, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	120, // 44: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	120, // 45: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	117, // 46: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	126, // 47: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	108, // 48: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 49: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 50: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	114, // 51: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	27,  // 52: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	74,  // 53: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	127, // 54: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 55: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	101, // 56: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	102, // 57: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	90,  // 58: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	25,  // 59: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 60: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	103, // 61: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	21,  // 62: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	104, // 63: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	20,  // 64: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
+	120, // 65: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	114, // 66: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	117, // 67: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	26,  // 68: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	128, // 69: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	26,  // 70: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	129, // 71: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	114, // 72: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	117, // 73: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	130, // 74: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	131, // 75: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	114, // 76: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	114, // 77: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	110, // 78: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	28,  // 79: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	109, // 80: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	28,  // 81: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	114, // 82: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	40,  // 83: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 84: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	26,  // 85: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	132, // 86: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	120, // 87: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	48,  // 88: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	127, // 89: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	133, // 90: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	134, // 91: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	120, // 92: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	105, // 93: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	134, // 94: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	134, // 95: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	120, // 96: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	114, // 97: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	55,  // 98: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	114, // 99: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	114, // 100: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	67,  // 101: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	60,  // 102: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	135, // 103: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	60,  // 104: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	114, // 105: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	114, // 106: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	114, // 107: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	60,  // 108: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	67,  // 109: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	114, // 110: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	114, // 111: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	114, // 112: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	67,  // 113: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	74,  // 114: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	74,  // 115: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	114, // 116: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	114, // 117: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	114, // 118: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	79,  // 119: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	79,  // 120: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	82,  // 121: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 122: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	114, // 123: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	82,  // 124: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	87,  // 125: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	114, // 126: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 127: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	114, // 128: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	136, // 129: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	90,  // 130: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	134, // 131: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	136, // 132: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 133: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	94,  // 134: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	120, // 135: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	118, // 136: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	106, // 137: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	114, // 138: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	114, // 139: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	24,  // 140: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	119, // 141: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	137, // 142: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 143: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 144: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 145: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 146: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	22,  // 147: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	29,  // 148: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	31,  // 149: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	33,  // 150: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	35,  // 151: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	37,  // 152: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	39,  // 153: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	42,  // 154: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	44,  // 155: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	46,  // 156: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	49,  // 157: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	51,  // 158: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	88,  // 159: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	91,  // 160: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	93,  // 161: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	96,  // 162: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	53,  // 163: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	56,  // 164: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	58,  // 165: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	61,  // 166: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	63,  // 167: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	65,  // 168: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	68,  // 169: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	70,  // 170: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	72,  // 171: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	75,  // 172: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	77,  // 173: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	80,  // 174: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	83,  // 175: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	85,  // 176: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	99,  // 177: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 178: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 179: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 180: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 181: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	23,  // 182: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	30,  // 183: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	32,  // 184: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	34,  // 185: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	36,  // 186: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	38,  // 187: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	41,  // 188: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	43,  // 189: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	45,  // 190: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	47,  // 191: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	50,  // 192: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	52,  // 193: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	89,  // 194: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	92,  // 195: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	95,  // 196: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	97,  // 197: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	54,  // 198: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	57,  // 199: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	59,  // 200: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	62,  // 201: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	64,  // 202: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	66,  // 203: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	69,  // 204: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	71,  // 205: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	73,  // 206: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	76,  // 207: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	78,  // 208: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	81,  // 209: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	84,  // 210: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	86,  // 211: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	100, // 212: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	178, // [178:213] is the sub-list for method output_type
+	143, // [143:178] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -8702,11 +8828,11 @@ func file_homelab_controller_v1_controller_proto_init() {
 		(*ApplyResponse_Plan)(nil),
 	}
 	file_homelab_controller_v1_controller_proto_msgTypes[7].OneofWrappers = []any{}
-	file_homelab_controller_v1_controller_proto_msgTypes[27].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[28].OneofWrappers = []any{
 		(*FollowRunResponse_Event)(nil),
 		(*FollowRunResponse_Record)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[29].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[30].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
@@ -8717,7 +8843,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   102,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
