@@ -53,6 +53,7 @@ var faults = map[string]fault{
 	"node-cordon":      {"GUEST", "kubectl cordon, as a person would (off: kubectl uncordon)", switchable((*Lab).faultNodeCordon)},
 	"dhcp-lease":       {"GUEST", "its DHCP server gives it another address from its next start on: ADDRESS", (*Lab).faultLease},
 	"address-taken":    {"ADDRESS", "a machine that is not of the lab answers ARP there, and nothing else (off: it is gone)", switchable((*Lab).faultAddressTaken)},
+	"new-router":       {"HOST", "its subnet shrinks to a /28 with the gateway .14, and its guests outside that subnet are unreachable (off: the /24 again)", (*Lab).faultNewRouter},
 	"bridge-down":      {"HOST/BRIDGE", "the bridge goes down (off: up again)", (*Lab).faultBridgeDown},
 	"path-mtu":         {"HOST", "between pods, its VMs lose packets of more than BYTES; with 0 all (off: none)", (*Lab).faultPathMTU},
 	"storage-full":     {"HOST/STORAGE", "something else fills the storage; guests that are [writing] pause (off: it is emptied)", (*Lab).faultStorageFull},

@@ -124,6 +124,8 @@ func (m *Machine) runAsRoot(ctx context.Context, _, command string, stdin io.Rea
 		_, _ = stdout.Write(text)
 	case len(argv) == 3 && argv[0] == "mv" && strings.HasPrefix(path.Clean(argv[1]), "/etc/pve/nodes/"):
 		err = moveConfiguration(h, argv[1], argv[2])
+	case len(argv) == 3 && argv[0] == "pvecm":
+		err = m.lab.runPvecm(h, argv[1], argv[2])
 	case len(argv) > 0 && slices.Contains([]string{"qm", "vzdump", "qmrestore"}, argv[0]):
 		return m.lab.runAs(ctx, "admin", m.name, argv[0], argv[1:], nil, stdout, stderr)
 	case len(argv) > 0 && slices.Contains([]string{"pvesh", "pvesm", "pveversion"}, argv[0]):

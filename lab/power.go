@@ -165,5 +165,10 @@ func (l *Lab) refreshMembers() error {
 		}
 		online[name] = on && h.IsPmxcfsMounted()
 	}
-	return node.SetMembers(l.path("pmxcfs"), online, up > l.Hosts/2)
+
+	cluster, err := node.ReadClusterState(l.path("pmxcfs"))
+	if err != nil {
+		return err
+	}
+	return node.SetMembers(l.path("pmxcfs"), online, up > len(cluster.Nodes)/2)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -110,7 +111,23 @@ func (o *OS) readWire() {
 		o.Console("wire: " + err.Error())
 		return
 	}
+	if o.isOutsideHostSubnet() { // the other guests of the old subnet still reach its k3s
+		modes = map[int]string{o.Settings().SSHPort: WireDrop}
+	}
 	o.wire.set(modes, cut, o.m.Host)
+}
+
+// SubnetFile returns the path of the file with a host's address and prefix length. It exists once the router was replaced.
+func SubnetFile(labDir, host string) string { return filepath.Join(labDir, "hosts", host, "subnet") }
+
+func (o *OS) isOutsideHostSubnet() bool {
+	text, _ := os.ReadFile(SubnetFile(o.m.LabDir, o.m.Host))
+	subnet, err := netip.ParsePrefix(string(text))
+	if err != nil {
+		return false
+	}
+	own := o.Addresses()
+	return len(own) > 0 && !subnet.Contains(own[0])
 }
 
 // watchWire follows the wire file until ctx is done.
