@@ -383,6 +383,7 @@ func k3sFacts(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.
 		TokenId:      p.TokenID,
 		Provided:     needsFact(p.Needs, now),
 		EtcdLogLost:  p.Needs.Stopped && k3s.LostEtcdLog(p.Needs.Log),
+		EtcdDamaged:  p.Needs.HasDamagedEtcd(),
 		Installation: p.Installation.Description(),
 		Datastore:    p.Datastore,
 		UserFiles:    p.UserFiles,

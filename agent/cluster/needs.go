@@ -74,14 +74,17 @@ func unitFact(r k3s.Reading[string], n k3s.Needs, want *homelabv1.GuestWant) *ho
 		return f // there is no such unit
 	}
 	ends := n.Restarts >= crashLoopRestarts
-	if r.Value == "failed" || r.Value == "inactive" || ends {
+	damaged := n.HasDamagedEtcd()
+	if r.Value == "failed" || r.Value == "inactive" || ends || damaged {
 		f.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
 	if ends {
 		f.Reason = fmt.Sprintf("k3s exited %d times", n.Restarts)
 	}
 
-	if why, ok := k3s.ClassifyJournal(n.Log, k3s.FailureContext{Guest: want.GetIdentity().GetGuest(), Node: want.GetNodeName()}); ok {
+	if damaged {
+		f.Reason += ": etcd cannot read its files"
+	} else if why, ok := k3s.ClassifyJournal(n.Log, k3s.FailureContext{Guest: want.GetIdentity().GetGuest(), Node: want.GetNodeName()}); ok {
 		f.Reason += ": " + why.Reason
 	}
 	if log := guest.Tail([]byte(n.Log), logLines); log != "" {

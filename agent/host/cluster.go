@@ -51,6 +51,9 @@ func (h *Host) observeCluster(o *homelabv1.Observation) {
 	}
 
 	o.PveClusterName = m.Cluster
+	if corosync, err := os.ReadFile(h.Path("etc/pve/corosync.conf")); err == nil {
+		o.LacksQdevice = parse.QDevice(corosync) == ""
+	}
 	if m.Quorate {
 		o.Quorate = fact.Yes("")
 	} else {

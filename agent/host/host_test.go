@@ -308,6 +308,15 @@ func TestUnreadableFactsAreUnknown(t *testing.T) {
 		}
 	})
 
+	t.Run("a QDevice is found in corosync.conf", func(t *testing.T) {
+		for conf, want := range map[string]bool{"totem {}": true, "device {\n net {\n  host: 192.0.2.9\n }\n}": false} {
+			text := strings.Replace(clustered, "-- etc/pve/.members --", "-- etc/pve/corosync.conf --\n"+conf+"\n-- etc/pve/.members --", 1)
+			if got := newTestHost(t, text).Observe(now).GetLacksQdevice(); got != want {
+				t.Errorf("%q: lacks a QDevice = %t, want %t", conf, got, want)
+			}
+		}
+	})
+
 	t.Run("a cluster whose corosync is gone is not quorate", func(t *testing.T) {
 		text := strings.Replace(clustered, "-- etc/pve/.members --", "-- etc/pve/corosync.conf --\ntotem {}\n-- etc/pve/.members --\n{\"nodename\": \"pve1\",\"version\": 0}\n-- x --", 1)
 		if o := newTestHost(t, text).Observe(now); o.GetQuorate().GetTruth() != no {

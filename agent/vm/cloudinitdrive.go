@@ -29,7 +29,7 @@ func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e
 	}
 	config, err := s.driver.Config(ctx, id)
 	parsed := parse.VM(config)
-	if err != nil || (parsed.EjectedCloudInit() == "" && !parsed.HasCloudInitElsewhere()) {
+	if err != nil || parsed.Lock() == parse.HibernationLock || (parsed.EjectedCloudInit() == "" && !parsed.HasCloudInitElsewhere()) {
 		return
 	}
 

@@ -129,6 +129,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 			defer func() { <-atOnce }()
 			probe := d.qemu.Probe(ctx, id, c, now)
 			vms[i] = describeVM(id, configAsObserved(shown, id, c), probe, ha[id], atWork[id].Names)
+			d.classifyLock(vms[i])
 			clones, err := d.host.LinkedClones(id, c, true)
 			if err != nil {
 				clones = []string{fmt.Sprintf("not known: %v", err)} // an empty list would mean that there are no clones

@@ -32,6 +32,8 @@ type session struct {
 	from *homelabv1.Identity
 	// overrule is true if the call does not wait for a shutdown in progress.
 	overrule bool
+	// wakes is true if the call does not wait for the lock of a hibernated VM.
+	wakes bool
 }
 
 // changeVM runs a mutating call with its deadline, while holding the lock on its VMID.
@@ -164,6 +166,7 @@ func (s *session) whyBusy(vmid int32) (string, error) {
 	case errors.Is(err, errdefs.ErrNotFound):
 	case err != nil:
 		return "", err
+	case c.Lock() == parse.HibernationLock && s.wakes:
 	case c.Lock() != "" && !s.isHalfBuilt(c):
 		return fmt.Sprintf("it is locked (%s)", c.Lock()), nil
 	}

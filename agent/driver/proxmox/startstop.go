@@ -30,6 +30,7 @@ const (
 func (d *Driver) Start(ctx context.Context, req *driverv1.StartRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.changeVM(ctx, "starting", req.GetIdentity(), req.GetDeadline().AsDuration(), report,
 		func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
+			s.wakes = true
 			if err := s.start(ctx, req.GetResume()); err != nil {
 				return nil, err
 			}

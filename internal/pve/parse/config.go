@@ -181,6 +181,9 @@ func (c *Config) UUID() string {
 // Name returns the VM's name, or "" if it has none.
 func (c *Config) Name() string { return c.Main.Keys["name"] }
 
+// HibernationLock is the lock of a VM that is suspended to disk. The next start removes it.
+const HibernationLock = "suspended"
+
 // Lock returns the configuration's lock, or "" if it is unlocked.
 func (c *Config) Lock() string { return c.Main.Keys["lock"] }
 
