@@ -280,3 +280,6 @@ func (s *Spec) UsesRemovedImage(g *Guest) bool {
 	_, assigned := s.assignedImages[g.Image]
 	return s.choices[g.Name].Image != "" && g.Image != DefaultImage && assigned
 }
+
+// HasAssignedHost reports whether a guest's host was assigned automatically.
+func (s *Spec) HasAssignedHost(guest string) bool { return s.choices[guest].Host != "" }

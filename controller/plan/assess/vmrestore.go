@@ -60,6 +60,11 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 	storage := parse.Storage(a.GetVolid())
 	what := fmt.Sprintf("%s is in a backup from %s ago", cmp.Or(words.VolumeName(v), g.Name), human.Span(st.Now.Sub(a.GetAt().AsTime())))
 
+	if ours := st.Fleet.Ours[g.Name]; g.hasLostVM() && len(ours) == 1 && ours[0].VM.GetUuid() == a.GetUuid() {
+		at := ours[0]
+		return remediation.Manual("check that the restore on " + at.Host + " has finished").FollowedBy(reclaimOnHostFix(st, g, at.Host, reclaimFix(st, g, a, at.VM.GetVmid())))
+	}
+
 	h := hostWithBackup(st, g, v)
 	if h == nil {
 		return remediation.Manual(what + ", " + a.GetVolid() + "; add or enable storage " + storage + " in Proxmox").Then(remediation.Status)
@@ -131,13 +136,19 @@ func restoreLostVMFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archi
 	if slices.ContainsFunc(st.Guests, func(other *Guest) bool { return other.Name != g.Name && other.hasLostVM() }) {
 		reclaim.Purpose = "then, after you have restored the other VMs too"
 	}
-	if h != g.Host {
-		fix = fix.FollowedBy(st.SetKeyFix("then ", "guests."+g.Name+".host", h.Name))
-	}
-	if h.Name != g.Record.Host {
+	return fix.FollowedBy(reclaimOnHostFix(st, g, h.Name, reclaim))
+}
+
+// reclaimOnHostFix adds to a reclaimFix what a VM on another host needs. An assigned host follows the VM without an edit.
+func reclaimOnHostFix(st *State, g *Guest, host string, reclaim remediation.Fix) remediation.Fix {
+	if host != g.Record.Host {
 		reclaim.Args = append(reclaim.Args, "-f", st.File())
 	}
-	return fix.FollowedBy(reclaim)
+	followsVM := st.Spec.HasAssignedHost(g.Name) && st.Desired.Removed[g.Want.Host]
+	if host == g.Want.Host || followsVM {
+		return reclaim
+	}
+	return st.SetKeyFix("then ", "guests."+g.Name+".host", host).FollowedBy(reclaim)
 }
 
 // copyFilesFix returns the fix that recovers a volume's files and leaves the guest's VM as it is.

@@ -179,7 +179,8 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 		changes = append(changes, &homelabv1.Change{Setting: setting, From: from, To: to, Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE})
 	}
 
-	labels := want.LabelsOn(cmp.Or(g.Host.Obs.GetNodeName(), g.Host.Name))
+	zone := cmp.Or(g.Host.Obs.GetNodeName(), g.Host.Name)
+	labels := want.LabelsOn(zone)
 	switch {
 	case getsNewNode(p, g):
 		for _, l := range labels {
@@ -197,6 +198,8 @@ func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
 				add("k3s.taints", c.From, c.To)
 			}
 		}
+	case want.Zoned && g.Record.MovedFrom != "" && p.joins(g): // the Node cannot be compared yet, but has the old host's zone
+		add("k3s.labels", "", k3s.ZoneLabel+"="+zone)
 	}
 	return changes
 }
