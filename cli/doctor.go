@@ -45,7 +45,8 @@ status, each with a fix, and also the checks that passed. It changes nothing.
 
 Exit codes: 0 no problems, 3 a warning or worse, 1 no controller responds. An intended
 state, such as a drained host or a pause, is only a note. So are volumes without a
-Proxmox backup, and a single host that stores all copies of the snapshots and backups.
+Proxmox backup, a Proxmox cluster of two hosts without a QDevice, and a single host that
+stores all copies of the snapshots and backups.
 
 --report also writes one Markdown file for a bug report: versions, types of storage and
 network, the problems and the last failed run. The file contains no secrets, and is not
@@ -100,7 +101,8 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	}
 	resp.Version = c.Program.GetVersion() // an older controller omits the version
 	known := problem.Of(resp, env.Now())
-	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfRestores(resp, known))
+	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfQDevices(resp),
+		problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfRestores(resp, known))
 
 	var docs []checkDoc
 	check := func(name problem.Check, well string) {

@@ -137,7 +137,7 @@ func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 // isBusyInProxmox reports whether Proxmox is working on a guest's VM. Faults of the guest do not count meanwhile, so waiting
 // for a fault is useless.
 func isBusyInProxmox(g *assess.Guest) bool {
-	return g != nil && assess.CheckLockAndTasks(g.VM, g.VM.GetTasks()).Blocks()
+	return g != nil && g.CheckLockAndTasks(g.VM.GetTasks()).Blocks()
 }
 
 func isObstacle(kind homelabv1.NoteKind) bool {

@@ -63,6 +63,10 @@ func (a *Adviser) fixesWithPrerequisites(g *assess.Guest, fixes []remediation.Fi
 // fixesForGuest returns the commands that may end a problem of a guest.
 func (a *Adviser) fixesForGuest(kind problem.Kind, g *assess.Guest) []remediation.Fix {
 	apply := func(purpose string) []remediation.Fix { return []remediation.Fix{remediation.Apply.To(purpose)} }
+	if g.IsOffNetwork() && a.st.AwaitsNewAddress(g) {
+		return apply("to restart it with its new address")
+	}
+
 	switch kind {
 	case problem.GuestStopped, problem.GuestPaused, problem.GuestHangs, problem.K3sDown:
 		return a.repairFixes(g)
@@ -259,6 +263,14 @@ func (a *Adviser) fixesForRecreation(g *assess.Guest) []remediation.Fix {
 func (a *Adviser) fixesForOutage() []remediation.Fix {
 	if apart := a.st.Quorum.Partitioned; apart.Blocks() {
 		return apart.Fixes()
+	}
+	if several := a.st.Quorum.CheckCutOffServers(); several.Blocks() {
+		fixes := several.Fixes()
+		fixes[1].Because = "" // the first fix says it
+		return fixes
+	}
+	if a.st.Quorum.IsCutOff() {
+		return a.bestFixes(nil, remediation.Apply.To("to restart the guests with their new addresses"))
 	}
 
 	var off []string

@@ -45,6 +45,9 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 			s.UndeclaredNode = v.Note(g.Name, g.Want.Host)
 		}
 
+		if g.VM.GetStaleLock() {
+			s.StaleLock = g.CheckLockAndTasks(nil).Note(g.Name, g.Want.Host)
+		}
 		if v := st.CheckStartable(g); v.Blocks() {
 			s.CannotStart = v.Note(g.Name, g.Want.Host)
 		}
@@ -121,6 +124,7 @@ func guestStatus(g *assess.Guest, rec records.Guest) *controllerv1.GuestStatus {
 		s.Vmid = g.VM.GetVmid()
 		s.Uuid = g.VM.GetUuid()
 		s.Power = g.VM.GetPower()
+		s.Hibernated = g.VM.GetHibernated()
 		s.Generation = g.Owner.Generation
 	}
 	if g.Situation == assess.Absent {

@@ -104,6 +104,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 		Kept: slices.DeleteFunc(st.DescribeRetainedDisks(), func(k *homelabv1.KeptDisk) bool { return st.Desired.GuestsOfOtherSpecs[k.GetGuest()] }),
 	}
 	resp.Dropped = unmanagedGuestStatuses(st, st.Dropped())
+	resp.ChangedNetworks = changedNetworks(s)
 	for _, g := range slices.Concat(resp.GetGuests(), resp.GetDropped()) {
 		g.Busy = f.Busy(g.GetName()) || slices.Contains(st.Desired.Drained[f.Maintained].Guests, g.GetName())
 		g.Maintenance = f.lastMaintenance(st, records.GuestMachine(g.GetName()))
@@ -111,6 +112,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 	addSnapshots(resp.GetCluster(), st, s.Snapshots, f.Paused, f.Now)
 	if c := resp.GetCluster(); c != nil {
 		c.Rehearsal = rehearseRestore(s)
+		c.DamagedEtcd = explainDamagedEtcd(s)
 		c.Volumes = st.Coverage()
 		c.VolumesListed = Timestamp(st.Volumes().Listed)
 	}

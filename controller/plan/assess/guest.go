@@ -39,6 +39,7 @@ type Guest struct {
 	Renumbered []inventory.RenumberedVM
 	Condition  Condition
 	Uses       UsedAddresses
+	CutOff     bool // its old network is gone; see cutoff.go
 
 	// VMID, UUID and Generation identify the VM, or the VM to create.
 	VMID            int32
@@ -287,5 +288,5 @@ func (g *Guest) MayHaveBooted() bool {
 
 // IsDown reports whether a guest, or its k3s, is known not to work.
 func (g *Guest) IsDown() bool {
-	return g.Off() || g.Hangs() || (g.K3sDead() && fact.IsNo(g.K3sActive()))
+	return g.Off() || g.Hangs() || g.CutOff || (g.K3sDead() && fact.IsNo(g.K3sActive()))
 }

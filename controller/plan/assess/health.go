@@ -143,7 +143,9 @@ func hadFault(st *State, g *Guest, unchecked []Signal) bool {
 // there is no such reason.
 func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 	h := g.Host
+	cannotStart := g.VM.GetStaleLock() || g.VM.GetHibernated() || fact.IsNo(h.Obs.GetQuorate())
 	switch {
+	case g.HasDamagedEtcd(), g.Situation == Stopped && cannotStart: // waiting does not help
 	case h.JustBooted():
 		return "its host has just booted", h.BootGraceEnd(st.Now)
 	case fact.IsYes(h.Obs.GetShuttingDown()):

@@ -15,7 +15,7 @@ func (st *State) CheckVMChange(host string, vm *homelabv1.VirtualMachine) blocke
 	if reason := st.CheckProtection(host, vm.GetVmid(), vm); reason.Blocks() {
 		return reason
 	}
-	return CheckLockAndTasks(vm, vm.GetTasks())
+	return checkLockAndTasks(host, vm, vm.GetTasks())
 }
 
 // CheckProtection refuses a VM that a user has protected from changes by homelab. vm is nil if only its VMID is in use.
@@ -39,14 +39,6 @@ func (st *State) CheckPowerProtection(host string, vmid int32, vm *homelabv1.Vir
 		return blocker.Refused(fmt.Sprintf("VM %d has Proxmox's protection flag set", vmid)).With(remediation.OnHost(host, "to allow changes", "qm set %d --protection 0", vmid))
 	}
 	return blocker.Reason{}
-}
-
-// CheckLockAndTasks returns a reason that names the VM's lock, or else the first of the given tasks.
-func CheckLockAndTasks(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
-	if lock := vm.GetLock(); lock != "" {
-		return blocker.Busy(fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), lock))
-	}
-	return checkRunningTask(vm, tasks)
 }
 
 func checkRunningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {

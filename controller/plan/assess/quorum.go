@@ -23,6 +23,8 @@ type Quorum struct {
 	TooFewRun bool
 	// Partitioned explains that the voters cannot find each other after changes of address. It is empty if they can.
 	Partitioned blocker.Reason
+	// Damaged explains that too few voters have readable etcd files for a quorum. It is empty otherwise.
+	Damaged blocker.Reason
 
 	st *State
 }
@@ -127,10 +129,13 @@ func (q *Quorum) tooFewRun() bool {
 	return !q.Running(nil).HasQuorum() || !slices.ContainsFunc(st.Servers, (*Guest).Responds)
 }
 
+// IsStuck reports whether the voters are known not to form a quorum, however long they run.
+func (q *Quorum) IsStuck() bool { return q.Partitioned.Blocks() || q.Damaged.Blocks() }
+
 // IsRecovering reports whether a cluster that does not respond is worth waiting for: enough voters run or are started, and
 // one of them has only just started.
 func (q *Quorum) IsRecovering(starts Starts) bool {
-	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.Partitioned.Blocks() {
+	if c := q.st.Cluster; c.Split != "" || c.HasQuorum() || q.IsStuck() {
 		return false
 	}
 	return q.Running(starts).HasQuorum() && slices.ContainsFunc(q.Voters, func(g *Guest) bool { return starts.includes(g) || q.JustStarted(g) })
@@ -170,7 +175,8 @@ func (q *Quorum) checkPartitioned() blocker.Reason {
 	for _, name := range moved[:missing] {
 		fix = fix.Then(remediation.Restart, name)
 	}
-	return blocker.Refused(fmt.Sprintf("%d of %d servers have new addresses, so they cannot reach each other and etcd has no quorum", len(moved), t.Voters)).With(fix.Then(remediation.Apply))
+	return blocker.Refused(fmt.Sprintf("%d of %d servers have new addresses, so they cannot reach each other and etcd has no quorum", len(moved), t.Voters)).With(
+		fix.Then(remediation.Apply), remediation.RestoreSnapshot("or, if the old network is gone"))
 }
 
 // CheckEnoughServers returns which servers the cluster still needs for a quorum, as a Skipped reason. That is zero if enough run or
@@ -179,6 +185,8 @@ func (q *Quorum) CheckEnoughServers(starts Starts) blocker.Reason {
 	switch {
 	case q.st.Cluster.Lost != "":
 		return q.st.Cluster.ExplainLost().As(blocker.Skipped)
+	case q.Damaged.Blocks():
+		return blocker.Skipped("etcd has no quorum until a snapshot is restored")
 	case q.Partitioned.Blocks():
 		return q.Partitioned.As(blocker.Skipped)
 	case !q.TooFewRun || q.Running(starts).HasQuorum():
@@ -189,6 +197,8 @@ func (q *Quorum) CheckEnoughServers(starts Starts) blocker.Reason {
 	for _, s := range q.Voters {
 		switch {
 		case s.Responds() || starts.includes(s):
+		case s.VM.GetStaleLock():
+			return s.CheckLockAndTasks(nil).As(blocker.Skipped).WithPrefix("etcd has no quorum without " + s.Name + ": ")
 		case s.Off():
 			off = append(off, s.Name)
 		case s.Host == nil || s.Host.Obs == nil:

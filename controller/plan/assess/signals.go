@@ -259,6 +259,8 @@ const taskSlack = 3 * time.Second
 // guest was last healthy.
 func (g *Guest) stoppedSymptom() Symptom {
 	switch rec := g.Record; {
+	case g.VM.GetHibernated():
+		return newSymptom(SignalStopped, "hibernated", "")
 	case rec.IsStoppedOnRequest():
 		return newSymptom(SignalStopped, oldtext.StoppedOnPurpose, "")
 	case rec.Lifecycle().Stop.IsRecorded():
@@ -289,7 +291,8 @@ func (st *State) WasShutDownByUser(g *Guest) bool {
 
 // OffOnPurpose reports whether a person has asked that a guest stays off. Every other stop is a fault.
 func (st *State) OffOnPurpose(g *Guest) bool {
-	return g.Record.IsStoppedOnRequest() || (g.Situation == Stopped && g.Record.StartFailure == "" && st.WasShutDownByUser(g))
+	byUser := g.VM.GetHibernated() || st.WasShutDownByUser(g)
+	return g.Record.IsStoppedOnRequest() || (byUser && g.Record.StartFailure == "")
 }
 
 // OffSinceBoot reports whether a VM went down with its host and has not been started since.

@@ -142,9 +142,11 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	for _, g := range slices.Concat(st.Guests, st.Quorum.Dropped()) {
 		g.setIdentity()
 		g.Condition = conditionOf(st, g)
+		g.CutOff = isCutOff(st, g)
 	}
 	st.Quorum.TooFewRun = st.Quorum.tooFewRun()
 	st.Quorum.Partitioned = st.Quorum.checkPartitioned()
+	st.Quorum.Damaged = st.Quorum.checkDamaged()
 	st.Failures = countFailures(st)
 	st.UnhealthyNodes = unhealthyNodes(st)
 	return st

@@ -67,7 +67,7 @@ func (st *State) WhyServerUnreachable(s *Guest) string {
 // clusterMayAnswer reports whether there is a cluster, and nothing is known that keeps it from answering.
 func (st *State) clusterMayAnswer() bool {
 	damaged := st.Cluster.Lost != "" || st.Cluster.Split != "" || st.Cluster.IsEtcdFull()
-	noQuorum := st.Quorum.IsCertainlyLost() || st.Quorum.Partitioned.Blocks()
+	noQuorum := st.Quorum.IsCertainlyLost() || st.Quorum.IsStuck() || st.Quorum.IsCutOff()
 	return st.Spec.K3s != nil && st.ClusterExists && !damaged && !noQuorum
 }
 

@@ -112,7 +112,7 @@ func whyK3sNeedsNewAddress(p *planner, g *assess.Guest) string {
 func followAddress(p *planner, g *assess.Guest) need {
 	n := need{follow: whyK3sNeedsNewAddress(p, g)}
 	switch {
-	case p.Drift(g).HasNewAddress(): // the restart sets the address, and the present one may have been a mistake
+	case p.Drift(g).HasNewAddress(), p.AwaitsNewAddress(g): // the restart sets the address, and the present one may have been a mistake
 		n.restart = changeSettings(p, g)
 	case g.Uses.Old != "" && g.Policy() == spec.PolicyReport:
 		p.block(g, FollowAddress, blocker.Refused(n.follow+"; not repaired, because onUnhealthy is report").With(remediation.Join.To("to make k3s use the new address", g.Name)))
@@ -177,8 +177,11 @@ func followServers(p *planner, needs needs) {
 
 	leaving := leavingServers(p)
 	for _, g := range p.guests {
-		if g.Want.IsWorker() && len(p.Servers) == 1 && readdressed[g.Uses.Server] != "" {
-			restartDisconnected(p, g)
+		switch {
+		case g.CutOff && g.Want.IsK3sNode():
+			restartDisconnected(p, g, "the node is unreachable at its old address")
+		case g.Want.IsWorker() && len(p.Servers) == 1 && readdressed[g.Uses.Server] != "":
+			restartDisconnected(p, g, "the node is not Ready from the only server's restart until its own")
 		}
 
 		n := needs[g.Name]
@@ -198,9 +201,9 @@ func followServers(p *planner, needs needs) {
 	}
 }
 
-// restartDisconnected drops the drain and the health checks before the restart of a worker whose only server gets a new address.
-// The worker's pods can neither be evicted nor become Ready until that restart, so both would wait until their timeouts.
-func restartDisconnected(p *planner, g *assess.Guest) {
+// restartDisconnected drops the drain and the health checks before the restart of a node that has lost its cluster.
+// The node's pods can neither be evicted nor become Ready until that restart, so both would wait until their timeouts.
+func restartDisconnected(p *planner, g *assess.Guest, why string) {
 	d := p.lastDecision(g, func(d *Decision) bool { return d.Kind == Restart && d.Starts })
 	if d == nil {
 		return
@@ -209,7 +212,7 @@ func restartDisconnected(p *planner, g *assess.Guest) {
 	d.Restarting.Disconnected = true
 	d.Restarting.DrainVia = nil
 	d.Restarting.Uncordons = false
-	p.note(g, blocker.Warning("the node is not Ready from the only server's restart until its own, so it is not drained and its applications are interrupted"))
+	p.note(g, blocker.Warning(why+", so it is not drained and its applications are interrupted"))
 }
 
 // leavingServers returns the servers that this apply deletes, by address.

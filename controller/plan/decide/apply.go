@@ -93,6 +93,10 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		createGuest(p, g)
 	case g.Want.IsStandby():
 		return decideStandby(p, g)
+	case g.VM.GetHibernated():
+		p.block(g, Nothing, blocker.Skipped("the VM is hibernated").With(WakeFix("to wake it", g)))
+	case p.Quorum.Damaged.Blocks() && g.HasDamagedEtcd():
+		p.block(g, Nothing, p.Quorum.Damaged)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
 		reclaimGuest(p, g, Unhealthy, g.WhyLockedOut()+"; the ownership marker is valid, so access is restored through the QEMU guest agent")
 	case g.Want.K3s != nil && g.Situation == assess.Booted && p.CheckDeclared(g).Blocks():

@@ -212,7 +212,7 @@ func checkDiscardCluster(p *planner) blocker.Reason {
 	var off, unchecked []string
 	mayRecover := p.Desired.DiscardedFor == "" && !p.Desired.OutageAssumed && !p.Cluster.Answers()
 	for _, s := range left {
-		mayStillAnswer := mayRecover && p.Quorum.JustStarted(s)
+		mayStillAnswer := mayRecover && p.Quorum.JustStarted(s) && !p.Quorum.IsStuck()
 		switch {
 		case s.Off():
 			off = append(off, s.Name)

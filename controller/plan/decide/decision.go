@@ -181,7 +181,7 @@ func (d *Decision) IsRollingInterruption() bool {
 	}
 }
 
-// Reconnects reports whether the decision restarts a worker that reaches no server until then.
+// Reconnects reports whether the decision restarts a node that has no connection to its cluster until then.
 func (d *Decision) Reconnects() bool { return d.Restarting != nil && d.Restarting.Disconnected }
 
 // IsEmpty reports whether all that the decision would change was deferred until after a recovery.
@@ -310,7 +310,7 @@ type Restarting struct {
 	Settings    bool // the VM restarts for new settings
 	// KeepsContainers is true if the pods that stay on the Node keep running.
 	KeepsContainers bool
-	// Disconnected is true for a worker that reaches no server until this restart.
+	// Disconnected is true for a node that has no connection to its cluster until this restart.
 	Disconnected bool
 }
 

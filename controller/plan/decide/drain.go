@@ -241,7 +241,7 @@ func checkProtection(p *planner, g *assess.Guest) blocker.Reason {
 
 // checkStopWithHost is checkChangeable without the protections.
 func checkStopWithHost(g *assess.Guest) blocker.Reason {
-	return cmp.Or(g.Host.Blocked, assess.CheckLockAndTasks(g.VM, g.VM.GetTasks()))
+	return cmp.Or(g.Host.Blocked, g.CheckLockAndTasks(g.VM.GetTasks()))
 }
 
 // whyLeftToProxmox says why a guest is not stopped before its host goes down, or returns "".

@@ -256,7 +256,7 @@ func verifyReturned(p *planner, op assess.Operation) {
 			p.noteHost(op.Host, blocker.Refused(g.Name+" is not running after the reboot, so no other host is changed").With(eventLogFix(g)))
 			continue
 		}
-		if reason := cmp.Or(g.Blocked, g.Host.Blocked, assess.CheckLockAndTasks(g.VM, assess.TasksBesidesStart(g.VM))); reason.Blocks() {
+		if reason := cmp.Or(g.Blocked, g.Host.Blocked, g.CheckLockAndTasks(assess.TasksBesidesStart(g.VM))); reason.Blocks() {
 			p.noteHost(op.Host, reason.WithPrefix(g.Name+" cannot be checked after the reboot, so no other host is changed: "))
 			continue
 		}

@@ -254,7 +254,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 		missing := g.Situation == assess.Absent || g.Situation == assess.HalfBuilt || g.Situation == assess.Unfinished
 		disksWait := len(g.Placeholders) > 0 && !g.Record.Lifecycle().Stop.IsRecorded()
 		return missing && g.Lost == nil && (g.Record.Recreating || disksWait)
-	case health == assess.Healthy, health == assess.Standby, g.Restored():
+	case health == assess.Healthy, health == assess.Standby, g.Restored(), g.VM.GetHibernated():
 		return false
 	case g.Record.Recreating:
 		return true

@@ -319,7 +319,11 @@ func checkChangeable(p *planner, g *assess.Guest) blocker.Reason {
 // checkStart is checkChangeable, except that a running start task is no reason: a host that has just booted may be
 // starting the VM itself.
 func checkStart(p *planner, g *assess.Guest) blocker.Reason {
-	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), assess.CheckLockAndTasks(g.VM, assess.TasksBesidesStart(g.VM)))
+	busy := g.CheckLockAndTasks(assess.TasksBesidesStart(g.VM))
+	if p.Desired.Operation.Is(assess.OpStart) {
+		busy = g.CheckWakeable()
+	}
+	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy)
 }
 
 // checkDisksUsable returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is
@@ -398,6 +402,9 @@ func checkRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) b
 	if !isReachable(p, g) {
 		return blocker.Skipped("the guest has not booted" + blocker.ReasonSuffix(g.Probe.GetBooted()))
 	}
+	if g.CutOff && p.InCluster(g) && p.Quorum.CheckCutOffServers().Blocks() {
+		return p.Quorum.CheckCutOffServers()
+	}
 	if reason := p.Cluster.CheckWritable(); reason.Blocks() && p.InCluster(g) {
 		return reason
 	}
@@ -413,7 +420,5 @@ func isReachable(p *planner, g *assess.Guest) bool {
 	if g.Situation != assess.StillBooting {
 		return g.Situation == assess.Booted
 	}
-	bootIsOver := !g.NeverBooted() && g.Condition.Health != assess.Booting
-	onlyGuestAgent := fact.IsNo(g.Probe.GetSsh()) && fact.IsYes(g.VM.GetGuestAgent())
-	return bootIsOver && onlyGuestAgent && p.Drift(g).HasNewAddress()
+	return p.AwaitsNewAddress(g)
 }

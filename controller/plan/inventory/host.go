@@ -94,7 +94,7 @@ func (h *Host) checkUsable(paused string) blocker.Reason {
 	case !fact.IsYes(o.GetPveCluster()):
 		return blocker.Skipped("it is unknown whether /etc/pve of " + h.Name + " is mounted" + blocker.ReasonSuffix(o.GetPveCluster()))
 	case fact.IsNo(o.GetQuorate()):
-		return blocker.Refused("the Proxmox cluster of " + h.Name + " has no quorum" + blocker.ReasonSuffix(o.GetQuorate())).With(remediation.Hosts.To("Proxmox cannot start VMs until more hosts are online; to see the hosts"))
+		return blocker.Refused("the Proxmox cluster of " + h.Name + " has no quorum" + blocker.ReasonSuffix(o.GetQuorate())).With(remediation.Status.To("Proxmox cannot start VMs without a quorum; to see how to regain it"))
 	case !fact.IsYes(o.GetQuorate()):
 		return blocker.Skipped("it is unknown whether " + h.Name + " is quorate" + blocker.ReasonSuffix(o.GetQuorate()))
 	case fact.IsNo(o.GetDriver()):

@@ -82,7 +82,7 @@ func phaseOf(d *decide.Decision) phase {
 		return soakBeforeRestart
 	case (k == decide.Restart || k == decide.Install || k == decide.MoveFiles) && mayGoFirst(d):
 		return restartAtRisk
-	case k == decide.Restart && d.Guest.Want.IsServer() && d.Restarting.NewAddress:
+	case k == decide.Restart && d.Guest.Want.IsServer() && (d.Restarting.NewAddress || d.Reconnects()):
 		return restartForAddress
 	case d.Reconnects():
 		return restartDisconnected

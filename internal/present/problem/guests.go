@@ -23,6 +23,7 @@ func (j *judge) judgeGuests() {
 	var outdated []string
 	for _, g := range j.status.GetGuests() {
 		j.addCannotStart(g)
+		j.addStaleLock(g)
 		if j.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_DISABLED || g.GetHealth() == controllerv1.Health_HEALTH_STANDBY {
 			continue
 		}
@@ -81,11 +82,15 @@ func (j *judge) addCannotStart(g *controllerv1.GuestStatus) {
 		return
 	}
 
-	fix := remediation.FromProtos(note.GetWaysOut())[0]
-	fix.Because = "" // the detail says it
-	p := j.add(CannotStart, guestSubject(g), fix, "Proxmox could not start %s again", g.GetName())
-	p.Detail = human.FirstLine(note.GetText())
+	p := j.addFromNote(CannotStart, guestSubject(g), note, "Proxmox could not start %s again", g.GetName())
 	j.blame(p, j.downBridge(g))
+}
+
+// addStaleLock adds the problem of a guest whose VM has a lock without a task.
+func (j *judge) addStaleLock(g *controllerv1.GuestStatus) {
+	if note := g.GetStaleLock(); note != nil && !g.GetBusy() {
+		j.addFromNote(GuestLocked, guestSubject(g), note, "%s is locked in Proxmox", g.GetName())
+	}
 }
 
 // judgeUnmountedDisks adds the problem of a guest whose data disk is not mounted, or returns nil. Removing k3s unmounts the disk
@@ -187,6 +192,9 @@ func (j *judge) judgeGuestState(g *controllerv1.GuestStatus) *Problem {
 		p.Detail = "the VM was not started again after the drain of " + g.GetHost()
 	case g.GetStoppedOnPurpose() && s.kind == GuestStopped:
 		p.Title = name + " is stopped on purpose"
+		if g.GetHibernated() {
+			p.Title = name + " is hibernated"
+		}
 		p.Detail = ""
 		p.Else = remediation.Fix{}
 		p.markIntended()

@@ -37,7 +37,7 @@ func (j *judge) judgeHosts() {
 			continue
 		}
 		if p := j.find(h.GetName(), PVENoQuorum); p != nil {
-			j.blame(p, j.causeOfNoPVEQuorum(h))
+			j.explainNoPVEQuorum(p, h)
 		}
 		j.judgeHostSettings(h)
 		j.judgeHostUpdateNeeds(h)
@@ -121,20 +121,6 @@ func (j *judge) addOfflineHost(h *homelabv1.HostStatus) *Problem {
 		return add(PVENoQuorum, hostCommandFix(name, "to start corosync", "systemctl restart corosync"), "Proxmox has no quorum on %s", obs.GetQuorate().GetReason())
 	}
 	return add(PVENoQuorum, hostCommandFix(name, "power on more hosts. To see which are missing", "pvecm status"), "Proxmox has no quorum on %s", "VMs cannot be started on this host")
-}
-
-// causeOfNoPVEQuorum returns the problem of a node that a host's Proxmox cluster misses, or nil.
-func (j *judge) causeOfNoPVEQuorum(h *homelabv1.HostStatus) *Problem {
-	for _, n := range h.GetObservation().GetPveNodes() {
-		for _, other := range j.status.GetHosts() {
-			p := j.ofHost[other.GetName()]
-			isOff := p != nil && (p.Kind == HostUnreachable || p.Kind == HostOverdue)
-			if !n.GetOnline() && isOff && cmp.Or(other.GetObservation().GetNodeName(), other.GetName()) == n.GetName() {
-				return p
-			}
-		}
-	}
-	return nil
 }
 
 // judgeHostSettings adds the problems of a host's clock, CPU, QEMU and firewall.

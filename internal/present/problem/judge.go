@@ -83,6 +83,15 @@ func (j *judge) addAdvised(kind Kind, about Subject, title string, args ...any) 
 	return p
 }
 
+// addFromNote is like add, for a problem whose detail and first fix are those of a note.
+func (j *judge) addFromNote(kind Kind, about Subject, note *homelabv1.Note, title string, args ...any) *Problem {
+	fix := append(remediation.FromProtos(note.GetWaysOut()), seePlan)[0]
+	fix.Because = "" // the detail says it
+	p := j.add(kind, about, fix, title, args...)
+	p.Detail = human.FirstLine(note.GetText())
+	return p
+}
+
 // applyAdvice gives a problem the planner's fixes, and reports whether there are any.
 func (j *judge) applyAdvice(p *Problem) bool {
 	fixes := j.advice(p)

@@ -145,7 +145,12 @@ var Kinds = []KindInfo{
 	{
 		Kind: PVENoQuorum, Check: CheckHosts, Topic: TopicHost, Severity: Critical, Delay: shortDelay,
 		Meaning: "Too few hosts of the Proxmox cluster are online, or corosync is not running. Proxmox cannot start VMs",
-		Fix:     "power on more hosts, or run `systemctl restart corosync` on the host",
+		Fix:     "power on more hosts, or run `systemctl restart corosync` on the host. If a host is permanently lost, run `hlctl hosts remove HOST --no-ssh`, and `status` prints [Proxmox's commands](outages.md#proxmox-has-no-quorum)",
+	},
+	{
+		Kind: NoQDevice, Check: CheckHosts, Severity: Info,
+		Meaning: "A Proxmox cluster of two hosts has no QDevice, so it can lose its quorum when one host fails. Reported only by `doctor`",
+		Fix:     "add a QDevice on a third machine with `pvecm qdevice setup`",
 	},
 	{
 		Kind: DriverBroken, Check: CheckHosts, Topic: TopicHost, Severity: Critical, Delay: shortDelay,
@@ -185,6 +190,16 @@ var Kinds = []KindInfo{
 		Meaning: "A bridge that a guest uses is down", Fix: "on the host: `ifup BRIDGE`",
 	},
 	{
+		Kind: SubnetChanged, Check: CheckHosts, Severity: Critical, Delay: shortDelay,
+		Meaning: "The guests or their gateway are no longer in the hosts' subnet, for example after [the router was replaced](outages.md#the-router-was-replaced). Only a warning while the guests are reachable",
+		Fix:     "set the keys that `status` names, then run `hlctl apply -f FILE`",
+	},
+	{
+		Kind: GatewayDiffers, Check: CheckHosts, Severity: Info,
+		Meaning: "The guests got their gateway from the hosts, which now use another gateway in the same subnet",
+		Fix:     "set `networks.NAME.gateway` to the gateway that the guests should use, then run `hlctl apply -f FILE`",
+	},
+	{
 		Kind: RootFull, Check: CheckStorages, Severity: Warning,
 		Meaning: "The host's root file system is more than 95 % full, so homelab runs no steps on this host",
 		Fix:     "free up space. `status` suggests `hlctl images prune` if that would help",
@@ -212,7 +227,7 @@ var Kinds = []KindInfo{
 
 	{
 		Kind: GuestStopped, Check: CheckGuests, Topic: TopicGuest, Severity: Critical,
-		Meaning: "The VM crashed, or was stopped in Proxmox. Expected after `hlctl guests stop`",
+		Meaning: "The VM crashed, or was stopped in Proxmox. Expected after `hlctl guests stop`, and for a hibernated VM",
 		Fix:     "`hlctl guests start NAME` starts the existing VM. `hlctl apply` follows the guest's [`onUnhealthy` policy](repair.md#repair-policies)",
 	},
 	{
@@ -258,6 +273,11 @@ var Kinds = []KindInfo{
 		Kind: CannotStart, Check: CheckGuests, Severity: Warning, Delay: longDelay,
 		Meaning: "The VM names a storage, file, bridge or device that its host lacks, so Proxmox could not start it again",
 		Fix:     "restore what is missing, or remove it from the VM. `hlctl guests restart NAME` replaces homelab's own cloud-init drive",
+	},
+	{
+		Kind: GuestLocked, Check: CheckGuests, Severity: Warning, Delay: shortDelay,
+		Meaning: "The VM is locked, and no task is running. Proxmox neither starts nor backs up such a VM",
+		Fix:     "on the host: `qm unlock VMID`. An unfinished restore, rollback or migration [needs more than that](outages.md#a-vm-stays-locked)",
 	},
 	{
 		Kind: GuestBusy, Check: CheckGuests, Topic: TopicGuest, Severity: Info,
@@ -362,7 +382,7 @@ var Kinds = []KindInfo{
 	{
 		Kind: ClusterDown, Check: CheckCluster, Topic: TopicQuorum, Severity: Critical,
 		Meaning: "etcd has no quorum. Pods keep running, but the cluster cannot be changed",
-		Fix:     "start all stopped servers with one `hlctl guests start`, or power on their hosts",
+		Fix:     "start all stopped servers with one `hlctl guests start`, or power on their hosts. If [etcd is damaged](outages.md#etcd-is-damaged), restore the snapshot that `status` names",
 	},
 	{
 		Kind: ClusterLost, Check: CheckCluster, Topic: TopicQuorum, Severity: Critical,

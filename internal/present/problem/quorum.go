@@ -91,6 +91,14 @@ func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
 	case len(c.GetFailedConversion().GetWaysOut()) > 0:
 		p = j.add(ConversionFailed, wholeCluster, remediation.FromProtos(c.GetFailedConversion().GetWaysOut())[0], "The conversion from SQLite to etcd did not finish")
 		p.Detail = "Kubernetes objects may be missing; they are still in " + k3s.SQLite
+	case c.GetDamagedEtcd() != nil && !v.isBeingRepaired():
+		p = j.addFromNote(ClusterDown, wholeCluster, c.GetDamagedEtcd(), "Kubernetes is down")
+		for _, fault := range v.faults {
+			if fault.Kind == K3sDown {
+				fault.Fix = p.Fix
+				fault.Else = remediation.Fix{}
+			}
+		}
 	case c.GetLost() != "":
 		p = j.addAdvised(ClusterLost, wholeCluster, "Kubernetes is down permanently")
 		p.Detail = evidence(c.GetLost())

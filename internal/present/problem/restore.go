@@ -38,7 +38,7 @@ func (j *judge) judgeRehearsal(r *controllerv1.RestoreRehearsal) {
 
 // mayBlockRestore reports whether a problem is a fault, or an intended outage, of a server or of its host.
 func (j *judge) mayBlockRestore(p *Problem) bool {
-	if p.Severity == Info && !p.Intended {
+	if p.Severity == Info && !p.Intended && p.Kind != GuestStarting {
 		return false
 	}
 	ofServer := slices.ContainsFunc(j.allGuests(), func(g *controllerv1.GuestStatus) bool {

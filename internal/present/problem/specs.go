@@ -30,6 +30,7 @@ func WithSpec(fleet, one *controllerv1.StatusResponse) *controllerv1.StatusRespo
 	s.Dropped = one.GetDropped()
 	s.Kept = one.GetKept()
 	s.Cluster = one.GetCluster()
+	s.ChangedNetworks = one.GetChangedNetworks()
 	return s
 }
 
@@ -80,6 +81,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 
 	j.judgeGuests()
 	j.judgeCluster()
+	j.judgeNetworks()
 	j.judgeVolumes()
 	j.judgeUpdates()
 	j.judgeSpecState(s.GetSpecState())
@@ -92,6 +94,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {
+		j.awaitPVEQuorum(p)
 		p.Spec = name
 		p.Label = j.label
 		p.Fix = p.Fix.ForSpec(name)
