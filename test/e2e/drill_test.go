@@ -42,7 +42,7 @@ const drillFolder = k3s.StorageDir + "/pvc-photos_apps_photos"
 // After each disaster, the test types only what hlctl prints. CI runs the first row.
 func TestDisasterEndsWithThePrintedCommands(t *testing.T) {
 	t.Parallel()
-	rows := slices.Concat(losses)
+	rows := slices.Concat(losses, outages)
 	if !sweepsAll() {
 		rows = rows[:1]
 	}
@@ -168,12 +168,14 @@ func (d *drill) followStatus() {
 }
 
 // leadsToChange reports whether a fix asks for more than to wait or to read.
-func (w fixDoc) leadsToChange() bool { return w.Kind != "wait" && (w.isMutating() || w.Next != nil) }
+func (w fixDoc) leadsToChange() bool {
+	return w.Kind != "wait" && (w.isMutating() || w.Next != nil || strings.HasPrefix(w.Shell, "qm "))
+}
 
 // followFixes does the work in Proxmox for all fixes, and then types the commands of hlctl in the first.
 func (d *drill) followFixes(fixes []fixDoc) {
 	d.t.Helper()
-	if len(d.typed) > maxCommands {
+	if len(d.typed) > max(maxCommands, d.commands) {
 		d.t.Fatalf("the printed commands do not end: %q", d.typed)
 	}
 
@@ -182,6 +184,7 @@ func (d *drill) followFixes(fixes []fixDoc) {
 	for i, fix := range fixes {
 		for step := &fix; step != nil; step = step.Next {
 			switch {
+			case step.command() == string(remediation.Status): // the next round types it
 			case step.Kind == "command" && i == 0:
 				commands = append(commands, step.Args)
 			case step.Kind == "command", done[step.Shell+step.Purpose]:
