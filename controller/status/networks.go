@@ -111,9 +111,10 @@ func followHostFix(s Spec, n *spec.Network, now hostNetwork, newSubnet bool) rem
 
 	fix := set("gateway", now.gateway)
 	fix.Purpose = "if the old router is gone, set " + fix.Purpose
-	if written := s.Written.Networks[n.Name]; newSubnet || written == nil || len(written.DNS) == 0 {
-		servers := cmp.Or(strings.Join(now.host.Obs.GetDnsServers(), ", "), now.gateway)
-		fix = fix.FollowedBy(set("dns", "["+servers+"]"))
+	if newSubnet || slices.Contains(n.DNS, n.Gateway) {
+		// The host itself may still name the old router.
+		servers := slices.DeleteFunc(slices.Clone(now.host.Obs.GetDnsServers()), func(a string) bool { return a == n.Gateway.String() })
+		fix = fix.FollowedBy(set("dns", "["+cmp.Or(strings.Join(servers, ", "), now.gateway)+"]"))
 	}
 	if newSubnet {
 		fix = fix.FollowedBy(set("subnet", now.subnet.String()))

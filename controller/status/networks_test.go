@@ -23,12 +23,14 @@ func specOnHost(t *testing.T, lan string, own *homelabv1.HostNetwork) Spec {
 		t.Fatal(err)
 	}
 
+	router := netip.MustParseAddr("192.0.2.1")
 	address := netip.MustParsePrefix("192.0.2.20/24")
 	return Spec{Written: written, Assessed: &assess.State{
-		Spec:   &spec.Spec{Networks: map[string]*spec.Network{"lan": {Name: "lan", Subnet: address.Masked(), Gateway: netip.MustParseAddr("192.0.2.1")}}},
+		Spec:   &spec.Spec{Networks: map[string]*spec.Network{"lan": {Name: "lan", Subnet: address.Masked(), Gateway: router, DNS: []netip.Addr{router}}}},
 		Guests: []*assess.Guest{{Name: "web", Record: &records.Guest{}, SpecEntry: &spec.Guest{NICs: []spec.NIC{{Network: "lan", Address: address}}}}},
 		Fleet: &inventory.Fleet{SortedHosts: []*inventory.Host{{
 			Name: "pve1", Want: &spec.Host{Bridges: map[string]string{"lan": "vmbr0"}},
+			Obs:     &homelabv1.Observation{DnsServers: []string{router.String()}},
 			Bridges: map[string]*homelabv1.Bridge{"vmbr0": {Networks: []*homelabv1.HostNetwork{own}}},
 		}}},
 	}}
