@@ -272,6 +272,9 @@ func (a *Adviser) fixesForOutage() []remediation.Fix {
 	if a.st.Quorum.IsCutOff() {
 		return a.bestFixes(nil, remediation.Apply.To("to restart the guests with their new addresses"))
 	}
+	if fixes := a.fixesForServerWithoutDisk(); len(fixes) > 0 {
+		return fixes
+	}
 
 	var off []string
 	var repairs []remediation.Fix

@@ -98,3 +98,21 @@ func (a *Adviser) fixesForMissingNode(g *assess.Guest, node string) []remediatio
 	}
 	return []remediation.Fix{remediation.Manual("copy its files into the folder of a new claim on node " + g.Want.NodeName())}
 }
+
+// fixesForServerWithoutDisk returns the fixes for a server that the quorum needs, and whose k3s cannot start without a missing data disk.
+func (a *Adviser) fixesForServerWithoutDisk() []remediation.Fix {
+	voters := a.st.Quorum.Voters
+	for _, g := range voters {
+		isNeeded := func(slot string) bool { return g.Disks().Mounts()[slot] != "" }
+		if len(voters) > 2 || len(g.Disks().Waiting()) > 0 || !slices.ContainsFunc(g.Disks().Lacking(), isNeeded) {
+			continue
+		}
+
+		fixes := a.bestFixes(g, remediation.Apply.To("to reattach the disk"))
+		if restore := a.st.RestoreBackupFix(g); restore.Exists() && len(fixes) > 0 {
+			return []remediation.Fix{restore, fixes[len(fixes)-1]}
+		}
+		return fixes
+	}
+	return nil
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -195,4 +196,17 @@ func TestRestoreWaitsForTheTakeBackOfARestoredVM(t *testing.T) {
 	p := w.PlanWith(func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpRestore, Snapshot: snap} })
 	expect.None(t, "steps", p.GetSteps())
 	expect.Contains(t, render(p), "to take the VM back")
+}
+
+func TestOnlyServerWithoutItsDiskIsNotStartedInVain(t *testing.T) {
+	w := applyFirstPlan(t, newQuickStart(t, 1))
+	server := w.Nodes["server-1"].VM
+	server.ShutDown()
+	server.Hardware.DataDisks = nil
+	w.ObserveFor(time.Hour)
+
+	adviser := plan.NewAdviser(assess.Of(w.Desired(), w.Observed(), w.Now), w.Observed())
+	advice := fmt.Sprint(adviser.FixesFor(problem.Problem{Kind: problem.ClusterDown}))
+	expect.Contains(t, advice, "apply --destroy server-1")
+	expect.Absent(t, advice, "guests start")
 }
