@@ -27,6 +27,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/durable"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
@@ -122,7 +123,9 @@ func mergeKubeconfig(term *terminal.Terminal, text []byte, status *controllerv1.
 	}
 	mine := map[string]any{}
 	if err := yaml.Unmarshal(old, &mine); err != nil {
-		return remediation.Errorf("%s is not YAML and was not changed; %v", file, remediation.Command("kubeconfig").To("use another file", ">", "FILE"))
+		export := remediation.Command("kubeconfig").To("").Line()
+		elsewhere := remediation.OnHost("", "use another file", "%s > FILE", sh.Code(export))
+		return remediation.Errorf("%s is not YAML and was not changed; %v", file, elsewhere)
 	}
 
 	other := namesAnotherCluster(mine, ours, name)

@@ -13,7 +13,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // admit lets a guest join under its Node's name: it deletes the name's password Secret, unless that matches the guest's password.
@@ -82,7 +81,8 @@ func deletePassword(ctx context.Context, shell *guest.Shell, req *agentv1.RunReq
 			return false, "the old node password cannot be deleted while the admission webhook " + webhook + " is down", nil
 		},
 		OnTimeout: func(string) error {
-			pass := remediation.Exec.To("to admit requests while the webhook is down", req.GetThrough().GetIdentity().GetGuest(), "--", sh.ReadableLine(bypassWebhookCommand(ctx, shell, webhook)))
+			bypass := bypassWebhookCommand(ctx, shell, webhook)
+			pass := remediation.InGuest(req.GetThrough().GetIdentity().GetGuest(), "to admit requests while the webhook is down", bypass[0], bypass[1:]...)
 			return errdefs.Errorf(errdefs.ErrRefused, "the old password of node %s cannot be deleted, because the admission webhook %s does not respond\n"+
 				"%v\nwhen the webhook is running again, set its failurePolicy back to Fail in the same way",
 				node, webhook, pass.Then(remediation.Apply))
