@@ -5,7 +5,9 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
@@ -132,4 +134,20 @@ func TestRenumberedGuestKeepsItsBackups(t *testing.T) {
 	expect.Equal(t, "VMID of the volume", s.want.Volumes.All[0].Disk.VMID, 100)
 	expect.Contains(t, renderProse(s.plan()), "job nightly lists the old VMID 202", "the Spec still says 202")
 	expect.Absent(t, renderGraph(s.plan()), "refused")
+}
+
+func TestApplyWaitsForTheK3sOfAGuestThatWasJustTakenBack(t *testing.T) {
+	w := applyFirstPlan(t, newQuickStart(t, 1))
+	want := w.Desired()
+	delete(want.Guests, "worker-1")
+	seen := w.Observed()
+	host := seen.Hosts["pve1"]
+	host.Probes["worker-1"].GetK3S().AgentActive = fact.No("activating")
+	for _, vm := range host.Observation.GetVms() {
+		vm.ProcessStarted = timestamppb.New(w.Now)
+	}
+
+	text := render(plan.Make(want, seen, w.Now))
+	expect.Contains(t, text, "waiting", "k3s is not running")
+	expect.Absent(t, text, "rejoin")
 }

@@ -138,9 +138,12 @@ func (d *drill) typeCommand(args ...string) result {
 		args = append(args, "--confirm", "home")
 	}
 
-	r := d.mustSay(d.hlctl(args...), 0)
+	r := d.hlctl(args...)
+	if _, name, asks := strings.Cut(r.stderr, "is destroyed; add --destroy "); asks { // a terminal asks for the name
+		r = d.hlctl(append(args, "--destroy", strings.TrimSpace(name))...)
+	}
 	d.t.Log(r)
-	return r
+	return d.mustSay(r, 0)
 }
 
 // followStatus follows the first fix of each problem that needs a person, until all guests are healthy.

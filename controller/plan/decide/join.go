@@ -240,7 +240,10 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 
 	remounted := (waitsForMount(g) || resumesMove(p, g)) && p.has(g, Mount)
 	repaired := p.has(g, Resume, Reset, RestartK3s) || remounted
-	switch state, why := p.Membership(g); {
+	state, why := p.Membership(g)
+	// Without a record of its join, a guest's health does not show that its k3s is still starting.
+	mayBeStarting := state == cluster.Unknown || (state == cluster.Unhealthy && !g.Record.Lifecycle().InCluster() && !g.K3sDead())
+	switch {
 	case p.isBlocked(g) && !p.actsOn(g):
 		return nil, false
 	case state == cluster.Healthy && (g.Situation == assess.Booted || g.Situation == assess.StillBooting):
@@ -255,7 +258,7 @@ func decideJoin(p *planner, g *assess.Guest) (stale *cluster.Removal, ok bool) {
 		stale = &l
 	case repaired && state == cluster.Unhealthy, repaired && state == cluster.Unknown && g.Record.Lifecycle().InCluster() && isMembershipKnown(p, g):
 		// The repair brings it back.
-	case state == cluster.Unknown && g.ReadyBy().After(p.Now) && (isMembershipKnown(p, g) || p.Quorum.IsRecovering(nil)):
+	case mayBeStarting && g.ReadyBy().After(p.Now) && (isMembershipKnown(p, g) || p.Quorum.IsRecovering(nil)):
 		return refuse(waitUntil(p, blocker.Waiting(why), g.ReadyBy()))
 	case g.Situation == assess.Stopped:
 	case state == cluster.Unhealthy && g.Condition.Health != assess.Booting && !g.Host.JustBooted():
