@@ -99,7 +99,7 @@ func (k *keys) ensureRoot(o options) (err error) {
 		return errNothingFound
 	case o.fleet == "":
 		return errors.New("nothing was done: this root key does not contain the name of its fleet\n" +
-			"  add --fleet NAME, with the name that you gave to hlctl init; the notes of each VM and of its backups contain it as hl1:NAME:")
+			"  add --fleet NAME, with the name that you gave to hlctl init; the notes of each VM and of its backups contain that name after \"hl1:\"")
 	}
 	k.root, err = k.rootKey.NewRoot(o.fleet, trust.RootLifetime, time.Now())
 	return err
