@@ -32,13 +32,17 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 
-	e.Progress("draining", "evicting pods from node "+name)
+	done := "cordoned"
+	if !req.GetOutage().GetKeepsContainers() {
+		done = "drained"
+		e.Progress("draining", "evicting pods from node "+name)
+	}
 	staying, why, err := newEviction(api, req, e).run(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(staying.Pods()) == 0 {
-		return markDrainJudged(step.Done(true, "drained node %s", name)), nil
+		return markDrainJudged(step.Done(true, "%s node %s", done, name)), nil
 	}
 
 	after, err := api.node(ctx, req.GetMember())

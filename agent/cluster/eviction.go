@@ -30,10 +30,11 @@ type eviction struct {
 	emit  step.Emit
 	began time.Time
 
-	paced    []*homelabv1.Workload // the workloads whose pods must not stop together
-	plan     workload.EvictionPlan // the last one
-	retiring map[string]time.Time  // since when each pod has been in plan.Retire
-	current  *workload.Cluster     // the state that has ended the last wait, and begins the next one; or nil
+	paced     []*homelabv1.Workload // the workloads whose pods must not stop together
+	plan      workload.EvictionPlan // the last one
+	retiring  map[string]time.Time  // since when each pod has been in plan.Retire
+	returning bool                  // this step has begun to move applications back
+	current   *workload.Cluster     // the state that has ended the last wait, and begins the next one; or nil
 }
 
 func newEviction(api podAPI, req *agentv1.RunRequest, emit step.Emit) *eviction {
@@ -145,8 +146,8 @@ func (ev *eviction) evictPods(
 		}
 
 		own := slices.DeleteFunc(staying.Evictions, func(e workload.Change) bool { return e.Node != ev.Node })
-		if len(own) > 0 {
-			evicted := ev.changePods(ctx, c, own)
+		if due := ev.NextChanges(c, own); len(due) > 0 {
+			evicted := ev.changePods(ctx, c, due)
 			if evicted.underWay {
 				return evicted
 			}

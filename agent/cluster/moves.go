@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/agent/step"
-	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
@@ -21,7 +20,7 @@ func (ev *eviction) moveReplicas(ctx context.Context) error {
 	}
 
 	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
-		if ev.AfterCordon == nil && len(c.Evictable(ev.Outage.GetNodes())) > 0 {
+		if ev.AfterCordon == nil && c.StopsPods(ev.Outage) {
 			if c.HasStaleTaints() && time.Since(ev.began) < workload.LongWait {
 				return finding{underWay: true, text: "waiting for the previous node to become schedulable"}
 			}
@@ -121,7 +120,7 @@ func (ev *eviction) changePods(ctx context.Context, c *workload.Cluster, changes
 	}
 
 	taints, _ := c.TaintChanges(nodes)
-	err := ev.api.change(ctx, taints...)
+	err := ev.api.change(ctx, append(taints, c.ServerTaint(ev.Outage)...)...)
 	if err == nil {
 		err = cmp.Or(ev.api.change(ctx, others...), ev.api.change(ctx, isolations...))
 	}
@@ -129,45 +128,4 @@ func (ev *eviction) changePods(ctx context.Context, c *workload.Cluster, changes
 		return finding{text: err.Error()}
 	}
 	return finding{underWay: true, imminent: true, text: changes[0].String()}
-}
-
-// settle finishes what drains have left: released pods, and the taints of a rolling change.
-func (s *Steps) settle(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
-	api := &serverAPI{guests: s.Guests, server: req.GetThrough(), emit: e}
-	defer api.close()
-
-	return step.Done(true, "finished moving pods"), newEviction(api, req, e).finishMoves(ctx)
-}
-
-// finishMoves leaves a released pod running, and in its Services, if its move cannot be finished in time.
-func (ev *eviction) finishMoves(ctx context.Context) error {
-	last, err := ev.pollCluster(ctx, ev.req.GetWorkloadTimeout().AsDuration(), func(ctx context.Context, c *workload.Cluster) finding {
-		ev.plan = c.PlanMoves()
-		found := ev.followPlan(ctx, c)
-		found.done = !ev.plan.ChangesPods() && !found.underWay
-		if len(ev.plan.Changes) > 0 && found.underWay {
-			ev.emit.Inform("Finishing an earlier drain: " + ev.plan.Changes[0].String())
-		}
-		return found
-	})
-	if err != nil {
-		return err
-	}
-
-	c, err := ev.readCluster(ctx)
-	if err != nil {
-		return err
-	}
-	_, changes := c.TaintChanges(nil)
-	for _, p := range c.Pods {
-		if p.Isolated() {
-			changes = append(changes, p.Reconnect())
-		}
-	}
-
-	err = ev.api.change(ctx, changes...)
-	if !last.done && !last.underWay {
-		return errdefs.Errorf(errdefs.ErrRefused, "%s", last.text)
-	}
-	return err
 }

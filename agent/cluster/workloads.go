@@ -32,11 +32,7 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 	if err != nil {
 		return nil, err
 	}
-	resp := &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved()), Findings: c.Findings()}
-	for _, o := range req.GetOutages() {
-		resp.Impacts = append(resp.Impacts, c.Impact(o))
-	}
-	return resp, nil
+	return &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved()), Findings: c.Findings(), Impacts: c.Impacts(req.GetOutages())}, nil
 }
 
 // readCluster extends readPods with the objects that decide how pods leave the Nodes in away. It reads only the lists that
@@ -66,7 +62,7 @@ func readCluster(ctx context.Context, api *apiReader, moved []*homelabv1.Workloa
 		g.Go(listInto(ctx, api, k3s.AllServices, &c.Services))
 		g.Go(listInto(ctx, api, k3s.AllPolicies, &c.Policies))
 	}
-	if maySurge {
+	if maySurge || slices.ContainsFunc(leaving, func(p *workload.Pod) bool { return p.HostPathWithData() != "" }) {
 		g.Go(listInto(ctx, api, k3s.AllDeployments, &deployments))
 	}
 	if slices.ContainsFunc(leaving, (*workload.Pod).InStatefulSet) {
@@ -101,6 +97,8 @@ func readPods(ctx context.Context, api *apiReader, moved []*homelabv1.Workload) 
 		return nil, err
 	}
 	c.Pods = slices.DeleteFunc(c.Pods, func(p *workload.Pod) bool { return p == nil }) // a guest's output must not crash the agent
+	c.ForgetShutdowns()
+
 	for _, id := range c.LackingPods(moved) {
 		if c.Owners[id], err = readOwner(ctx, api.sh, id); err != nil {
 			return nil, err

@@ -18,6 +18,14 @@ type ImpactDoc struct {
 	Surging        []string      `json:"surging"`
 	Jobs           []string      `json:"jobs"`
 	LostMajorities []majorityDoc `json:"lostMajorities"`
+	HostPaths      []hostPathDoc `json:"hostPaths,omitempty"`
+	DownAddresses  []string      `json:"downAddresses,omitempty"`
+}
+
+type hostPathDoc struct {
+	Name     string `json:"name"`
+	Path     string `json:"path"`
+	Hostname string `json:"hostname"`
 }
 
 type majorityDoc struct {
@@ -47,6 +55,7 @@ func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
 			Nodes: impact.GetOutage().GetNodes(), Drained: impact.GetOutage().GetDrained(), Down: []downDoc{}, Budgets: []budgetDoc{},
 			BarePods: terminal.EmptyIfNil(impact.GetBarePods()), ClosedNodes: terminal.EmptyIfNil(impact.GetClosedNodes()),
 			Surging: terminal.EmptyIfNil(impact.GetSurging()), Jobs: terminal.EmptyIfNil(impact.GetJobs()), LostMajorities: []majorityDoc{},
+			DownAddresses: impact.GetDownAddresses(),
 		}
 
 		for _, d := range impact.GetDown() {
@@ -58,6 +67,9 @@ func ImpactsJSON(impacts []*homelabv1.Impact) (docs []ImpactDoc) {
 		}
 		for _, m := range impact.GetLostMajorities() {
 			doc.LostMajorities = append(doc.LostMajorities, majorityDoc{m.GetName(), m.GetReplicas(), m.GetRemaining()})
+		}
+		for _, data := range impact.GetHostPaths() {
+			doc.HostPaths = append(doc.HostPaths, hostPathDoc{data.GetName(), data.GetPath(), data.GetHostname()})
 		}
 		docs = append(docs, doc)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -84,20 +85,23 @@ func New(cfg Config) *Dispatcher {
 	})
 	snapshots := &snapshots{run: r, guests: guests, cluster: cluster}
 
+	workloads := &Workloads{
+		run: r, servers: servers, outages: plan.Outages(cfg.Plan), laterStages: cfg.LaterStages,
+		minWait: cfg.PodMinWait, extraWait: cfg.PodExtraWait, impacts: map[string]*homelabv1.Impact{},
+	}
+	workloads.usesOnlyServer.Store(r.state.HasTaint(r.sp, k3s.OnlyServerKey))
+
 	return &Dispatcher{
 		Results: &Results{
 			run: r, guests: guests, progress: progress, cluster: cluster, servers: servers, manifests: manifests, fetches: fetches,
 			snapshots: snapshots, release: release,
 		},
-		Release:  release,
-		Fetches:  fetches,
-		Cordons:  &Cordons{run: r, guests: guests},
-		Nodes:    &Nodes{run: r, guests: guests, servers: servers},
-		Learners: learners,
-		Workloads: &Workloads{
-			run: r, servers: servers, outages: plan.Outages(cfg.Plan), laterStages: cfg.LaterStages,
-			minWait: cfg.PodMinWait, extraWait: cfg.PodExtraWait, impacts: map[string]*homelabv1.Impact{},
-		},
+		Release:   release,
+		Fetches:   fetches,
+		Cordons:   &Cordons{run: r, guests: guests},
+		Nodes:     &Nodes{run: r, guests: guests, servers: servers},
+		Learners:  learners,
+		Workloads: workloads,
 
 		run:         r,
 		preflight:   &preflight{run: r, observed: cfg.Fleet.Now()},

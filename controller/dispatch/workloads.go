@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -27,6 +28,7 @@ type Workloads struct {
 	outages            []plan.Outage
 	laterStages        []plan.Stage
 	reached            lockedMap[bool] // by Node
+	usesOnlyServer     atomic.Bool     // a drain has used the only server, and the applications have not returned yet
 	minWait, extraWait time.Duration
 
 	mu      sync.Mutex
@@ -95,6 +97,9 @@ func (ws *Workloads) RecordReadiness(ctx context.Context, s *homelabv1.Step) (*h
 		return nil, err
 	}
 	ws.impacts[outage[0].GetId()] = impact
+	if impact.GetUsesOnlyServer() {
+		ws.usesOnlyServer.Store(true)
+	}
 	return impact, nil
 }
 
@@ -157,19 +162,44 @@ func (ws *Workloads) pendingNodes() []string {
 	return slices.DeleteFunc(nodes, ws.reached.get)
 }
 
-// FinishDrains cleans up what drains have left in the cluster, if w shows anything. It waits up to timeout for replacement pods.
-func (ws *Workloads) FinishDrains(ctx context.Context, w fleet.State, timeout time.Duration) (err error) {
-	r := ws.run
-	if !w.HasRollingTaint(r.sp) {
+// ReturnApplications ends the use of the only server by a drain, if there is any. s is the step that waits for a worker's workloads.
+func (ws *Workloads) ReturnApplications(ctx context.Context, s *homelabv1.Step) error {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+
+	if g := ws.run.sp.Guests[s.GetGuest()]; !ws.usesOnlyServer.Load() || g == nil || g.IsServer() {
 		return nil
 	}
+	return ws.settle(ctx, ws.servers.healthyExcept(""), ws.Timeout(s), ws.extraWait)
+}
 
-	for _, server := range r.fleet.HealthyServers(r.sp, w) {
-		req := &agentv1.RunRequest{Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_SETTLE}, WorkloadTimeout: durationpb.New(timeout)}
+// FinishDrains cleans up what drains have left in the cluster, if there is anything. It waits up to timeout for replacement pods.
+func (ws *Workloads) FinishDrains(ctx context.Context, w fleet.State, timeout time.Duration) error {
+	r := ws.run
+	switch servers := r.fleet.HealthyServers(r.sp, w); {
+	case ws.usesOnlyServer.Load(): // w may be older than the drain, or lack the server's answer
+		return ws.settle(ctx, append(servers, ws.servers.healthyExcept("")...), timeout, 0)
+	case w.HasRollingTaint(r.sp):
+		return ws.settle(ctx, servers, timeout, 0)
+	}
+	return nil
+}
+
+// settle sends ACTION_SETTLE through the first server that answers.
+func (ws *Workloads) settle(ctx context.Context, servers []fleet.Server, timeout, extra time.Duration) (err error) {
+	for _, server := range servers {
+		req := &agentv1.RunRequest{
+			Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_SETTLE}, WorkloadTimeout: durationpb.New(timeout), ExtraTime: durationpb.New(extra),
+		}
 		err = ws.servers.runThroughServer(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, ws.emitForCluster)
 		if err == nil || errors.Is(err, errdefs.ErrRefused) {
-			break
+			ws.usesOnlyServer.Store(false)
+			return err
 		}
+	}
+
+	if errors.Is(err, errdefs.ErrUnavailable) && ws.usesOnlyServer.Load() {
+		return errdefs.Unknownf("the server may still be cordoned: %v", err)
 	}
 	return err
 }

@@ -47,6 +47,7 @@ type workloadTracker interface {
 	LoadMoved(context.Context) (records.Workloads, error)
 	ReadStates(context.Context, records.Workloads) ([]*homelabv1.WorkloadState, error)
 	StoreStates(context.Context, records.Workloads, []*homelabv1.WorkloadState, records.OverdueFunc) error
+	ReturnApplications(context.Context, *homelabv1.Step) error
 	FinishDrains(context.Context, fleet.State, time.Duration) error
 }
 
@@ -60,6 +61,9 @@ func (g *workloadGuard) executeStep(s *homelabv1.Step, send sendFunc) (*agentv1.
 	}
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_AWAIT:
+		if err := g.returnApplications(s); err != nil {
+			return nil, stepOutcome{err: err}
+		}
 		text, err := g.awaitWorkloads(s, func(all records.Workloads) records.Workloads {
 			own, _ := all.SplitByNode(s.GetNode())
 			return own
@@ -131,9 +135,29 @@ func (g *workloadGuard) warnOfLostClaims(s *homelabv1.Step, impact *homelabv1.Im
 	}
 }
 
+// returnApplications gives a worker the applications that have waited for it, or have moved to the only server. Ctrl-C ends the wait.
+func (g *workloadGuard) returnApplications(s *homelabv1.Step) error {
+	ctx, cancel := context.WithCancel(g.life)
+	defer cancel()
+	go func() {
+		select {
+		case <-g.poller.stopped:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+
+	err := g.poller.awaitAnswer(s, func() error { return g.cluster.ReturnApplications(ctx, s) })
+	if err != nil {
+		return cmp.Or(g.poller.checkRunning(), err)
+	}
+	return nil
+}
+
 // finishDrains finishes what this run or an earlier one has left of its drains. Only a person's run that has gone well waits for that.
 func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
-	if g.poller.pauseReason() != "" || g.progress.hasDone("", homelabv1.Action_ACTION_REBOOT) {
+	rebootFollows := g.req.Options.Op.Reboot() != nil && g.progress.isFlawless() && g.progress.hasDone("", homelabv1.Action_ACTION_STOP)
+	if g.poller.pauseReason() != "" || rebootFollows || g.progress.hasDone("", homelabv1.Action_ACTION_REBOOT) {
 		return
 	}
 
@@ -141,7 +165,12 @@ func (g *workloadGuard) finishDrains(ctx context.Context, w fleet.State) {
 	if g.req.Unattended || !g.progress.isFlawless() {
 		timeout = g.timing.PodMinWait + workload.RoutingTime
 	}
-	err := g.cluster.FinishDrains(ctx, w, timeout)
+
+	var err error
+	wait.Until(ctx, g.timing.Poll, g.timing.ResponseTimeout, func() bool {
+		err = g.cluster.FinishDrains(ctx, w, timeout)
+		return !errdefs.IsUnknown(err) || g.poller.timedOut.Load() || g.poller.pauseReason() != ""
+	})
 	if err == nil {
 		return
 	}

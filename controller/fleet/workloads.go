@@ -57,7 +57,12 @@ func (f *Fleet) readWorkloadsOn(ctx context.Context, sp *spec.Spec, sv Server, r
 
 // HasRollingTaint reports whether a Node of the Spec's cluster shows that a drain has left something to do.
 func (w State) HasRollingTaint(sp *spec.Spec) bool {
-	tainted := func(n *homelabv1.Node) bool { return slices.Contains(n.GetTaints(), k3s.RollingTaint) }
+	return w.HasTaint(sp, k3s.RollingKey) || w.HasTaint(sp, k3s.OnlyServerKey)
+}
+
+// HasTaint reports whether a Node of the Spec's cluster has a taint with a key.
+func (w State) HasTaint(sp *spec.Spec, key string) bool {
+	tainted := func(n *homelabv1.Node) bool { return k3s.HasTaint(n, key) }
 	for _, host := range w.Hosts {
 		for guest, probe := range host.Probes {
 			if sp.Guests[guest] != nil && slices.ContainsFunc(probe.GetK3S().GetNodes().GetNodes(), tainted) {

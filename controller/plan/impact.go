@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -48,15 +49,26 @@ func (o Outage) Message() *homelabv1.Outage {
 			m.KeepsContainers = s.GetKeepsContainers()
 			m.KeepsBudgets = m.GetKeepsBudgets() || s.GetKeepsBudgets()
 			m.Surges = m.GetSurges() || s.GetGuardsWorkloads()
+			m.OnlyServer = addWorker(m.GetOnlyServer(), s.GetOnlyServer())
 		}
 	}
 	return m
 }
 
+// addWorker adds up the memory of workers that are drained together. Each argument may be nil.
+func addWorker(sum, next *homelabv1.OnlyServer) *homelabv1.OnlyServer {
+	if sum == nil || next == nil {
+		return cmp.Or(sum, next)
+	}
+	return &homelabv1.OnlyServer{
+		Node: sum.GetNode(), AvailableBytes: min(sum.GetAvailableBytes(), next.GetAvailableBytes()), NeededBytes: sum.GetNeededBytes() + next.GetNeededBytes(),
+	}
+}
+
 // AddImpacts adds the impact of each outage to a plan, with warnings that summarize the impacts. The plan's digest does not change.
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
 	p.Impacts = impacts
-	if text := workload.DescribeSurges(impacts); text != "" {
+	for _, text := range workload.Notes(impacts) {
 		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
 	}
 	for _, text := range workload.Warnings(impacts) {

@@ -61,7 +61,10 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 	pl.refuseForVersion(req, w, p)
 	pl.addImpacts(ctx, req.Spec, w, p)
 	if w.Request.Op == nil && w.HasRollingTaint(req.Spec) {
-		const text = "apply cleans up after an earlier drain: it removes the taint " + k3s.RollingKey + ", and old pods whose replacements are Ready"
+		text := "apply cleans up after an earlier drain: it removes the taint " + k3s.RollingKey + ", and old pods whose replacements are Ready"
+		if w.HasTaint(req.Spec, k3s.OnlyServerKey) {
+			text = "apply cleans up after an earlier drain: it uncordons the server, and returns applications to their worker"
+		}
 		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))
 	}
 

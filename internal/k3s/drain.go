@@ -2,6 +2,8 @@ package k3s
 
 import (
 	"regexp"
+	"slices"
+	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -19,6 +21,15 @@ const (
 	RollingKey   = "homelab/rolling"
 	RollingTaint = RollingKey + ":PreferNoSchedule"
 )
+
+// OnlyServerKey is the key of a taint on the only server, from the drain of its worker until the applications have returned. The value
+// is the Unix time at which the server's newest own pod was created.
+const OnlyServerKey = RollingKey + "-since"
+
+// HasTaint reports whether a Node has a taint with a key. node may be nil.
+func HasTaint(node *homelabv1.Node, key string) bool {
+	return slices.ContainsFunc(node.GetTaints(), func(taint string) bool { return strings.HasPrefix(withoutValue(taint), key+":") })
+}
 
 // CordonScript cordons a Node. An existing cordon keeps its field manager.
 func CordonScript(node string) string {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// managedFields records which manager set each field of a Node.
-type managedFields []struct {
+// ManagedFields records which manager set each field of a Node.
+type ManagedFields []struct {
 	Manager string `json:"manager"`
 	Fields  struct {
 		Metadata struct {
@@ -32,7 +32,7 @@ func (s fieldSet) keys() (keys []string) {
 }
 
 // keysSetByKubectl returns the keys that somebody has set with kubectl.
-func (m managedFields) keysSetByKubectl() (labels, annotations []string) {
+func (m ManagedFields) keysSetByKubectl() (labels, annotations []string) {
 	for _, entry := range m {
 		if strings.HasPrefix(entry.Manager, "kubectl") {
 			labels = append(labels, entry.Fields.Metadata.Labels.keys()...)
@@ -42,9 +42,9 @@ func (m managedFields) keysSetByKubectl() (labels, annotations []string) {
 	return labels, annotations
 }
 
-// cordonManager returns the field manager of the cordon, or "" if there is none. If there are several,
+// CordonManager returns the field manager of the cordon, or "" if there is none. If there are several,
 // it prefers a manager other than ours.
-func (m managedFields) cordonManager() (manager string) {
+func (m ManagedFields) CordonManager() (manager string) {
 	for _, entry := range m {
 		if entry.Fields.Spec.Unschedulable != nil && (manager == "" || manager == FieldManager) {
 			manager = entry.Manager

@@ -103,7 +103,7 @@ type nodeObject struct {
 		UID         string            `json:"uid"`
 		Labels      map[string]string `json:"labels"`
 		Annotations map[string]string `json:"annotations"`
-		Managed     managedFields     `json:"managedFields"`
+		Managed     ManagedFields     `json:"managedFields"`
 	} `json:"metadata"`
 	Spec struct {
 		Unschedulable bool    `json:"unschedulable"`
@@ -135,7 +135,7 @@ func (o *nodeObject) toNode() Node {
 	n := Node{
 		Name: o.Metadata.Name, UID: o.Metadata.UID,
 		Ready: Unknown, ReadyReason: "it has no Ready condition",
-		Version: o.Status.Info.Kubelet, Cordoned: o.Spec.Unschedulable, CordonedBy: o.Metadata.Managed.cordonManager(),
+		Version: o.Status.Info.Kubelet, Cordoned: o.Spec.Unschedulable, CordonedBy: o.Metadata.Managed.CordonManager(),
 		BootID: o.Status.Info.BootID, MachineID: o.Status.Info.MachineID,
 		Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
 		EtcdName: annotations[etcdAnnotation+"node-name"],

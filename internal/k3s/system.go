@@ -4,6 +4,7 @@ import (
 	"cmp"
 	_ "embed"
 	"slices"
+	"strconv"
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -34,6 +35,10 @@ func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
 			s.Packages = append(s.Packages, value)
 		case "cgroup":
 			s.CgroupV1 = true
+		case "MemTotal:":
+			s.TotalMemoryBytes = parseKiB(value)
+		case "MemAvailable:":
+			s.AvailableMemoryBytes = parseKiB(value)
 		case "nameserver":
 			s.Dns = append(s.Dns, value)
 		case "key":
@@ -47,6 +52,12 @@ func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
 		}
 	}
 	return s
+}
+
+// parseKiB returns bytes, or 0 if the text is not a number.
+func parseKiB(text string) int64 {
+	kib, _ := strconv.ParseInt(text, 10, 64)
+	return kib << 10
 }
 
 // Hostname returns the hostname that homelab gives to the guest of a Node.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -295,85 +294,5 @@ func checkSoakObservable(g *assess.Guest) blocker.Reason {
 func awaitSoak(p *planner, g *assess.Guest, precedes Kind) {
 	if g != nil && !p.has(g, Soak) {
 		p.add(Decision{Guest: g, Kind: Soak, Cause: Interrupted, Details: Details{Precedes: precedes}})
-	}
-}
-
-// The planner sees no pods, so pods that come and go change no plan. The plan only marks the steps that terminate pods, and
-// the steps that wait for their workloads.
-
-// PodTermination says how a decision treats the pods that it terminates on its guest's Node.
-type PodTermination struct {
-	// Guarded is false for a repair and for guests stop, which wait for no workload.
-	Guarded bool
-	// KeepsBudgets is true if pods that cannot be evicted prevent even a restart.
-	KeepsBudgets bool
-	// LostClaims have their volumes on the system disk that the guest loses.
-	LostClaims []string
-}
-
-// guardWorkloads marks the decisions that stop pods, and waits for the workloads of each node that comes back.
-func guardWorkloads(p *planner) {
-	for _, d := range p.result.Decisions {
-		if d.Blocked.Blocks() || (!d.drains() && !stopsUndrained(p, d)) {
-			continue
-		}
-		if p.Desired.Operation.Is(assess.OpStop) {
-			d.Pods = &PodTermination{}
-			continue
-		}
-
-		repair := p.policy.heal || d.Cause == Unhealthy || d.Guest.Condition.Health == assess.Unhealthy
-		d.Pods = &PodTermination{
-			Guarded:      !repair,
-			KeepsBudgets: p.Spec.K3s.RespectsBudgets(p.Desired.Operation.InWindow()) && !p.Desired.IgnoreBudgets[d.Guest.Name],
-		}
-		if d.Kind == Recreate || d.Kind == Delete {
-			d.Pods.LostClaims, _ = claimsOnDisk(p, d.Guest, diskslot.System)
-		}
-
-		comesBack := d.IsRollingInterruption() || p.joins(d.Guest)
-		if !repair && comesBack {
-			awaitWorkloads(p, d.Outcome(), d.Cause)
-		}
-	}
-}
-
-// awaitLeftoverWorkloads waits for the workloads of the nodes that an interrupted apply or upgrade has left cordoned. A plan that
-// stops further pods needs no such step, because it waits for those workloads before it stops any.
-func awaitLeftoverWorkloads(p *planner) {
-	applies := p.Desired.Operation == nil || p.Desired.Operation.Is(assess.OpUpgrade)
-	stopsPods := slices.ContainsFunc(p.result.Decisions, func(d *Decision) bool { return d.Pods != nil })
-	if !applies || p.policy.heal || stopsPods {
-		return
-	}
-
-	for _, g := range p.guests {
-		if p.has(g, FinishRestart, Uncordon) && g.Condition.Health != assess.Unhealthy {
-			awaitWorkloads(p, g, Interrupted)
-		}
-	}
-}
-
-func (d *Decision) drains() bool {
-	beforeRestart := d.Restarting != nil && d.Restarting.DrainVia != nil
-	beforeLeaving := d.Departure != nil && (d.Departure.Drains || d.Departure.DrainsItself)
-	return d.Kind == Drain || beforeRestart || beforeLeaving
-}
-
-// stopsUndrained reports whether a decision terminates the pods of a working Node without a drain, because no other Node could
-// take them, or because a person stops the guest.
-func stopsUndrained(p *planner, d *Decision) bool {
-	inSequence := d.IsRollingInterruption() && (d.Disrupts == StopsVM || d.Kind == MoveFiles)
-	withHost := d.Kind == Stop && d.Cause == HostDrained && !p.has(d.Guest, Drain)
-	byName := d.Kind == Stop && d.Cause == Requested && p.Desired.Operation.Is(assess.OpStop)
-	if !inSequence && !withHost && !byName {
-		return false
-	}
-	return d.Guest.Condition.Health == assess.Healthy && p.InCluster(d.Guest) && anyServer(p) != nil
-}
-
-func awaitWorkloads(p *planner, g *assess.Guest, cause Cause) {
-	if (g.Want.IsK3sNode() || p.updatesK3s(g)) && !p.has(g, AwaitWorkloads) {
-		p.add(Decision{Guest: g, Kind: AwaitWorkloads, Cause: cause})
 	}
 }

@@ -86,7 +86,7 @@ func drainForRestart(c *chain, server *assess.Guest) {
 	s.KeepsContainers = c.Restarting != nil && c.Restarting.KeepsContainers
 
 	if s.GetKeepsContainers() {
-		s.Reason += "; pods that cannot move keep running"
+		s.Reason = "cordon the node; its containers keep running"
 	} else if !c.Pods.KeepsBudgets {
 		s.Reason += "; " + decide.DrainTimeoutText(c.guest)
 	}

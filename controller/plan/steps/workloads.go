@@ -19,6 +19,7 @@ func markPodTermination(c *chain) {
 		}
 		s.Node = c.Guest.Want.NodeName()
 		s.GuardsWorkloads = c.Pods.Guarded
+		s.OnlyServer = c.Pods.OnlyServer
 		s.LostClaims = c.Pods.LostClaims
 		s.KeepsBudgets = c.Pods.KeepsBudgets && !action.ProtectsDisk(s) // that has a stricter rule
 		return

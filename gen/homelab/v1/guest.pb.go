@@ -3138,9 +3138,13 @@ type GuestSystem struct {
 	// The DNS servers. Read like os.
 	Dns []string `protobuf:"bytes,6,rep,name=dns,proto3" json:"dns,omitempty"`
 	// The lines of each user's authorized_keys, by the user's name. Read like os.
-	SshKeys       map[string]string `protobuf:"bytes,7,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SshKeys map[string]string `protobuf:"bytes,7,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// MemTotal in bytes; 0 if unknown.
+	TotalMemoryBytes int64 `protobuf:"varint,8,opt,name=total_memory_bytes,json=totalMemoryBytes,proto3" json:"total_memory_bytes,omitempty"`
+	// MemAvailable in bytes.
+	AvailableMemoryBytes int64 `protobuf:"varint,9,opt,name=available_memory_bytes,json=availableMemoryBytes,proto3" json:"available_memory_bytes,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *GuestSystem) Reset() {
@@ -3220,6 +3224,20 @@ func (x *GuestSystem) GetSshKeys() map[string]string {
 		return x.SshKeys
 	}
 	return nil
+}
+
+func (x *GuestSystem) GetTotalMemoryBytes() int64 {
+	if x != nil {
+		return x.TotalMemoryBytes
+	}
+	return 0
+}
+
+func (x *GuestSystem) GetAvailableMemoryBytes() int64 {
+	if x != nil {
+		return x.AvailableMemoryBytes
+	}
+	return 0
 }
 
 // DiskMount is a file system of a data disk that is mounted now.
@@ -3603,7 +3621,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"FolderDisk\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x124\n" +
-	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xaa\x02\n" +
+	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\x8e\x03\n" +
 	"\vGuestSystem\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x14\n" +
@@ -3611,7 +3629,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06mounts\x18\x04 \x03(\v2\x15.homelab.v1.DiskMountR\x06mounts\x12\x1b\n" +
 	"\tcgroup_v1\x18\x05 \x01(\bR\bcgroupV1\x12\x10\n" +
 	"\x03dns\x18\x06 \x03(\tR\x03dns\x12?\n" +
-	"\bssh_keys\x18\a \x03(\v2$.homelab.v1.GuestSystem.SshKeysEntryR\asshKeys\x1a:\n" +
+	"\bssh_keys\x18\a \x03(\v2$.homelab.v1.GuestSystem.SshKeysEntryR\asshKeys\x12,\n" +
+	"\x12total_memory_bytes\x18\b \x01(\x03R\x10totalMemoryBytes\x124\n" +
+	"\x16available_memory_bytes\x18\t \x01(\x03R\x14availableMemoryBytes\x1a:\n" +
 	"\fSshKeysEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +

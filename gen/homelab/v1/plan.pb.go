@@ -860,10 +860,12 @@ type Step struct {
 	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
 	// For a start: whether the k3s server must not start with the VM, because its data is from a backup. Older agents ignore it.
 	HoldsK3S bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
-	// For a drain: whether only k3s restarts, so that pods that cannot move keep running. Older agents evict them.
+	// For a drain: whether only k3s restarts, so that the pods keep running. Older agents evict them.
 	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
 	// For an adoption with takes_back: the VMID that the VM had when it was backed up; 0 if the VM still has that VMID.
-	FormerVmid    int32 `protobuf:"varint,800,opt,name=former_vmid,json=formerVmid,proto3" json:"former_vmid,omitempty"`
+	FormerVmid int32 `protobuf:"varint,800,opt,name=former_vmid,json=formerVmid,proto3" json:"former_vmid,omitempty"`
+	// For a drain; see Outage.only_server. The digest does not cover it.
+	OnlyServer    *OnlyServer `protobuf:"bytes,910,opt,name=only_server,json=onlyServer,proto3" json:"only_server,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1330,6 +1332,13 @@ func (x *Step) GetFormerVmid() int32 {
 		return x.FormerVmid
 	}
 	return 0
+}
+
+func (x *Step) GetOnlyServer() *OnlyServer {
+	if x != nil {
+		return x.OnlyServer
+	}
+	return nil
 }
 
 // SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
@@ -2224,7 +2233,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdc\x10\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x11\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2299,7 +2308,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\tholds_k3s\x18\x8c\x06 \x01(\bR\bholdsK3s\x12*\n" +
 	"\x10keeps_containers\x18\x96\x06 \x01(\bR\x0fkeepsContainers\x12 \n" +
 	"\vformer_vmid\x18\xa0\x06 \x01(\x05R\n" +
-	"formerVmid\x1a;\n" +
+	"formerVmid\x128\n" +
+	"\vonly_server\x18\x8e\a \x01(\v2\x16.homelab.v1.OnlyServerR\n" +
+	"onlyServer\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
@@ -2499,10 +2510,11 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*TemplateDisk)(nil),          // 22: homelab.v1.TemplateDisk
 	(*Loss)(nil),                  // 23: homelab.v1.Loss
 	(*Packages)(nil),              // 24: homelab.v1.Packages
-	(Cause)(0),                    // 25: homelab.v1.Cause
-	(Role)(0),                     // 26: homelab.v1.Role
-	(*HostDrain)(nil),             // 27: homelab.v1.HostDrain
-	(*Impact)(nil),                // 28: homelab.v1.Impact
+	(*OnlyServer)(nil),            // 25: homelab.v1.OnlyServer
+	(Cause)(0),                    // 26: homelab.v1.Cause
+	(Role)(0),                     // 27: homelab.v1.Role
+	(*HostDrain)(nil),             // 28: homelab.v1.HostDrain
+	(*Impact)(nil),                // 29: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2521,31 +2533,32 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	4,  // 13: homelab.v1.Step.moves:type_name -> homelab.v1.Change
 	24, // 14: homelab.v1.Step.packages:type_name -> homelab.v1.Packages
 	7,  // 15: homelab.v1.Step.safety:type_name -> homelab.v1.SafetyCheck
-	2,  // 16: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	18, // 17: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	25, // 18: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	19, // 19: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 20: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 21: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	19, // 22: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 23: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	26, // 24: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 25: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 26: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 27: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	27, // 28: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 29: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 30: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 31: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	28, // 32: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 33: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 34: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 35: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	25, // 16: homelab.v1.Step.only_server:type_name -> homelab.v1.OnlyServer
+	2,  // 17: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 18: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	26, // 19: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 20: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 21: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 22: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 23: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 24: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	27, // 25: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 26: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 27: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 28: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	28, // 29: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 30: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 31: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 32: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	29, // 33: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 34: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 35: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 36: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

@@ -100,6 +100,8 @@ const (
 	DownCause_DOWN_CAUSE_LOST_VOLUME DownCause = 4
 	// Another Node could run its pods, but they stop without a drain.
 	DownCause_DOWN_CAUSE_NOT_DRAINED DownCause = 5
+	// Its pods wait for their worker, so that they do not overload the only server.
+	DownCause_DOWN_CAUSE_WAITS_FOR_WORKER DownCause = 6
 )
 
 // Enum value maps for DownCause.
@@ -111,14 +113,16 @@ var (
 		3: "DOWN_CAUSE_ONE_REPLICA",
 		4: "DOWN_CAUSE_LOST_VOLUME",
 		5: "DOWN_CAUSE_NOT_DRAINED",
+		6: "DOWN_CAUSE_WAITS_FOR_WORKER",
 	}
 	DownCause_value = map[string]int32{
-		"DOWN_CAUSE_UNSPECIFIED":   0,
-		"DOWN_CAUSE_LOCAL_VOLUME":  1,
-		"DOWN_CAUSE_NO_OTHER_NODE": 2,
-		"DOWN_CAUSE_ONE_REPLICA":   3,
-		"DOWN_CAUSE_LOST_VOLUME":   4,
-		"DOWN_CAUSE_NOT_DRAINED":   5,
+		"DOWN_CAUSE_UNSPECIFIED":      0,
+		"DOWN_CAUSE_LOCAL_VOLUME":     1,
+		"DOWN_CAUSE_NO_OTHER_NODE":    2,
+		"DOWN_CAUSE_ONE_REPLICA":      3,
+		"DOWN_CAUSE_LOST_VOLUME":      4,
+		"DOWN_CAUSE_NOT_DRAINED":      5,
+		"DOWN_CAUSE_WAITS_FOR_WORKER": 6,
 	}
 )
 
@@ -333,10 +337,12 @@ type Outage struct {
 	Surges bool `protobuf:"varint,3,opt,name=surges,proto3" json:"surges,omitempty"`
 	// The claims (namespace/name) whose volumes are on disks that these Nodes lose.
 	LostClaims []string `protobuf:"bytes,4,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
-	// Whether only k3s restarts. Pods that cannot move then keep running.
+	// Whether only k3s restarts. The pods then keep running.
 	KeepsContainers bool `protobuf:"varint,5,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
 	// Whether the outage is canceled if a budget keeps pods on the Nodes.
-	KeepsBudgets  bool `protobuf:"varint,6,opt,name=keeps_budgets,json=keepsBudgets,proto3" json:"keeps_budgets,omitempty"`
+	KeepsBudgets bool `protobuf:"varint,6,opt,name=keeps_budgets,json=keepsBudgets,proto3" json:"keeps_budgets,omitempty"`
+	// Set if the Nodes are workers that come back, in a cluster with one server.
+	OnlyServer    *OnlyServer `protobuf:"bytes,7,opt,name=only_server,json=onlyServer,proto3" json:"only_server,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -413,6 +419,77 @@ func (x *Outage) GetKeepsBudgets() bool {
 	return false
 }
 
+func (x *Outage) GetOnlyServer() *OnlyServer {
+	if x != nil {
+		return x.OnlyServer
+	}
+	return nil
+}
+
+// OnlyServer is the server that the drain of a worker must not overload.
+type OnlyServer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its Node.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Its available memory in bytes; 0 if that, or the memory use of a worker, is unknown.
+	AvailableBytes int64 `protobuf:"varint,2,opt,name=available_bytes,json=availableBytes,proto3" json:"available_bytes,omitempty"`
+	// The memory that the workers use, in bytes.
+	NeededBytes   int64 `protobuf:"varint,3,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OnlyServer) Reset() {
+	*x = OnlyServer{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OnlyServer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OnlyServer) ProtoMessage() {}
+
+func (x *OnlyServer) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OnlyServer.ProtoReflect.Descriptor instead.
+func (*OnlyServer) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *OnlyServer) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *OnlyServer) GetAvailableBytes() int64 {
+	if x != nil {
+		return x.AvailableBytes
+	}
+	return 0
+}
+
+func (x *OnlyServer) GetNeededBytes() int64 {
+	if x != nil {
+		return x.NeededBytes
+	}
+	return 0
+}
+
 // DownWorkload is a workload that an outage leaves without a Ready pod.
 type DownWorkload struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -426,7 +503,7 @@ type DownWorkload struct {
 
 func (x *DownWorkload) Reset() {
 	*x = DownWorkload{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[3]
+	mi := &file_homelab_v1_workload_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +515,7 @@ func (x *DownWorkload) String() string {
 func (*DownWorkload) ProtoMessage() {}
 
 func (x *DownWorkload) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[3]
+	mi := &file_homelab_v1_workload_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +528,7 @@ func (x *DownWorkload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownWorkload.ProtoReflect.Descriptor instead.
 func (*DownWorkload) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DownWorkload) GetWorkload() *Workload {
@@ -485,7 +562,7 @@ type ClosedBudget struct {
 
 func (x *ClosedBudget) Reset() {
 	*x = ClosedBudget{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[4]
+	mi := &file_homelab_v1_workload_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +574,7 @@ func (x *ClosedBudget) String() string {
 func (*ClosedBudget) ProtoMessage() {}
 
 func (x *ClosedBudget) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[4]
+	mi := &file_homelab_v1_workload_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +587,7 @@ func (x *ClosedBudget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosedBudget.ProtoReflect.Descriptor instead.
 func (*ClosedBudget) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ClosedBudget) GetName() string {
@@ -563,14 +640,20 @@ type Impact struct {
 	// The workloads that lose the majority of their replicas.
 	LostMajorities []*LostMajority `protobuf:"bytes,9,rep,name=lost_majorities,json=lostMajorities,proto3" json:"lost_majorities,omitempty"`
 	// Those of the outage's lost claims without which a pod cannot start again.
-	LostClaims    []string `protobuf:"bytes,10,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
+	LostClaims []string `protobuf:"bytes,10,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
+	// Whether the drain may cordon the only server or move pods to it. ACTION_SETTLE undoes both.
+	UsesOnlyServer bool `protobuf:"varint,11,opt,name=uses_only_server,json=usesOnlyServer,proto3" json:"uses_only_server,omitempty"`
+	// The workloads that can start on another Node without their data.
+	HostPaths []*HostPathData `protobuf:"bytes,12,rep,name=host_paths,json=hostPaths,proto3" json:"host_paths,omitempty"`
+	// The addresses at which the applications that stay up do not answer during the outage.
+	DownAddresses []string `protobuf:"bytes,13,rep,name=down_addresses,json=downAddresses,proto3" json:"down_addresses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Impact) Reset() {
 	*x = Impact{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[5]
+	mi := &file_homelab_v1_workload_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +665,7 @@ func (x *Impact) String() string {
 func (*Impact) ProtoMessage() {}
 
 func (x *Impact) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[5]
+	mi := &file_homelab_v1_workload_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +678,7 @@ func (x *Impact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Impact.ProtoReflect.Descriptor instead.
 func (*Impact) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Impact) GetOutage() *Outage {
@@ -668,6 +751,91 @@ func (x *Impact) GetLostClaims() []string {
 	return nil
 }
 
+func (x *Impact) GetUsesOnlyServer() bool {
+	if x != nil {
+		return x.UsesOnlyServer
+	}
+	return false
+}
+
+func (x *Impact) GetHostPaths() []*HostPathData {
+	if x != nil {
+		return x.HostPaths
+	}
+	return nil
+}
+
+func (x *Impact) GetDownAddresses() []string {
+	if x != nil {
+		return x.DownAddresses
+	}
+	return nil
+}
+
+// HostPathData is a folder of a Node in which a workload keeps data.
+type HostPathData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The workload's namespace and name (home/wiki).
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The folder.
+	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	// The Node's label kubernetes.io/hostname.
+	Hostname      string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HostPathData) Reset() {
+	*x = HostPathData{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostPathData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostPathData) ProtoMessage() {}
+
+func (x *HostPathData) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostPathData.ProtoReflect.Descriptor instead.
+func (*HostPathData) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *HostPathData) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HostPathData) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *HostPathData) GetHostname() string {
+	if x != nil {
+		return x.Hostname
+	}
+	return ""
+}
+
 // Override says that a guest's change went on although pods had not left its Node.
 type Override struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -683,7 +851,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[6]
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +863,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[6]
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +876,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Override) GetGuest() string {
@@ -749,7 +917,7 @@ type LostMajority struct {
 
 func (x *LostMajority) Reset() {
 	*x = LostMajority{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +929,7 @@ func (x *LostMajority) String() string {
 func (*LostMajority) ProtoMessage() {}
 
 func (x *LostMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[7]
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +942,7 @@ func (x *LostMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostMajority.ProtoReflect.Descriptor instead.
 func (*LostMajority) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LostMajority) GetName() string {
@@ -820,7 +988,7 @@ type PodFindings struct {
 
 func (x *PodFindings) Reset() {
 	*x = PodFindings{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	mi := &file_homelab_v1_workload_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -832,7 +1000,7 @@ func (x *PodFindings) String() string {
 func (*PodFindings) ProtoMessage() {}
 
 func (x *PodFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	mi := &file_homelab_v1_workload_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -845,7 +1013,7 @@ func (x *PodFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PodFindings.ProtoReflect.Descriptor instead.
 func (*PodFindings) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PodFindings) GetReleased() []string {
@@ -882,7 +1050,7 @@ type StuckPods struct {
 
 func (x *StuckPods) Reset() {
 	*x = StuckPods{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	mi := &file_homelab_v1_workload_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1062,7 @@ func (x *StuckPods) String() string {
 func (*StuckPods) ProtoMessage() {}
 
 func (x *StuckPods) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	mi := &file_homelab_v1_workload_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1075,7 @@ func (x *StuckPods) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckPods.ProtoReflect.Descriptor instead.
 func (*StuckPods) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StuckPods) GetNode() string {
@@ -942,7 +1110,7 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\brecovery\x18\x02 \x01(\x0e2\x14.homelab.v1.RecoveryR\brecovery\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
 	"\aexcused\x18\x04 \x01(\bR\aexcused\x12\x1b\n" +
-	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"\xc1\x01\n" +
+	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"\xfa\x01\n" +
 	"\x06Outage\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\adrained\x18\x02 \x01(\bR\adrained\x12\x16\n" +
@@ -950,7 +1118,14 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\vlost_claims\x18\x04 \x03(\tR\n" +
 	"lostClaims\x12)\n" +
 	"\x10keeps_containers\x18\x05 \x01(\bR\x0fkeepsContainers\x12#\n" +
-	"\rkeeps_budgets\x18\x06 \x01(\bR\fkeepsBudgets\"m\n" +
+	"\rkeeps_budgets\x18\x06 \x01(\bR\fkeepsBudgets\x127\n" +
+	"\vonly_server\x18\a \x01(\v2\x16.homelab.v1.OnlyServerR\n" +
+	"onlyServer\"l\n" +
+	"\n" +
+	"OnlyServer\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12'\n" +
+	"\x0favailable_bytes\x18\x02 \x01(\x03R\x0eavailableBytes\x12!\n" +
+	"\fneeded_bytes\x18\x03 \x01(\x03R\vneededBytes\"m\n" +
 	"\fDownWorkload\x120\n" +
 	"\bworkload\x18\x01 \x01(\v2\x14.homelab.v1.WorkloadR\bworkload\x12+\n" +
 	"\x05cause\x18\x02 \x01(\x0e2\x15.homelab.v1.DownCauseR\x05cause\"e\n" +
@@ -958,7 +1133,7 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x19\n" +
 	"\bmay_open\x18\x03 \x01(\bR\amayOpen\x12\x12\n" +
-	"\x04node\x18\x04 \x01(\tR\x04node\"\x9c\x03\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\"\xa6\x04\n" +
 	"\x06Impact\x12*\n" +
 	"\x06outage\x18\x01 \x01(\v2\x12.homelab.v1.OutageR\x06outage\x122\n" +
 	"\tworkloads\x18\x02 \x03(\v2\x14.homelab.v1.WorkloadR\tworkloads\x12,\n" +
@@ -971,7 +1146,15 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x0flost_majorities\x18\t \x03(\v2\x18.homelab.v1.LostMajorityR\x0elostMajorities\x12\x1f\n" +
 	"\vlost_claims\x18\n" +
 	" \x03(\tR\n" +
-	"lostClaims\"N\n" +
+	"lostClaims\x12(\n" +
+	"\x10uses_only_server\x18\v \x01(\bR\x0eusesOnlyServer\x127\n" +
+	"\n" +
+	"host_paths\x18\f \x03(\v2\x18.homelab.v1.HostPathDataR\thostPaths\x12%\n" +
+	"\x0edown_addresses\x18\r \x03(\tR\rdownAddresses\"R\n" +
+	"\fHostPathData\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
+	"\bhostname\x18\x03 \x01(\tR\bhostname\"N\n" +
 	"\bOverride\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x18\n" +
@@ -994,14 +1177,15 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\rRECOVERY_BACK\x10\x01\x12\x15\n" +
 	"\x11RECOVERY_STARTING\x10\x02\x12\x14\n" +
 	"\x10RECOVERY_FAILING\x10\x03\x12\x17\n" +
-	"\x13RECOVERY_NEEDS_NODE\x10\x04*\xb6\x01\n" +
+	"\x13RECOVERY_NEEDS_NODE\x10\x04*\xd7\x01\n" +
 	"\tDownCause\x12\x1a\n" +
 	"\x16DOWN_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17DOWN_CAUSE_LOCAL_VOLUME\x10\x01\x12\x1c\n" +
 	"\x18DOWN_CAUSE_NO_OTHER_NODE\x10\x02\x12\x1a\n" +
 	"\x16DOWN_CAUSE_ONE_REPLICA\x10\x03\x12\x1a\n" +
 	"\x16DOWN_CAUSE_LOST_VOLUME\x10\x04\x12\x1a\n" +
-	"\x16DOWN_CAUSE_NOT_DRAINED\x10\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x16DOWN_CAUSE_NOT_DRAINED\x10\x05\x12\x1f\n" +
+	"\x1bDOWN_CAUSE_WAITS_FOR_WORKER\x10\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_workload_proto_rawDescOnce sync.Once
@@ -1016,37 +1200,41 @@ func file_homelab_v1_workload_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_homelab_v1_workload_proto_goTypes = []any{
 	(Recovery)(0),         // 0: homelab.v1.Recovery
 	(DownCause)(0),        // 1: homelab.v1.DownCause
 	(*Workload)(nil),      // 2: homelab.v1.Workload
 	(*WorkloadState)(nil), // 3: homelab.v1.WorkloadState
 	(*Outage)(nil),        // 4: homelab.v1.Outage
-	(*DownWorkload)(nil),  // 5: homelab.v1.DownWorkload
-	(*ClosedBudget)(nil),  // 6: homelab.v1.ClosedBudget
-	(*Impact)(nil),        // 7: homelab.v1.Impact
-	(*Override)(nil),      // 8: homelab.v1.Override
-	(*LostMajority)(nil),  // 9: homelab.v1.LostMajority
-	(*PodFindings)(nil),   // 10: homelab.v1.PodFindings
-	(*StuckPods)(nil),     // 11: homelab.v1.StuckPods
+	(*OnlyServer)(nil),    // 5: homelab.v1.OnlyServer
+	(*DownWorkload)(nil),  // 6: homelab.v1.DownWorkload
+	(*ClosedBudget)(nil),  // 7: homelab.v1.ClosedBudget
+	(*Impact)(nil),        // 8: homelab.v1.Impact
+	(*HostPathData)(nil),  // 9: homelab.v1.HostPathData
+	(*Override)(nil),      // 10: homelab.v1.Override
+	(*LostMajority)(nil),  // 11: homelab.v1.LostMajority
+	(*PodFindings)(nil),   // 12: homelab.v1.PodFindings
+	(*StuckPods)(nil),     // 13: homelab.v1.StuckPods
 }
 var file_homelab_v1_workload_proto_depIdxs = []int32{
 	2,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
 	0,  // 1: homelab.v1.WorkloadState.recovery:type_name -> homelab.v1.Recovery
-	2,  // 2: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
-	1,  // 3: homelab.v1.DownWorkload.cause:type_name -> homelab.v1.DownCause
-	4,  // 4: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
-	2,  // 5: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
-	5,  // 6: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
-	6,  // 7: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
-	9,  // 8: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
-	11, // 9: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	5,  // 2: homelab.v1.Outage.only_server:type_name -> homelab.v1.OnlyServer
+	2,  // 3: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
+	1,  // 4: homelab.v1.DownWorkload.cause:type_name -> homelab.v1.DownCause
+	4,  // 5: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
+	2,  // 6: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
+	6,  // 7: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
+	7,  // 8: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
+	11, // 9: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
+	9,  // 10: homelab.v1.Impact.host_paths:type_name -> homelab.v1.HostPathData
+	13, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_workload_proto_init() }
@@ -1060,7 +1248,7 @@ func file_homelab_v1_workload_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_workload_proto_rawDesc), len(file_homelab_v1_workload_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

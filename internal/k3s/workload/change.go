@@ -19,6 +19,8 @@ const (
 	Evict     Verb = "evict"
 	Refresh   Verb = "refresh"
 	Taint     Verb = "taint"
+	Cordon    Verb = "cordon"
+	Uncordon  Verb = "uncordon"
 )
 
 var progressFormats = map[Verb]string{
@@ -28,6 +30,7 @@ var progressFormats = map[Verb]string{
 	Reconnect: "returning pod %s to its Services",
 	Refresh:   "refreshing PodDisruptionBudget %s",
 	Evict:     "evicting pod %s",
+	Cordon:    "cordoning the only server %s, so that the applications wait for their worker",
 }
 
 // Change is one write to a pod, a budget or a Node.

@@ -8,7 +8,7 @@ import (
 )
 
 // Drain decides in which order the pods leave a Node once the EvictionPlan is done. A pod that cannot move is down until its Node is
-// back, so it stops last, or not at all if only k3s restarts.
+// back, so it stops last. If only k3s restarts, only the released pods leave.
 type Drain struct {
 	Node   string
 	Outage *homelabv1.Outage
@@ -20,12 +20,16 @@ type Drain struct {
 
 // PodsToEvictFirst returns the pods that must be gone before the last pods stop, and those of the last pods that a budget blocks.
 func (d *Drain) PodsToEvictFirst(c *Cluster) RemainingPods {
+	if d.Outage.GetKeepsContainers() {
+		return c.RemainingPods(filterPods(d.podsOn(c, d.Node), (*Pod).isReleased), nil)
+	}
+
 	pods := d.podsOn(c, d.Outage.GetNodes()...)
 	last := d.lastPods(c)
 	waitsForOthers := len(podsOnNodes(last, []string{d.Node})) > 0
 
 	pods = filterPods(pods, func(p *Pod) bool {
-		if slices.Contains(last, p) && (d.Outage.GetKeepsContainers() || len(c.eventuallyBlockingBudgets(p, last)) == 0) {
+		if slices.Contains(last, p) && len(c.eventuallyBlockingBudgets(p, last)) == 0 {
 			return false
 		}
 		return p.Spec.NodeName == d.Node || (waitsForOthers && c.node(p.Spec.NodeName).isReady())
@@ -60,20 +64,16 @@ func (d *Drain) lastPods(c *Cluster) []*Pod {
 	// Longhorn's budget allows a disruption only when no pod on the Node uses a volume.
 	storage := filterPods(pods, (*Pod).mayServeVolumes)
 	blocked := slices.ContainsFunc(storage, func(p *Pod) bool { return len(c.blockingBudgets(p)) > 0 })
-	if blocked && !d.Outage.GetKeepsContainers() {
+	if blocked {
 		pinned = slices.DeleteFunc(pinned, c.needsStorage)
 	}
 	return append(pinned, filterPods(storage, func(p *Pod) bool { return !slices.Contains(pinned, p) })...)
 }
 
 func (d *Drain) isPinned(c *Cluster, p *Pod) bool {
-	if budgets := c.blockingBudgets(p); d.Outage.GetKeepsContainers() && len(budgets) > 0 && !c.canAllowDisruption(budgets) {
-		return true
-	}
-
 	id, _ := p.workload()
 	bare := p.controller().Kind == "" && !p.isReleased()
-	return bare || slices.Contains(d.Unschedulable, id) || !c.canMove(p, d.Outage.GetNodes())
+	return bare || slices.Contains(d.Unschedulable, id) || !c.movesAway(p, d.Outage)
 }
 
 // needsStorage reports whether an application has a volume that other pods may serve.

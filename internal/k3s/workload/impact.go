@@ -8,24 +8,47 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Impact returns what an outage would cost now.
-func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
-	impact := &homelabv1.Impact{Outage: o}
-	var running []*Pod // throughout the outage
-	if o.GetKeepsContainers() {
-		running = (&Drain{Outage: o, AfterCordon: c}).lastPods(c)
+// Impacts returns what outages would cost, one after the other. If a drain leaves one Node, later outages find the moved pods there.
+func (c *Cluster) Impacts(outages []*homelabv1.Outage) (all []*homelabv1.Impact) {
+	expected := *c
+	for _, o := range outages {
+		all = append(all, expected.Impact(o))
+		expected.Pods = expected.podsAfter(o)
+	}
+	return all
+}
+
+func (c *Cluster) podsAfter(o *homelabv1.Outage) []*Pod {
+	target := c.onlyOtherNode(o.GetNodes())
+	if target == nil || !o.GetDrained() {
+		return c.Pods
 	}
 
+	pods := slices.Clone(c.Pods)
+	for _, p := range c.Evictable(o.GetNodes()) {
+		returns := c.leavesOnlyServer(o) && !p.isCritical()
+		if c.movesAway(p, o) && !returns {
+			moved := *p
+			moved.Spec.NodeName = target.Metadata.Name
+			pods[slices.Index(pods, p)] = &moved
+		}
+	}
+	return pods
+}
+
+// Impact returns what an outage would cost now.
+func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
+	impact := &homelabv1.Impact{Outage: o, UsesOnlyServer: c.leavesOnlyServer(o) && c.StopsPods(o)}
 	all := c.podsByWorkload()
 	for _, id := range slices.SortedFunc(maps.Keys(all), compareIDs) {
-		c.addWorkload(impact, id, all[id], running)
+		c.addWorkload(impact, id, all[id])
 	}
 
 	var evicted []*Pod
 	for _, p := range c.Evictable(o.GetNodes()) {
 		id, _ := p.workload()
 		switch owner := p.controller(); {
-		case slices.Contains(running, p):
+		case o.GetKeepsContainers() && !p.isReleased():
 			continue
 		case id.Kind == Deployment && slices.Contains(impact.GetSurging(), id.Path()):
 			continue // the budget allows the eviction once the replacement pod is Ready
@@ -40,6 +63,8 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 	}
 	if !o.GetKeepsContainers() {
 		impact.Budgets = c.budgetsWithoutDisruptions(evicted, o)
+		impact.HostPaths = c.hostPathsAtRisk(evicted)
+		impact.DownAddresses = c.downAddresses(impact)
 	}
 
 	for _, n := range c.Nodes {
@@ -51,7 +76,7 @@ func (c *Cluster) Impact(o *homelabv1.Outage) *homelabv1.Impact {
 }
 
 // addWorkload adds what the outage does to one workload.
-func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*Pod) {
+func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods []*Pod) {
 	o := impact.GetOutage()
 	ready := filterPods(pods, c.isServing)
 	ending := podsOnNodes(ready, o.GetNodes())
@@ -80,7 +105,7 @@ func (c *Cluster) addWorkload(impact *homelabv1.Impact, id ID, pods, running []*
 	case id.Kind == DaemonSet:
 	case c.startsReplacementFirst(ending[0], o):
 		impact.Surging = append(impact.Surging, id.Path())
-	case slices.Contains(running, ending[0]):
+	case o.GetKeepsContainers():
 		return
 	case down && len(ending) == len(ready):
 		impact.Down = append(impact.Down, &homelabv1.DownWorkload{Workload: w, Cause: cause})
@@ -103,6 +128,28 @@ func (c *Cluster) addReleased(impact *homelabv1.Impact, p *Pod, all map[ID][]*Po
 	default:
 		impact.Workloads = append(impact.Workloads, w)
 	}
+}
+
+// downAddresses returns the addresses of an outage's Nodes, if applications that answer there stay up. ServiceLB has a DaemonSet with
+// host ports.
+func (c *Cluster) downAddresses(impact *homelabv1.Impact) (addresses []string) {
+	away := impact.GetOutage().GetNodes()
+	forwards := slices.ContainsFunc(podsOnNodes(c.Pods, away), func(p *Pod) bool {
+		return p.belongsToNode() && slices.ContainsFunc(p.Spec.Containers, container.hasHostPort)
+	})
+	answers := forwards || len(impact.GetSurging()) > 0
+	if !answers || !c.anyOtherNode(away, (*Node).isReady) {
+		return nil
+	}
+
+	for _, n := range c.Nodes {
+		for _, a := range n.Status.Addresses {
+			if a.Type == "InternalIP" && slices.Contains(away, n.Metadata.Name) {
+				addresses = append(addresses, a.Address)
+			}
+		}
+	}
+	return addresses
 }
 
 // lostClaims returns the claims without which a pod cannot start after an outage. Kubernetes creates the folder of a hostPath again.
@@ -145,6 +192,8 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 		return homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA, len(pods) == 1
 	case c.isBoundByVolume(pods[0], o.GetNodes()):
 		return homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME, true
+	case c.waitsForWorker(pods[0], o):
+		return homelabv1.DownCause_DOWN_CAUSE_WAITS_FOR_WORKER, true
 	case c.hasOtherNode(pods[0], o.GetNodes()):
 		return homelabv1.DownCause_DOWN_CAUSE_NOT_DRAINED, true
 	}
@@ -153,7 +202,7 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 
 // strandedPods returns the pods that get no replacement pod during an outage.
 func (c *Cluster) strandedPods(pods []*Pod, o *homelabv1.Outage) []*Pod {
-	return filterPods(pods, func(p *Pod) bool { return !o.GetDrained() || !c.canMove(p, o.GetNodes()) })
+	return filterPods(pods, func(p *Pod) bool { return !o.GetDrained() || !c.movesAway(p, o) })
 }
 
 // budgetsWithoutDisruptions returns the budgets that would block the eviction of some of the pods. Longhorn and CloudNativePG remove

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -111,6 +112,7 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 	}
 	add("these workloads will be unavailable while their node is down, because they use a local volume", down[homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME])
 	add("these workloads will be unavailable while their node is down, because "+noNode, down[homelabv1.DownCause_DOWN_CAUSE_NO_OTHER_NODE])
+	add("these workloads will be unavailable until their worker is back, because they could overload the only server", down[homelabv1.DownCause_DOWN_CAUSE_WAITS_FOR_WORKER])
 	// Such a workload may have more replicas that are not Ready.
 	if len(distinct(single)) == 1 {
 		lines = append(lines, single[0]+" has one Ready replica and will be briefly unavailable")
@@ -132,6 +134,26 @@ func Warnings(impacts []*homelabv1.Impact) (lines []string) {
 		}
 	}
 	add("these pods have no controller and will not be recreated", bare)
+	return append(lines, warnOfHostPaths(impacts)...)
+}
+
+// warnOfHostPaths returns one warning for each Node. A workload has its data on the Node of its first outage.
+func warnOfHostPaths(impacts []*homelabv1.Impact) (lines []string) {
+	named := map[string]bool{}
+	byHostname := map[string][]string{}
+	for _, impact := range impacts {
+		for _, data := range impact.GetHostPaths() {
+			if !named[data.GetName()] {
+				named[data.GetName()] = true
+				byHostname[data.GetHostname()] = append(byHostname[data.GetHostname()], data.GetName()+" ("+data.GetPath()+")")
+			}
+		}
+	}
+
+	for _, hostname := range slices.Sorted(maps.Keys(byHostname)) {
+		lines = append(lines, fmt.Sprintf("these workloads have data in a hostPath, and can start on another node with an empty folder: %s\n"+
+			"to keep them with their data, add to their pod templates: nodeSelector: {%s: %s}", abbreviateNames(byHostname[hostname]), hostnameLabel, hostname))
+	}
 	return lines
 }
 
@@ -152,16 +174,26 @@ func WhyWait(impact *homelabv1.Impact) string {
 	return ""
 }
 
-// DescribeSurges names the workloads whose replacements start first, or returns "".
-func DescribeSurges(impacts []*homelabv1.Impact) string {
-	var all []string
+// Notes says which workloads stay up, and at which addresses they do not answer.
+func Notes(impacts []*homelabv1.Impact) (lines []string) {
+	var surging, addresses []string
+	down := map[string]bool{}
 	for _, impact := range impacts {
-		all = append(all, impact.GetSurging()...)
+		surging = append(surging, impact.GetSurging()...)
+		addresses = append(addresses, impact.GetDownAddresses()...)
+		for _, d := range impact.GetDown() {
+			down[IDOf(d.GetWorkload()).Path()] = true
+		}
 	}
-	if len(all) == 0 {
-		return ""
+
+	surging = slices.DeleteFunc(surging, func(path string) bool { return down[path] })
+	if len(surging) > 0 {
+		lines = append(lines, "a replacement pod starts before the old pod stops: "+abbreviateNames(withK3sLast(surging)))
 	}
-	return "a replacement pod starts before the old pod stops: " + abbreviateNames(withK3sLast(all))
+	if len(addresses) > 0 {
+		lines = append(lines, "applications that stay up do not answer at the address of a node while that node is down: "+abbreviateNames(distinct(addresses)))
+	}
+	return lines
 }
 
 // Colocated returns the workloads whose replicas share one Node. Of several states of a workload, the last counts.

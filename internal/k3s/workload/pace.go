@@ -56,6 +56,7 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 	pending := state.GetRecovery() == Starting || state.GetRecovery() == Failing
 
 	switch {
+	case o.GetKeepsContainers() && len(surging) == 0:
 	case pending && len(ending) > spare:
 		plan.Await = append(plan.Await, state)
 	case len(surging) > 0 && expected > 0:
@@ -64,7 +65,7 @@ func (c *Cluster) paceReplicas(plan *EvictionPlan, w *homelabv1.Workload, pods [
 		}
 	case len(ending) <= spare:
 	case state.GetRecovery() == Recovered:
-		ahead := filterPods(ending, func(p *Pod) bool { return c.mayEvictFirst(p, o.GetNodes()) })
+		ahead := filterPods(ending, func(p *Pod) bool { return c.mayEvictFirst(p, o) })
 		for _, p := range ahead[:min(spare, len(ahead))] {
 			plan.Changes = append(plan.Changes, p.Evict())
 		}
@@ -78,10 +79,17 @@ func (c *Cluster) Evictable(nodes []string) []*Pod {
 	return filterPods(podsOnNodes(c.Pods, nodes), func(p *Pod) bool { return p.isLive() && !p.belongsToNode() })
 }
 
+// StopsPods reports whether a drain may stop any pod.
+func (c *Cluster) StopsPods(o *homelabv1.Outage) bool {
+	return slices.ContainsFunc(c.Evictable(o.GetNodes()), func(p *Pod) bool {
+		return !o.GetKeepsContainers() || (p.MayRunTwice() && !c.node(p.Spec.NodeName).keepsPodsReady())
+	})
+}
+
 // mayEvictFirst reports whether a pod can be evicted now, and its replacement pod can run elsewhere. A PodDisruptionBudget
 // that allows no disruptions sets its own pace.
-func (c *Cluster) mayEvictFirst(p *Pod, away []string) bool {
-	return c.canMove(p, away) && len(c.blockingBudgets(p)) == 0
+func (c *Cluster) mayEvictFirst(p *Pod, o *homelabv1.Outage) bool {
+	return c.movesAway(p, o) && len(c.blockingBudgets(p)) == 0
 }
 
 // Cordoned reports whether none of the Nodes is schedulable.

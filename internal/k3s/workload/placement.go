@@ -5,16 +5,27 @@ import (
 	"strconv"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // Node holds the parts of a Node that we need.
 type Node struct {
-	Metadata metadata
+	Metadata nodeMetadata
 	Spec     struct {
 		Unschedulable bool
 		Taints        []taint
 	}
-	Status struct{ Conditions conditions }
+	Status struct {
+		Conditions conditions
+		NodeInfo   struct{ KubeletVersion string }
+		Addresses  []struct{ Type, Address string }
+	}
+}
+
+type nodeMetadata struct {
+	Name          string
+	Labels        map[string]string
+	ManagedFields k3s.ManagedFields
 }
 
 // node returns the Node with a name, or nil.
@@ -30,6 +41,24 @@ func (c *Cluster) node(name string) *Node {
 func (n *Node) isReady() bool { return n != nil && n.Status.Conditions.get("Ready").Status == "True" }
 
 func (n *Node) isSchedulable() bool { return n.isReady() && !n.Spec.Unschedulable }
+
+// keepsPodsReady reports whether the Node's pods stay in their Services while its kubelet restarts (KEP-4781).
+func (n *Node) keepsPodsReady() bool {
+	if n == nil {
+		return false
+	}
+	version, err := k3s.ParseVersion(n.Status.NodeInfo.KubeletVersion)
+	return err == nil && version.Minor >= 35
+}
+
+// onlyOtherNode returns the Node that is the only schedulable one beside those in away, or nil.
+func (c *Cluster) onlyOtherNode(away []string) *Node {
+	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return !n.isSchedulable() || slices.Contains(away, n.Metadata.Name) })
+	if len(others) != 1 {
+		return nil
+	}
+	return &others[0]
+}
 
 type taint struct{ Key, Value, Effect string }
 
@@ -146,6 +175,14 @@ func (c *Cluster) isBoundByVolume(p *Pod, away []string) bool {
 // canMove reports whether a Node that stays up can run the replacement pod.
 func (c *Cluster) canMove(p *Pod, away []string) bool {
 	return !c.isBoundByVolume(p, away) && c.hasOtherNode(p, away)
+}
+
+// movesAway reports whether a pod gets a replacement on another Node during a drain.
+func (c *Cluster) movesAway(p *Pod, o *homelabv1.Outage) bool {
+	if o.GetKeepsContainers() {
+		return c.startsReplacementFirst(p, o)
+	}
+	return c.canMove(p, o.GetNodes()) && !c.waitsForWorker(p, o)
 }
 
 func (c *Cluster) hasOtherNode(p *Pod, away []string) bool {

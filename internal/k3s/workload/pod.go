@@ -39,6 +39,8 @@ type Pod struct {
 }
 
 type podVolume struct {
+	Name                                                string
+	HostPath                                            struct{ Path, Type string }
 	PersistentVolumeClaim                               struct{ ClaimName string }
 	ConfigMap, Secret, Projected, DownwardAPI, EmptyDir *struct{}
 }
@@ -48,6 +50,12 @@ type container struct {
 	Ports           []struct{ HostPort int }
 	Resources       struct{ Limits map[string]json.RawMessage }
 	SecurityContext struct{ Privileged bool }
+	VolumeMounts    []volumeMount
+}
+
+type volumeMount struct {
+	Name, MountPropagation string
+	ReadOnly               bool
 }
 
 type ownerReference struct {
@@ -64,13 +72,35 @@ type containerStatus struct {
 }
 
 type termination struct {
-	Reason    string
-	ExitCode  int
-	StartedAt time.Time
+	Reason                string
+	ExitCode              int
+	StartedAt, FinishedAt time.Time
 }
 
 // isCrash is false for a container that ended with its machine, whose reason is Unknown.
 func (t termination) isCrash() bool { return t.ExitCode != 0 && t.Reason != "Unknown" }
+
+// ForgetShutdowns drops the exits of containers from before their Node or their sandbox came up. A shutdown ends containers with a
+// signal, which is not a crash.
+func (c *Cluster) ForgetShutdowns() {
+	for _, p := range c.Pods {
+		p.forgetExitsBefore(p.Status.Conditions.get("PodReadyToStartContainers").LastTransitionTime)
+		if n := c.node(p.Spec.NodeName); n != nil {
+			p.forgetExitsBefore(n.Status.Conditions.get("Ready").LastTransitionTime)
+		}
+	}
+}
+
+func (p *Pod) forgetExitsBefore(start time.Time) {
+	for i := range p.Status.ContainerStatuses {
+		status := &p.Status.ContainerStatuses[i]
+		for _, exit := range []*termination{&status.State.Terminated, &status.LastState.Terminated} {
+			if !exit.FinishedAt.IsZero() && exit.FinishedAt.Before(start) {
+				exit.ExitCode = 0
+			}
+		}
+	}
+}
 
 // Path returns NAMESPACE/NAME.
 func (p *Pod) Path() string { return p.Metadata.path() }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // The stages of a recovery.
@@ -23,6 +22,7 @@ type Owner struct {
 	Metadata metadata
 	Spec     struct {
 		Replicas, Instances *int
+		Template            struct{ Spec struct{ NodeName string } }
 		Strategy            struct {
 			Type          string
 			RollingUpdate struct{ MaxSurge json.RawMessage } // a number or a percentage
@@ -70,7 +70,7 @@ func awaitedPods(w *homelabv1.Workload, pods []*Pod) (awaited []*Pod, before int
 
 	return filterPods(pods, func(p *Pod) bool {
 		return slices.ContainsFunc(w.GetNodes(), func(node string) bool {
-			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: metadata{ObjectRef: k3s.ObjectRef{Name: node}}})
+			meantForNode := p.Spec.NodeName == "" && p.Spec.Affinity.NodeAffinity.Required.selects(&Node{Metadata: nodeMetadata{Name: node}})
 			return meantForNode || p.Spec.NodeName == node
 		})
 	}), len(w.GetNodes())

@@ -31,17 +31,21 @@ func (p *Pod) MayRunTwice() bool {
 // usesHost reports whether a container has a port or a device of its Node. The resources of device plugins have a domain, and a
 // privileged container has all devices.
 func (c container) usesHost() bool {
-	for _, port := range c.Ports {
-		if port.HostPort != 0 {
-			return true
-		}
-	}
 	for resource := range c.Resources.Limits {
 		if strings.Contains(resource, "/") {
 			return true
 		}
 	}
-	return c.SecurityContext.Privileged
+	return c.hasHostPort() || c.SecurityContext.Privileged
+}
+
+func (c container) hasHostPort() bool {
+	for _, port := range c.Ports {
+		if port.HostPort != 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // allowsSurge is false for a Deployment that was not read.
@@ -53,6 +57,12 @@ func (o Owner) allowsSurge() bool {
 
 // startsReplacementFirst reports whether an outage starts the replacement of a Ready pod first.
 func (c *Cluster) startsReplacementFirst(p *Pod, o *homelabv1.Outage) bool {
+	keepsServing := o.GetKeepsContainers() && c.node(p.Spec.NodeName).keepsPodsReady()
+	return !keepsServing && c.canSurge(p, o) && !c.waitsForWorker(p, o)
+}
+
+// canSurge reports whether a Ready pod could leave the Nodes of an outage without a failed request.
+func (c *Cluster) canSurge(p *Pod, o *homelabv1.Outage) bool {
 	id, _ := p.workload()
 	if !o.GetSurges() || !p.MayRunTwice() || !c.Owners[id].allowsSurge() || !c.canMove(p, o.GetNodes()) {
 		return false
@@ -87,5 +97,6 @@ func (c *Cluster) TaintChanges(pending []string) (add, remove []Change) {
 // Findings returns the pods that need attention between runs.
 func (c *Cluster) Findings() *homelabv1.PodFindings {
 	_, untaint := c.TaintChanges(nil)
-	return &homelabv1.PodFindings{Released: podPaths(c.releasedPods()), CanSettle: c.PlanMoves().ChangesPods() || len(untaint) > 0, Stuck: c.stuckPods()}
+	canSettle := c.PlanMoves().ChangesPods() || len(untaint) > 0 || len(c.PlanReturn().Untaint) > 0
+	return &homelabv1.PodFindings{Released: podPaths(c.releasedPods()), CanSettle: canSettle, Stuck: c.stuckPods()}
 }

@@ -1,0 +1,57 @@
+package workload
+
+import (
+	"path"
+	"regexp"
+	"slices"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+const hostnameLabel = "kubernetes.io/hostname"
+
+var (
+	systemFolder = regexp.MustCompile(`^/(|bin|boot|dev|etc|lib|lib64|opt/cni|proc|run|sbin|sys|tmp|usr|var/(log|run|tmp)|var/lib/(cni|containerd|docker|kubelet|rancher))(/|$)`)
+	socketOrLog  = regexp.MustCompile(`(\.sock|\.socket|[./]logs?)$`)
+)
+
+// HostPathWithData returns the first folder of its Node in which an application can write data, or "".
+func (p *Pod) HostPathWithData() string {
+	id, _ := p.workload()
+	if (id.Kind != Deployment && id.Kind != StatefulSet) || p.isCritical() || p.mayServeVolumes() {
+		return ""
+	}
+
+	for _, v := range p.Spec.Volumes {
+		folder := path.Clean("/" + v.HostPath.Path)
+		isFolder := slices.Contains([]string{"", "Directory", "DirectoryOrCreate"}, v.HostPath.Type) && !socketOrLog.MatchString(folder)
+		holdsData := !systemFolder.MatchString(folder) || k3s.InStorageDir(folder)
+		if isFolder && holdsData && p.writesTo(v) {
+			return folder
+		}
+	}
+	return ""
+}
+
+// writesTo is false for a volume in which a storage driver mounts other volumes.
+func (p *Pod) writesTo(v podVolume) bool {
+	writes := func(m volumeMount) bool {
+		return m.Name == v.Name && !m.ReadOnly && m.MountPropagation != "Bidirectional"
+	}
+	return slices.ContainsFunc(p.Spec.Containers, func(c container) bool { return slices.ContainsFunc(c.VolumeMounts, writes) })
+}
+
+// hostPathsAtRisk returns the data of those pods whose replacements another Node could run, during the outage or after it.
+func (c *Cluster) hostPathsAtRisk(pods []*Pod) (all []*homelabv1.HostPathData) {
+	for _, p := range pods {
+		id, _ := p.workload()
+		folder := p.HostPathWithData()
+		node := c.node(p.Spec.NodeName)
+		namesNode := c.Owners[id].Spec.Template.Spec.NodeName != ""
+		if folder != "" && node != nil && !namesNode && c.hasOtherNode(p, []string{p.Spec.NodeName}) {
+			all = append(all, &homelabv1.HostPathData{Name: id.Path(), Path: folder, Hostname: node.Metadata.Labels[hostnameLabel]})
+		}
+	}
+	return all
+}
