@@ -147,7 +147,7 @@ func (w *World) runThroughServer(h *Host, s *homelabv1.Step, how Outcome) error 
 	case server == nil || h.VMs[server.VM.VMID] != server.VM || !w.isK3sUp(server.VM) || server.Learner:
 		w.recordViolation("step %s goes through %s, which is no healthy server of %s", s.GetId(), s.GetThrough(), h.Name)
 		return errStep
-	case h.Clock.Abs() > 1e9 && !onlyReads:
+	case h.Clock.Abs() > 1e9 && !onlyReads && s.GetAction() != homelabv1.Action_ACTION_UNCORDON: // a node that is back must not stay cordoned
 		w.recordViolation("step %s on a host whose clock is off", s.GetId())
 		return errStep
 	case how == Fails:
