@@ -78,7 +78,7 @@ func uncordonLeftover(p *planner, g *assess.Guest, kind Kind) bool {
 	lifts := func(d *Decision) bool {
 		return d.Kind == FinishRestart || (d.Restarting != nil && d.Restarting.Uncordons)
 	}
-	waitsForWorker := k3s.HasTaint(p.Node(g), k3s.OnlyServerKey) // the run lifts that cordon after the worker's
+	waitsForWorker := k3s.HasTaint(p.Node(g), k3s.OnlyServerKey) && !hasSchedulableNode(p, g) // the run lifts that cordon after the worker's
 	if !mayHaveOwnCordon(p, g) || waitsForWorker || p.lastDecision(g, lifts) != nil {
 		return false
 	}
