@@ -32,9 +32,10 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 
-	done := "cordoned"
-	if !req.GetOutage().GetKeepsContainers() {
-		done = "drained"
+	done := "drained node " + name
+	if req.GetOutage().GetKeepsContainers() {
+		done += " only for a restart of k3s, so its containers keep running"
+	} else {
 		e.Progress("draining", "evicting pods from node "+name)
 	}
 	staying, why, err := newEviction(api, req, e).run(ctx)
@@ -42,7 +43,7 @@ func (s *Steps) drain(ctx context.Context, req *agentv1.RunRequest, e step.Emit)
 		return nil, err
 	}
 	if len(staying.Pods()) == 0 {
-		return markDrainJudged(step.Done(true, "%s node %s", done, name)), nil
+		return markDrainJudged(step.Done(true, "%s", done)), nil
 	}
 
 	after, err := api.node(ctx, req.GetMember())
