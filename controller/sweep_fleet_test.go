@@ -19,6 +19,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/k3s/workload"
+	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
 )
 
 const (
@@ -82,6 +84,9 @@ func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 
 	f.Write("homelab.yaml", command.spec())
 	f.mustRun("apply -f homelab.yaml --yes")
+	if f.quickStart {
+		f.withLock(func() { f.apps.pods = []*workload.Pod{wt.Pod("shop-1", "worker-1")} })
+	}
 	return f
 }
 
@@ -343,6 +348,8 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 		f.nodes[vm.k3s].Version = req.GetK3S().GetVersion()
 	case homelabv1.Action_ACTION_TAKEOVER:
 		f.layouts[vm] = homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
+	case homelabv1.Action_ACTION_SETTLE:
+		f.setOnlyServerCordon(false)
 	case homelabv1.Action_ACTION_RESTART:
 		f.halted[vm] = false
 	default:
@@ -357,6 +364,20 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 	if action.Of(s.GetAction()).Joins && f.quickStart && len(f.nodes[vm.k3s].GetLabels()) == 0 {
 		f.nodes[vm.k3s].Labels = []string{"topology.kubernetes.io/region=lab"}
 	}
+	if o := req.GetOutage(); o.GetOnlyServer() != nil && !o.GetKeepsContainers() && len(f.nodes) == 2 {
+		f.setOnlyServerCordon(true)
+	}
 	f.results[key] = result
 	return result, nil
+}
+
+// setOnlyServerCordon does what the drain of the only worker does to the server, or undoes it. The fleet's mutex is held.
+func (f *sweptFleet) setOnlyServerCordon(cordoned bool) {
+	server := f.nodes["server-1"]
+	server.Cordoned = cordoned
+	server.OwnCordon = cordoned
+	server.Taints = nil
+	if cordoned {
+		server.Taints = []string{k3s.OnlyServerKey + "=0:PreferNoSchedule"}
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleettest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // The sweep repeats each disruptive command with one fault at each of its steps. It finds the steps in an undisturbed run.
@@ -283,6 +284,12 @@ func (r *sweptRun) check(clean *sweptRun) {
 	}
 	if r.lostQuorum && !clean.lostQuorum {
 		r.errorf("etcd has lost its quorum")
+	}
+
+	var waitsForWorker bool
+	r.withLock(func() { waitsForWorker = k3s.HasTaint(r.nodes["server-1"], k3s.OnlyServerKey) })
+	if waitsForWorker && r.fault != pauseBegins {
+		r.errorf("the only server is still cordoned for its worker")
 	}
 
 	stopped, _ := r.outOfService()

@@ -17,14 +17,17 @@ func TestDrainKeepsApplicationsUp(t *testing.T) {
 
 	l.stage("two replicas beside the only server", drainKeepsAReplica)
 	l.stage("heal finishes the move of one replica", drainMovesTheOnlyReplica)
+	l.stage("the only worker gets its applications back", workerGetsItsApplicationsBack)
 }
 
 // labShop has two replicas that need longer to start than the soak lasts.
 const labShop = `{kind: Deployment, metadata: {name: shop}, spec: {replicas: 2, template: {metadata: {labels: {app: shop}},
   spec: {containers: [{name: web, readinessProbe: {initialDelaySeconds: 5}, lifecycle: {preStop: {sleep: {seconds: 1}}}}]}}}}`
 
-// The second drain of each change finds both replicas on its Node.
+// The second drain of each change finds both replicas on its Node. Without the budget, both would wait for the worker.
 func drainKeepsAReplica(l *lab) {
+	const budget = "{kind: PodDisruptionBudget, metadata: {name: shop}, spec: {minAvailable: 1, selector: {matchLabels: {app: shop}}}}"
+	l.inGuest("k3s-1", "echo '"+budget+"' | k3s kubectl create -f -")
 	l.inGuest("k3s-1", "echo '"+labShop+"' | k3s kubectl create -f -")
 	l.eventually("both replicas are Ready", func() (bool, string) { return l.fewestReady() == "2", l.fewestReady() })
 
@@ -59,7 +62,7 @@ func drainKeepsAReplica(l *lab) {
 }
 
 func drainMovesTheOnlyReplica(l *lab) {
-	l.inGuest("k3s-1", "k3s kubectl delete deployment shop")
+	l.inGuest("k3s-1", "k3s kubectl delete deployment shop && k3s kubectl delete pdb shop")
 	l.eventually("the old pods are gone", func() (bool, string) {
 		pods := l.output("k3s-1", "k3s kubectl get pods -o name")
 		return !strings.Contains(pods, "shop"), pods
@@ -87,6 +90,30 @@ func drainMovesTheOnlyReplica(l *lab) {
 		l.t.Errorf("the shop had %q Ready pods; want 1 at all times", fewest)
 	}
 	expect.Absent(l.t, l.output("k3s-1", "k3s kubectl get deployment shop -o json"), "evicted-in-service")
+}
+
+func workerGetsItsApplicationsBack(l *lab) {
+	const wiki = `{kind: Deployment, metadata: {name: wiki}, spec: {replicas: 1, template: {metadata: {labels: {app: wiki}},
+  spec: {volumes: [{name: d, hostPath: {path: /srv/wiki}}], containers: [{name: c, volumeMounts: [{name: d}]}]}}}}`
+	l.inGuest("k3s-1", "echo '"+wiki+"' | k3s kubectl create -f -")
+	l.applyChanges(withTimeout("verify", "30s"))
+
+	mustBeOnWorker := func() {
+		l.t.Helper()
+		expect.Absent(l.t, l.output("k3s-1", "k3s kubectl get nodes -o json"), `"homelab/r`, `"unschedulable": true`)
+		l.eventually("no application runs on the server", func() (bool, string) {
+			pods := l.output("k3s-1", "k3s kubectl get pods -o json")
+			return !strings.Contains(pods, `"k3s-1"`), pods
+		})
+	}
+
+	restarts := l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2")
+	l.mustReport(restarts, "could overload the only server: default/wiki", "empty folder: default/wiki (/srv/wiki)")
+	mustBeOnWorker()
+
+	l.mustDo(0, "hosts", "reboot", "pve2")
+	mustBeOnWorker()
+	expect.Equal(l.t, "fewest Ready pods of the shop", l.fewestReady(), "1")
 }
 
 // fewestReady returns the lowest number of Ready pods that labShop has had since it was complete.

@@ -128,7 +128,7 @@ printf '%s\n' "$table" | while read -r device folder _ options _; do
 	esac
 done
 printf '@@hl end mounts %s\n' "$code"
-# Prints what a recreation must reproduce, as lines of a keyword and its values; see system.go.
+# Prints what a recreation must reproduce, and the memory, as lines of a keyword and its values; see system.go.
 print_mounts() {
 	slot=${1##*-}
 	devices=$(timeout -k 1 5 lsblk -rnpo NAME,FSTYPE "$1") && mounted=$(findmnt -rnvo SOURCE,TARGET,FSTYPE) || return
@@ -175,6 +175,7 @@ print_settings() {
 printf '@@hl begin system\n'
 {
 	[ ! -d /sys/fs/cgroup/memory ] || [ -e /sys/fs/cgroup/cgroup.controllers ] || echo 'cgroup v1'
+	grep '^Mem' /proc/meminfo
 	for link in /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi[1-9]*; do
 		case $link in *-part* | *\*) ;; *) print_mounts "$link" ;; esac
 	done

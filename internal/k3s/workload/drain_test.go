@@ -1,12 +1,14 @@
 package workload_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestDrainEvictsPodsThatCannotMoveLast(t *testing.T) {
@@ -31,7 +33,7 @@ func TestDrainEvictsPodsThatCannotMoveLast(t *testing.T) {
 		"a budget for only one of two": {pods: pods{photos, wt.Pod("photos-2", "a", onA)}, budgets: budgets{wt.Budget("photos", 1, 2, 2)}, kept: "photos-1 photos-2", then: "photos-1 photos-2"},
 		"storage outlives its users":   {pods: longhorn, then: "photos-1 media-1"},
 		"storage waits for its users":  {pods: longhorn, budgets: budgets{wt.Budget("engine", 1, 1, 1)}, ahead: "media-1", kept: "engine-1", then: "photos-1 media-1"},
-		"only k3s restarts":            {pods: append(pods{web}, longhorn...), budgets: budgets{wt.Budget("engine", 1, 1, 1)}, onlyK3s: true, ahead: "web-1"},
+		"only k3s restarts":            {pods: append(pods{web}, longhorn...), budgets: budgets{wt.Budget("engine", 1, 1, 1)}, onlyK3s: true},
 		"a budget beside that restart": {pods: pods{web}, budgets: budgets{wt.Budget("web", 1, 1, 1)}, onlyK3s: true},
 	} {
 		c := twoNodes(tc.node, "", tc.pods)
@@ -59,10 +61,21 @@ func TestImpactOmitsPodsThatKeepRunning(t *testing.T) {
 	outage.KeepsContainers = true
 
 	impact := c.Impact(outage)
-	if down := impact.GetDown(); len(down) != 1 || down[0].GetWorkload().GetName() != "web" {
-		t.Errorf("down: %v, want only web", down)
+	if down := impact.GetDown(); len(down) > 0 {
+		t.Errorf("down: %v, want none", down)
 	}
 	if len(impact.GetBudgets())+len(impact.GetBarePods()) > 0 || len(impact.GetWorkloads()) != 2 {
 		t.Errorf("the impact is %v, want no budget, no bare pod, and two workloads to check afterwards", impact)
+	}
+}
+
+func TestRestartOfK3sMovesStatelessPodsOnlyWithAnOldKubelet(t *testing.T) {
+	for version, want := range map[string]string{"v1.34.3+k3s1": "[starting a replacement for pod home/shop-1]", "v1.35.0+k3s1": "[]"} {
+		all := pods{wt.Pod("shop-1", "a", wt.Probed), wt.Pod("web-1", "a"), wt.Pod("web-2", "a")}
+		c := twoNodes("status: {nodeInfo: {kubeletVersion: "+version+"}}", "", all)
+		wt.Expose(c, "shop", 1)
+		o := &homelabv1.Outage{Nodes: []string{"a"}, Drained: true, Surges: true, KeepsContainers: true}
+
+		expect.Equal(t, version, fmt.Sprint(c.PlanEvictions(c.Impact(o).GetWorkloads(), o).Changes), want)
 	}
 }

@@ -44,6 +44,7 @@ type container struct {
 	Ports     json.RawMessage `json:"ports,omitempty"`
 	Resources json.RawMessage `json:"resources,omitempty"`
 	Security  json.RawMessage `json:"securityContext,omitempty"`
+	Mounts    json.RawMessage `json:"volumeMounts,omitempty"`
 	Readiness *probe          `json:"readinessProbe,omitempty"`
 	Lifecycle struct {
 		PreStop struct {
