@@ -22,6 +22,7 @@ DEADCODE_VERSION           := v0.54.0
 GOTESTSUM_VERSION          := v1.13.0
 GOVULNCHECK_VERSION        := v1.10.0
 CRICTL_VERSION             := v1.34.0
+LOCAL_PATH_VERSION         := v0.0.37
 
 BUF                := bin/.buf-$(BUF_VERSION)
 PROTOC_GEN_GO      := bin/.protoc-gen-go-$(PROTOC_GEN_GO_VERSION)
@@ -33,11 +34,12 @@ DEADCODE           := bin/.deadcode-$(DEADCODE_VERSION)
 GOTESTSUM          := bin/.gotestsum-$(GOTESTSUM_VERSION)
 GOVULNCHECK        := bin/.govulncheck-$(GOVULNCHECK_VERSION)
 CRICTL             := bin/.crictl-$(CRICTL_VERSION)
+LOCAL_PATH         := bin/.local-path-provisioner-$(LOCAL_PATH_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
 	release-check e2e-releases e2e-slow dist-check-all \
-	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -195,7 +197,7 @@ system_tests = test/run.sh $(1) --format testname --packages ./test/e2e -- -tags
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
 
-kubernetes-programs: build $(CRICTL)
+kubernetes-programs: build $(CRICTL) $(LOCAL_PATH)
 	test/deps.sh kubernetes
 	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
 
@@ -206,12 +208,15 @@ kubernetes_tests = test/run.sh $@ --format testname --packages ./test/kubernetes
 e2e-kubernetes: kubernetes-programs $(GOTESTSUM)
 	@$(call kubernetes_tests,-run '$(RUN)')
 
-# % is the first letter of the tests' names. The rolling changes take so long that they are a part of their own.
+# % is the first letter of the tests' names. The rolling changes and the quick start take so long that they are parts of their own.
 e2e-kubernetes-%: kubernetes-programs $(GOTESTSUM)
-	@$(call kubernetes_tests,-run '^Test[$*]' -skip '^TestRolling')
+	@$(call kubernetes_tests,-run '^Test[$*]' -skip '^TestRolling|^TestQuickStart')
 
 e2e-kubernetes-rolling: kubernetes-programs $(GOTESTSUM)
 	@$(call kubernetes_tests,-run '^TestRolling')
+
+e2e-kubernetes-quick-start: kubernetes-programs $(GOTESTSUM)
+	@$(call kubernetes_tests,-run '^TestQuickStart')
 
 bench-kubernetes: kubernetes-programs
 	go test -tags grpcnotrace,kubernetes,bench -count 1 -timeout 90m -v -run '^TestBench.*($(RUN))' ./test/kubernetes
@@ -221,7 +226,7 @@ ci:
 
 # The checks that CI skips. Each part is a target, so that an interrupted run can be continued.
 release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow \
-	e2e-kubernetes-A-S e2e-kubernetes-T-Z e2e-kubernetes-rolling dist-check-all
+	e2e-kubernetes-A-S e2e-kubernetes-T-Z e2e-kubernetes-rolling e2e-kubernetes-quick-start dist-check-all
 release-check: export NO_SKIPS = 1
 release-check: test-deps
 	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts)
@@ -317,3 +322,5 @@ $(GOVULNCHECK):
 	$(call install,govulncheck,golang.org/x/vuln/cmd/govulncheck,$(GOVULNCHECK_VERSION))
 $(CRICTL):
 	$(call install,crictl,sigs.k8s.io/cri-tools/cmd/crictl,$(CRICTL_VERSION))
+$(LOCAL_PATH):
+	$(call install,local-path-provisioner,github.com/rancher/local-path-provisioner,$(LOCAL_PATH_VERSION))

@@ -26,6 +26,15 @@ debian() {
 	DEBIAN_FRONTEND=noninteractive apt-get -qq install --no-install-recommends $missing >/dev/null
 }
 
+# conda PACKAGE PROGRAM installs a program of conda-forge. Each has a folder of its own, so their libraries need not agree.
+conda() {
+	[ ! -x "$deps/bin/$2" ] || return 0
+	needs micromamba
+	echo "installing $1"
+	micromamba create --quiet --yes --prefix "$deps/$1" --channel conda-forge "$1" >/dev/null
+	ln -sf "../$1/bin/$2" "$deps/bin/"
+}
+
 guest_image() {
 	if [ ! -f "$deps/kubernetes-guest.tar" ]; then
 		echo "fetching a Debian with cloud-init and containerd"
@@ -36,10 +45,12 @@ guest_image() {
 	fi
 }
 
-# make e2e-kubernetes needs only this: the guests' image, and the two versions that test/kubernetes/cluster_test.go names.
+# make e2e-kubernetes needs only this: the guests' image, the add-ons, and the two versions that test/kubernetes/cluster_test.go names.
 if [ "${1:-}" = kubernetes ]; then
-	debian iproute2 iptables mmdebstrap mount openssh-client systemd-container
+	debian busybox-static iproute2 iptables mmdebstrap mount openssh-client systemd-container
 	guest_image
+	conda coredns coredns
+	conda traefik traefik
 	for version in 1.34.0 1.34.3; do
 		[ ! -x "$deps/kubernetes-$version/bin/kube-apiserver" ] || continue
 		needs micromamba
@@ -90,14 +101,6 @@ if [ "${1:-}" = release-check ] && [ ! -f "$deps/debian-updates.tar" ]; then
 	mv "$deps/debian-updates.part" "$deps/debian-updates.tar"
 fi
 
-# conda PACKAGE PROGRAM installs a program of conda-forge. Each has a folder of its own, so their libraries need not agree.
-conda() {
-	[ ! -x "$deps/bin/$2" ] || return 0
-	needs micromamba
-	echo "installing $1"
-	micromamba create --quiet --yes --prefix "$deps/$1" --channel conda-forge "$1" >/dev/null
-	ln -sf "../$1/bin/$2" "$deps/bin/"
-}
 conda actionlint actionlint
 conda etcd etcd
 conda kubernetes-client kubectl

@@ -72,10 +72,16 @@ func (c *cluster) askDeployment(name, url string, change func()) traffic {
 	stopKeepAlive := c.startClient(url, "-keep-alive")
 	began := time.Now()
 	change()
-	seen := traffic{took: time.Since(began)}
+	took := time.Since(began)
 	c.kubectl("rollout status deployment/" + name + " --timeout=3m")
+	return c.countTraffic(stop()+stopKeepAlive(), took)
+}
 
-	for line := range strings.Lines(stop() + stopKeepAlive()) {
+// countTraffic reads the output of clients.
+func (c *cluster) countTraffic(answers string, took time.Duration) traffic {
+	c.t.Helper()
+	seen := traffic{took: took}
+	for line := range strings.Lines(answers) {
 		seen.requests++
 		if line != "ok\n" {
 			seen.failures = append(seen.failures, line)

@@ -74,14 +74,14 @@ func TestBenchOneReplica(t *testing.T) {
 		times, bound, len(ours.failures))
 }
 
-// measureOutage returns for how long the database does not answer because of a change.
-func (c *cluster) measureOutage(change func()) time.Duration {
-	c.awaitAnswer(databaseURL)
-	stop := c.startClient(databaseURL)
+// measureOutage returns for how long a URL does not answer because of a change.
+func (c *cluster) measureOutage(url string, change func()) time.Duration {
+	c.awaitAnswer(url)
+	stop := c.startClient(url)
 	change()
-	c.awaitAnswer(databaseURL)
+	c.awaitAnswer(url)
 
-	failures := slices.DeleteFunc(slices.Collect(strings.Lines(stop())), func(line string) bool { return line == "ok\n" })
+	failures := slices.DeleteFunc(slices.Collect(strings.Lines(stop())), func(line string) bool { return strings.HasPrefix(line, "ok") })
 	if len(failures) > 0 {
 		c.t.Logf("the first and the last failed request:\n%s%s", failures[0], failures[len(failures)-1])
 	}
@@ -97,17 +97,33 @@ func TestBenchLocalVolume(t *testing.T) {
 
 	// The upgrade comes first, because a few requests can time out a minute after an outage, probably on old conntrack entries.
 	upgrade := c.prepareUpgrade()
-	down := c.measureOutage(func() { c.hlctl(0, upgrade) })
+	down := c.measureOutage(databaseURL, func() { c.hlctl(0, upgrade) })
 	c.hlctl(0, apply)
 	plantest.Figure(t, down == 0, "in a patch upgrade of k3s, it is down for %v (bound 0)", down)
 
-	ours := c.measureOutage(func() { c.hlctl(0, "guests restart worker-1 --yes", "overrode PodDisruptionBudget") })
-	bare := c.measureOutage(func() {
+	ours := c.measureOutage(databaseURL, func() { c.hlctl(0, "guests restart worker-1 --yes", "overrode PodDisruptionBudget") })
+	bare := c.measureOutage(databaseURL, func() {
 		const qm = "hl-lab qm " + labDir + " pve1 "
 		c.must("sh", "-c", "id=$("+qm+"list | awk '/worker-1/ {print $1}') && "+qm+"shutdown $id && "+qm+"start $id")
 	})
 	plantest.Figure(t, ours.Seconds() <= bound*bare.Seconds() || ours <= bare+slack,
 		"an application on a local volume is down for %v, against %v in a bare reboot (bound %.1f times, or %v more)", ours, bare, bound, slack)
+}
+
+// An application on a local volume of the quick start's worker, while the only host reboots.
+func TestBenchRebootOfTheOnlyHost(t *testing.T) {
+	const bound, slack = 1.3, 15 * time.Second
+	c := useQuickStart(t)
+	if !siteHas("kubeconfig") {
+		c.buildQuickStart()
+		c.deployQuickStartApplications()
+	}
+	url := workerLedger.url() + "write"
+
+	ours := c.measureOutage(url, func() { c.hlctl(0, "hosts reboot pve1 --yes") })
+	bare := c.measureOutage(url, func() { c.must("hl-lab", "reboot", labDir, "pve1") })
+	plantest.Figure(t, ours.Seconds() <= bound*bare.Seconds() || ours <= bare+slack,
+		"in a reboot of the only host, an application on a local volume is down for %v, against %v in a bare reboot (bound %.1f times, or %v more)", ours, bare, bound, slack)
 }
 
 // measureCrash kills the VM under solo. It returns the times until that VM runs, if it does, and until solo answers again.

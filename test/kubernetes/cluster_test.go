@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -36,6 +37,10 @@ func useCluster(t *testing.T) *cluster {
 	t.Helper()
 	c := &cluster{t}
 	t.Cleanup(c.describeFailure)
+	if siteHas(quickStartMark) {
+		c.emptySite()
+		prepareOnce = sync.Once{}
+	}
 	prepareOnce.Do(func() {
 		if siteHas(foreignMark) {
 			c.emptySite()
@@ -71,13 +76,33 @@ func siteHas(name string) bool {
 // startLab starts three hosts without VMs, and writes the Spec and the files that it names.
 func (c *cluster) startLab() {
 	c.t.Helper()
-	c.must("hl-lab", "furnish", labDir, "--net=10.77.0", "--hosts=3")
+	c.startHosts()
+	c.script("app-image.sh", "app", "SIGTERM", "/run/site/lab/files/app.tar")
+	c.writeFile("homelab.yaml", strings.Replace(specText, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
+}
+
+// startHosts starts the site's hosts, and offers them the guests' image and the stand-in.
+func (c *cluster) startHosts() {
+	c.t.Helper()
+	c.must("hl-lab", "furnish", labDir, "--net=10.77.0", "--hosts="+strconv.Itoa(len(siteHosts())))
 	c.must("hl-lab", "up", labDir, "--detach")
 	c.must("install", "-D", "-m", "600", "lab/hlctl.yaml", ".config/homelab/hlctl.yaml")
 	c.script("guest-image.sh")
-	c.script("app-image.sh", "app", "SIGTERM", "/run/site/lab/files/app.tar")
 	c.script("release.sh", oldVersion)
-	c.writeFile("homelab.yaml", strings.Replace(specText, "@KEY@", c.must("cat", "lab/pki/id_ed25519.pub"), 1))
+}
+
+func siteHosts() []string {
+	if siteHas(quickStartMark) {
+		return []string{"pve1"}
+	}
+	return []string{"pve1", "pve2", "pve3"}
+}
+
+func siteGuests() []string {
+	if siteHas(quickStartMark) {
+		return []string{onlyWorker, onlyServer}
+	}
+	return guests
 }
 
 func (c *cluster) build() {
@@ -90,7 +115,7 @@ func (c *cluster) build() {
 func (c *cluster) restartDaemons() {
 	c.t.Helper()
 	c.must("hl-lab", "fault", labDir, "controller-kill", "controller-1")
-	for _, host := range []string{"pve1", "pve2", "pve3"} {
+	for _, host := range siteHosts() {
 		c.must("hl-lab", "fault", labDir, "agent-kill", host)
 	}
 	c.must("hl-lab", "up", labDir, "--detach")
@@ -128,7 +153,7 @@ func (c *cluster) describeFailure() {
 		return
 	}
 	c.t.Log(c.try("hlctl", "status"))
-	for _, guest := range guests {
+	for _, guest := range siteGuests() {
 		c.t.Log(c.inGuest(guest, "journalctl -u k3s -u k3s-agent | grep stand-in: | tail -n 5 | cut -c -300"))
 	}
 }

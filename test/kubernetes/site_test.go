@@ -73,7 +73,8 @@ func (s *site) install() error {
 	product := cmp.Or(os.Getenv("HOMELAB_BIN"), s.bin)
 	out, err := exec.Command("install", "-D", "-t", s.path("shared", "bin"),
 		product+"/hlctl", product+"/hl-agent", product+"/hl-controller",
-		s.bin+"/kubernetes/hl-lab", s.bin+"/kubernetes/k3s-stand-in", s.bin+"/kubernetes/app", s.bin+"/crictl").CombinedOutput()
+		s.bin+"/kubernetes/hl-lab", s.bin+"/kubernetes/k3s-stand-in", s.bin+"/kubernetes/app",
+		s.bin+"/crictl", s.bin+"/local-path-provisioner").CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%w: %smake e2e-kubernetes builds the programs", err, out)
 	}

@@ -15,13 +15,13 @@ func (c *cluster) takeSnapshot() (restore string) {
 	c.t.Helper()
 	name := "at-" + time.Now().Format("0102-150405")
 	c.hlctl(0, "k3s snapshot --yes --name "+name)
-	return "k3s restore " + name + " --yes --confirm homelab"
+	return "k3s restore " + name + " --yes --confirm " + c.must("sed", "-n", "s/^name: //p", "homelab.yaml")
 }
 
 // mustBeAtRest checks that all Nodes are schedulable, and that nothing is left to do.
 func (c *cluster) mustBeAtRest() {
 	c.t.Helper()
-	c.kubectl("wait --for=condition=Ready --timeout=1m nodes " + strings.Join(guests, " "))
+	c.kubectl("wait --for=condition=Ready --timeout=1m nodes " + strings.Join(siteGuests(), " "))
 	c.mustHaveNoCordon()
 	c.await("Nodes without taints", func() error {
 		if taints := c.kubectl("get nodes -o jsonpath={.items[*].spec.taints}"); taints != "" {

@@ -3,11 +3,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
+	"strings"
 	"sync"
 	"time"
 )
@@ -43,6 +46,11 @@ func pollURL(url string, keepAlive bool) {
 }
 
 func get(client *http.Client, url string) ([]byte, error) {
+	if query, ok := strings.CutPrefix(url, "dns://"); ok {
+		server, name, _ := strings.Cut(query, "/")
+		return nil, resolve(server, name, client.Timeout)
+	}
+
 	response, err := client.Get(url)
 	if err != nil {
 		return nil, err
@@ -52,4 +60,15 @@ func get(client *http.Client, url string) ([]byte, error) {
 		return nil, errors.New(response.Status)
 	}
 	return io.ReadAll(response.Body)
+}
+
+func resolve(server, name string, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+
+	resolver := net.Resolver{PreferGo: true, Dial: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, server)
+	}}
+	_, err := resolver.LookupIP(ctx, "ip4", name)
+	return err
 }

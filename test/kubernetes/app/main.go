@@ -16,12 +16,13 @@ func main() {
 	start := flag.Duration("start", 0, "the time before it serves")
 	end := flag.Duration("end", 0, "the time from the stop signal to its end")
 	crash := flag.Bool("crash", false, "fail at once")
-	url := flag.String("ask", "", "ask this URL ten times a second, until standard input ends")
+	url := flag.String("ask", "", "ask this URL, or dns://SERVER/NAME, ten times a second, until standard input ends")
 	keepAlive := flag.Bool("keep-alive", false, "keep the connections of -ask open")
 	ledger := flag.String("ledger", "", "take writes at this address, and store them at the end")
 	storage := flag.Bool("storage", false, "record the stop signal")
 	event := flag.String("record", "", "record this event")
 	webhook := flag.String("webhook", "", "be an admission webhook at this address")
+	target := flag.String("forward", "", "forward the connections of -listen to this address")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
@@ -33,6 +34,8 @@ func main() {
 		log.Fatal("crashing, as asked")
 	case *url != "":
 		pollURL(*url, *keepAlive)
+	case *target != "":
+		err = forward(ctx, *listen, *target)
 	case *listen != "":
 		err = serve(ctx, *listen, *start, *end)
 	case *ledger != "":

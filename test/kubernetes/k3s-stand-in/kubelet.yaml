@@ -6,6 +6,7 @@ tlsCertFile: /var/lib/rancher/k3s/agent/serving-kubelet.crt
 tlsPrivateKeyFile: /var/lib/rancher/k3s/agent/serving-kubelet.key
 staticPodPath: /var/lib/rancher/k3s/agent/pod-manifests
 clusterDNS: [10.43.0.10]
+clusterDomain: cluster.local
 resolvConf: ""
 # The rest lets it run in a container, whose disk and memory are the machine's.
 cgroupsPerQOS: false

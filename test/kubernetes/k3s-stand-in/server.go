@@ -46,6 +46,7 @@ func (m *nodeProcess) startServer(ctx context.Context) (err error) {
 	s := &supervisor{password: m.password, agentPassword: m.agentPassword, ca: m.ca, etcd: etcd.Server, kube: kube}
 	m.parts.Go(func() error { return s.serve(ctx) })
 	m.parts.Go(func() error { return m.markServer(ctx, kube, etcd.Config().Name) })
+	m.parts.Go(func() error { return m.deployAddOns(ctx) })
 	return m.startNode(ctx, localAPI)
 }
 

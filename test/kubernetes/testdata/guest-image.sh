@@ -37,7 +37,12 @@ tree=/sys/fs/cgroup
 # The working directory is that of the pod's sandbox. runc derives the container's group from its own.
 pod=$tree/kubepods/pod$(sed -n 's/.*cri.sandbox-uid":"\([^"]*\).*/\1/p' config.json 2>/dev/null)
 case " $* " in
-*" create "*) mkdir -p "$pod/runc" && echo $$ >"$pod/runc/cgroup.procs" ;;
+*" create "*)
+	mkdir -p "$pod/runc" && echo $$ >"$pod/runc/cgroup.procs"
+	# The programs of the add-ons are too large for an image, and a hostPath would change how homelab treats their pods.
+	programs='{"destination":"/shared","type":"bind","source":"/run/site/shared","options":["rbind","ro"]}'
+	[ ! -d /run/site/shared/add-ons ] || sed -i "s|\"mounts\":\[|&$programs,|" "../$id/config.json"
+	;;
 # With cgroup v1, runc lists no process here. A containerd that starts would then kill the container as leaked.
 *" ps "*) [ ! -d "$pod/runc/$id" ] || exec echo "[$(paste -sd, "$pod/runc/$id/cgroup.procs")]" ;;
 esac
@@ -53,6 +58,7 @@ for setting in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on
 	echo 0 >"$file"
 	mount --bind "$file" /proc/sys/$setting
 done
+[ ! -e /run/channel/meminfo ] || mount --bind /run/channel/meminfo /proc/meminfo
 mount --make-rshared /
 # In a container, systemd ignores the devices in /etc/fstab.
 mount --all

@@ -1,0 +1,157 @@
+//go:build kubernetes
+
+package kubernetes
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/test/expect"
+)
+
+func TestQuickStart(t *testing.T) {
+	useQuickStart(t)
+	stages := []struct {
+		name string
+		run  func(*cluster)
+	}{
+		{"selftest", (*cluster).runSelftest},
+		{"apply", (*cluster).buildQuickStart},
+		{"claim", (*cluster).deployQuickStartApplications},
+		// The update of the server moves the add-ons to the worker, so the worker's update must move them too.
+		{"update-server", underWrites(func(c *cluster) { c.updateBehind(onlyServer, helloAtWorker) })},
+		{"update-worker", underWrites(func(c *cluster) { c.updateBehind(onlyWorker, helloAtServer) })},
+		{"upgrade", underWrites((*cluster).upgradeInPlace)},
+		{"full-worker", underWrites((*cluster).updateFullWorker)},
+		{"recreate-worker", underWrites(func(c *cluster) { c.recreateNode(onlyWorker) })},
+		{"recreate-server", underWrites(func(c *cluster) { c.recreateNode(onlyServer) })},
+		{"reboot", underWrites((*cluster).rebootOnlyHost)},
+		{"restore", underWrites((*cluster).restoreDeletedIngress)},
+	}
+
+	for _, stage := range stages {
+		if !t.Run(stage.name, func(t *testing.T) { stage.run(&cluster{t}) }) {
+			return
+		}
+	}
+}
+
+// underWrites returns a stage that writes to both claims throughout a change. Afterwards, the cluster must be at rest,
+// and each claim must have the writes of all stages so far.
+func underWrites(change func(*cluster)) func(*cluster) {
+	return func(c *cluster) {
+		c.t.Cleanup(func() { c.t.Log(c.try("kubectl", "get", "pods", "-A", "-o", "wide")) })
+		var clients []func() string
+		for _, l := range claimLedgers {
+			clients = append(clients, c.startClient(l.url()+"write"))
+		}
+
+		change(c)
+		c.awaitHello()
+
+		for i, l := range claimLedgers {
+			file := l.Name() + ".writes"
+			answers := clients[i]() + c.must("cat", file)
+			c.writeFile(file, answers)
+			c.mustHaveWrites(l, answers)
+		}
+		c.mustBeAtRest()
+	}
+}
+
+func (c *cluster) runSelftest() {
+	c.hlctl(3, "selftest --yes", "9 passed, 0 failed, 1 skipped", "your k3s.source has only one version")
+}
+
+// runWithoutFailure runs hlctl. No request for the URLs may fail, and a field of nodeInfo must change on exactly the given Nodes.
+func (c *cluster) runWithoutFailure(line string, urls []string, field string, nodes ...string) {
+	c.t.Helper()
+	before := c.nodeInfo(field)
+	var clients []func() string
+	for _, url := range urls {
+		clients = append(clients, c.startClient(url))
+	}
+
+	began := time.Now()
+	c.hlctl(0, line)
+	for i, url := range urls {
+		c.t.Log(url)
+		c.mustHaveNoFailure(c.countTraffic(clients[i](), time.Since(began)))
+	}
+	c.mustHaveChanged(field, before, nodes...)
+}
+
+// updateBehind updates and restarts a guest, while the client asks the other Node at url.
+func (c *cluster) updateBehind(guest, url string) {
+	c.script("publish.sh")
+	c.runWithoutFailure("update --yes "+guest, []string{url, helloLookup}, "bootID", guest)
+	c.mustRunOnWorker()
+}
+
+func (c *cluster) upgradeInPlace() {
+	const getContainers = "get pods -l name!=hello --field-selector=status.phase=Running -o jsonpath={.items[*].status.containerStatuses[*].containerID}"
+	before := c.kubectl(getContainers)
+
+	c.runWithoutFailure(c.prepareUpgrade(), []string{helloAtServer, helloAtWorker, helloLookup}, "kubeletVersion", onlyServer, onlyWorker)
+	if after := c.kubectl(getContainers); after != before || after == "" {
+		c.t.Errorf("the applications without a probe have the containers %q; want %q as before", after, before)
+	}
+	c.mustRunOnWorker()
+}
+
+// updateFullWorker updates a worker that uses more memory than the server has available.
+func (c *cluster) updateFullWorker() {
+	const getPlacements = "get events --field-selector=reason=Scheduled --no-headers -o custom-columns=:message"
+	c.script("meminfo.sh", exceedsTheServer)
+	defer c.script("meminfo.sh", fitsTheServer)
+	c.script("publish.sh")
+	earlier := c.kubectl(getPlacements)
+
+	c.runWithoutFailure("update --yes "+onlyWorker, []string{helloLookup}, "bootID", onlyWorker)
+
+	placements := slices.DeleteFunc(strings.Split(c.kubectl(getPlacements), "\n"), func(line string) bool { return strings.Contains(earlier, line) })
+	added := strings.Join(placements, "\n")
+	expect.Contains(c.t, added, "default/hello-", "default/unprobed-")
+	expect.Absent(c.t, added, "to "+onlyServer)
+	c.mustRunOnWorker()
+}
+
+func (c *cluster) recreateNode(guest string) {
+	machines := c.nodeInfo("machineID")
+	c.hlctl(0, "guests recreate "+guest+" --yes --destroy "+guest)
+	c.mustHaveChanged("machineID", machines, guest)
+	c.mustRunOnWorker()
+}
+
+func (c *cluster) rebootOnlyHost() {
+	const getPhases = "get pods -A --no-headers -o custom-columns=:metadata.name,:status.phase"
+	boots := c.nodeInfo("bootID")
+
+	reboot := c.hlctl(0, "hosts reboot pve1 --yes")
+	expect.Absent(c.t, strings.ToLower(reboot.stdout+reboot.stderr), "crash")
+	c.mustHaveChanged("bootID", boots, onlyServer, onlyWorker)
+
+	c.awaitHello()
+	c.t.Log(c.must("sh", "-c", c.findInDocs("reference/shutdown.md", "kubectl delete pods[^`]+")))
+	expect.Absent(c.t, c.kubectl(getPhases), "Failed", "Succeeded")
+}
+
+// restoreDeletedIngress restores a snapshot, without which hello would not answer.
+func (c *cluster) restoreDeletedIngress() {
+	restore := c.takeSnapshot()
+	c.kubectl("delete ingress hello")
+	c.hlctl(0, restore)
+	c.kubectl("get ingress hello")
+}
+
+// mustRunOnWorker checks that both movable applications run on the worker, and nowhere else.
+func (c *cluster) mustRunOnWorker() {
+	c.t.Helper()
+	c.awaitHello()
+	nodes := c.kubectl("get pods -l app=single --field-selector=status.phase=Running -o jsonpath={.items[*].spec.nodeName}")
+	if nodes != onlyWorker+" "+onlyWorker {
+		c.t.Errorf("hello and unprobed run on %q; want both on %s", nodes, onlyWorker)
+	}
+}
