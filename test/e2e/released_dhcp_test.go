@@ -53,6 +53,10 @@ func TestReleasedGuestsKeepTheirDHCPLeases(t *testing.T) {
 			l.fault("agent-start", host)
 		}
 		l.awaitHosts()
+		l.eventually("the drivers have started", func() (bool, string) {
+			r := l.hlctl("plan", "-f", l.spec)
+			return !strings.Contains(r.stdout, "the driver"), r.String()
+		})
 		l.mustPlanNothing()
 
 		add("new")
