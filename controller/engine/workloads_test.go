@@ -29,6 +29,8 @@ type fakeCluster struct {
 	sent     int
 }
 
+func (*fakeCluster) ReturnApplications(context.Context, *homelabv1.Step) error { return nil }
+
 func (*fakeCluster) NodeOf(guest string) string { return guest }
 
 func (*fakeCluster) Timeout(*homelabv1.Step) time.Duration { return podTimeout }
