@@ -136,7 +136,8 @@ func (c *Cluster) PlanReturn() (plan ReturnPlan) {
 
 	all := c.podsByWorkload()
 	for _, p := range podsOnNodes(created, back.GetNodes()) {
-		if id, _ := p.workload(); !p.isCritical() && c.isServing(p) && c.canSurge(p, back) {
+		if !p.isCritical() && c.isServing(p) && c.canSurge(p, back) {
+			id, _ := p.workload()
 			plan.Releases = append(plan.Releases, p.releaseChange(len(filterPods(all[id], c.isServing))))
 		}
 	}
