@@ -176,13 +176,16 @@ func (ws *Workloads) ReturnApplications(ctx context.Context, s *homelabv1.Step) 
 // FinishDrains cleans up what drains have left in the cluster, if there is anything. It waits up to timeout for replacement pods.
 func (ws *Workloads) FinishDrains(ctx context.Context, w fleet.State, timeout time.Duration) error {
 	r := ws.run
-	switch servers := r.fleet.HealthyServers(r.sp, w); {
-	case ws.usesOnlyServer.Load(): // w may be older than the drain, or lack the server's answer
-		return ws.settle(ctx, append(servers, ws.servers.healthyExcept("")...), timeout, 0)
-	case w.HasRollingTaint(r.sp):
-		return ws.settle(ctx, servers, timeout, 0)
+	usesOnlyServer := ws.usesOnlyServer.Load()
+	if !usesOnlyServer && !w.HasRollingTaint(r.sp) {
+		return nil
 	}
-	return nil
+
+	servers := r.fleet.HealthyServers(r.sp, w)
+	if usesOnlyServer { // w may be older than the drain, or lack the server's answer
+		servers = append(servers, ws.servers.healthyExcept("")...)
+	}
+	return ws.settle(ctx, servers, timeout, 0)
 }
 
 // settle sends ACTION_SETTLE through the first server that answers.
