@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/spec"
@@ -170,7 +171,14 @@ func (ws *Workloads) ReturnApplications(ctx context.Context, s *homelabv1.Step) 
 	if g := ws.run.sp.Guests[s.GetGuest()]; !ws.usesOnlyServer.Load() || g == nil || g.IsServer() {
 		return nil
 	}
-	return ws.settle(ctx, ws.servers.healthyExcept(""), ws.Timeout(s), ws.extraWait)
+
+	return ws.settle(ctx, ws.servers.healthyExcept(""), ws.Timeout(s), ws.extraWait, func(e *homelabv1.Event) {
+		e.Step = s.GetId()
+		e.Guest = s.GetGuest()
+		e.Host = s.GetHost()
+		e.Phase = action.Of(s.GetAction()).ColumnPhase()
+		ws.run.emit(e)
+	})
 }
 
 // FinishDrains cleans up what drains have left in the cluster, if there is anything. It waits up to timeout for replacement pods.
@@ -185,18 +193,21 @@ func (ws *Workloads) FinishDrains(ctx context.Context, w fleet.State, timeout ti
 	if usesOnlyServer { // w may be older than the drain, or lack the server's answer
 		servers = append(servers, ws.servers.healthyExcept("")...)
 	}
-	return ws.settle(ctx, servers, timeout, 0)
+	return ws.settle(ctx, servers, timeout, 0, ws.emitForCluster)
 }
 
 // settle sends ACTION_SETTLE through the first server that answers.
-func (ws *Workloads) settle(ctx context.Context, servers []fleet.Server, timeout, extra time.Duration) (err error) {
+func (ws *Workloads) settle(ctx context.Context, servers []fleet.Server, timeout, extra time.Duration, emit func(*homelabv1.Event)) (err error) {
 	for _, server := range servers {
 		req := &agentv1.RunRequest{
 			Step: &homelabv1.Step{Action: homelabv1.Action_ACTION_SETTLE}, WorkloadTimeout: durationpb.New(timeout), ExtraTime: durationpb.New(extra),
 		}
-		err = ws.servers.runThroughServer(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, ws.emitForCluster)
-		if err == nil || errors.Is(err, errdefs.ErrRefused) {
+		err = ws.servers.runThroughServer(ctx, server, &homelabv1.Step{Id: "pods", Guest: server.Guest}, req, emit)
+		if err == nil {
 			ws.usesOnlyServer.Store(false)
+			return nil
+		}
+		if errors.Is(err, errdefs.ErrRefused) {
 			return err
 		}
 	}
