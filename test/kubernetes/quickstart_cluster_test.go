@@ -20,7 +20,10 @@ const (
 
 	helloAtServer = "http://" + serverAddress + "/"
 	helloAtWorker = "http://" + workerAddress + "/"
-	helloLookup   = "dns://10.43.0.10:53/hello.default.svc.cluster.local."
+
+	// Names are resolved through a Node, as a pod there does. The client's own kube-proxy would be that of a third Node.
+	lookupAtServer = "dns://" + serverAddress + ":30053/hello.default.svc.cluster.local."
+	lookupAtWorker = "dns://" + workerAddress + ":30053/hello.default.svc.cluster.local."
 )
 
 // The GiB that the worker uses, for meminfo.sh.
@@ -109,7 +112,7 @@ func (c *cluster) deployQuickStartApplications() {
 func (c *cluster) awaitHello() {
 	c.t.Helper()
 	c.kubectl("wait deployments --all --all-namespaces --for=jsonpath={.status.availableReplicas}=1 --timeout=3m")
-	for _, url := range []string{helloAtServer, helloAtWorker, helloLookup} {
+	for _, url := range []string{helloAtServer, helloAtWorker, lookupAtServer, lookupAtWorker} {
 		c.awaitAnswer(url)
 	}
 }

@@ -21,8 +21,8 @@ func TestQuickStart(t *testing.T) {
 		{"apply", (*cluster).buildQuickStart},
 		{"claim", (*cluster).deployQuickStartApplications},
 		// The update of the server moves the add-ons to the worker, so the worker's update must move them too.
-		{"update-server", underWrites(func(c *cluster) { c.updateBehind(onlyServer, helloAtWorker) })},
-		{"update-worker", underWrites(func(c *cluster) { c.updateBehind(onlyWorker, helloAtServer) })},
+		{"update-server", underWrites(func(c *cluster) { c.updateBehind(onlyServer, helloAtWorker, lookupAtWorker) })},
+		{"update-worker", underWrites(func(c *cluster) { c.updateBehind(onlyWorker, helloAtServer, lookupAtServer) })},
 		{"upgrade", underWrites((*cluster).upgradeInPlace)},
 		{"full-worker", underWrites((*cluster).updateFullWorker)},
 		{"recreate-worker", underWrites(func(c *cluster) { c.recreateNode(onlyWorker) })},
@@ -83,10 +83,10 @@ func (c *cluster) runWithoutFailure(line string, urls []string, field string, no
 	c.mustHaveChanged(field, before, nodes...)
 }
 
-// updateBehind updates and restarts a guest, while the client asks the other Node at url.
-func (c *cluster) updateBehind(guest, url string) {
+// updateBehind updates and restarts a guest, while the client asks the other Node at the URLs.
+func (c *cluster) updateBehind(guest string, urls ...string) {
 	c.script("publish.sh")
-	c.runWithoutFailure("update --yes "+guest, []string{url, helloLookup}, "bootID", guest)
+	c.runWithoutFailure("update --yes "+guest, urls, "bootID", guest)
 	c.mustRunOnWorker()
 }
 
@@ -94,7 +94,7 @@ func (c *cluster) upgradeInPlace() {
 	const getContainers = "get pods -l name!=hello --field-selector=status.phase=Running -o jsonpath={.items[*].status.containerStatuses[*].containerID}"
 	before := c.kubectl(getContainers)
 
-	c.runWithoutFailure(c.prepareUpgrade(), []string{helloAtServer, helloAtWorker, helloLookup}, "kubeletVersion", onlyServer, onlyWorker)
+	c.runWithoutFailure(c.prepareUpgrade(), []string{helloAtServer, helloAtWorker, lookupAtServer, lookupAtWorker}, "kubeletVersion", onlyServer, onlyWorker)
 	if after := c.kubectl(getContainers); after != before || after == "" {
 		c.t.Errorf("the applications without a probe have the containers %q; want %q as before", after, before)
 	}
@@ -109,7 +109,7 @@ func (c *cluster) updateFullWorker() {
 	c.script("publish.sh")
 	earlier := c.kubectl(getPlacements)
 
-	c.runWithoutFailure("update --yes "+onlyWorker, []string{helloLookup}, "bootID", onlyWorker)
+	c.runWithoutFailure("update --yes "+onlyWorker, []string{lookupAtServer}, "bootID", onlyWorker)
 
 	placements := slices.DeleteFunc(strings.Split(c.kubectl(getPlacements), "\n"), func(line string) bool { return strings.Contains(earlier, line) })
 	added := strings.Join(placements, "\n")

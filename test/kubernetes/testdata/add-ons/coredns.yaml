@@ -49,4 +49,5 @@ metadata: {name: kube-dns, namespace: kube-system}
 spec:
   clusterIP: 10.43.0.10
   selector: {k8s-app: kube-dns}
-  ports: [{port: 53, protocol: UDP}]
+  type: NodePort # for the client
+  ports: [{port: 53, protocol: UDP, nodePort: 30053}]
