@@ -262,9 +262,6 @@ func (s *destruction) checkNewVMNeeds(o *homelabv1.Observation, seen *driverv1.O
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err
 	}
-	if err := s.checkHookScript(o, want.GetHardware().GetHookscript()); err != nil {
-		return err
-	}
 	if want.GetCdrom() != nil {
 		if _, err := s.images.find(o, want.GetCdrom(), want.GetIsoStorage()); err != nil {
 			return err
@@ -284,23 +281,6 @@ func (s *destruction) checkNewVMNeeds(o *homelabv1.Observation, seen *driverv1.O
 		return err
 	}
 	return checkFitsHost(o, want.GetHardware())
-}
-
-// checkHookScript checks that a hook script exists and is executable. Otherwise Proxmox refuses to
-// create the VM.
-func (s *destruction) checkHookScript(o *homelabv1.Observation, volid string) error {
-	if volid == "" {
-		return nil
-	}
-	st, err := host.UsableStorage(o, storageOf(volid), "snippets")
-	if err != nil {
-		return fmt.Errorf("hook script %s: %w", volid, err)
-	}
-	path := filepath.Join(snippetsDir(st), filepath.Base(volid))
-	if info, err := os.Stat(s.host.Path(path)); err != nil || info.Mode()&0o111 == 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "hook script %s does not exist or is not executable (ls -l %s)", volid, path)
-	}
-	return nil
 }
 
 // checkImage checks that a recreated guest's image unpacks and fits its system disk. For a

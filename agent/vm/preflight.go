@@ -2,9 +2,7 @@ package vm
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
@@ -16,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/bridge"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -51,7 +50,7 @@ func checkResources(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
 			return err
 		}
 	}
-	return checkDevices(o, hw)
+	return checkRequirements(o, hw)
 }
 
 // checkFitsHost checks that a VM is no larger than the host. The planner decides whether it fits beside the other guests,
@@ -139,28 +138,11 @@ func checkNetworks(o *homelabv1.Observation, nics []*homelabv1.Nic) error {
 	return nil
 }
 
-var pciAddress = regexp.MustCompile(`^(?:host=)?((?:[0-9a-fA-F]{4}:)?[0-9a-fA-F]{2}:[0-9a-fA-F]{2}(?:\.[0-7])?)$`)
-
-// checkDevices checks that the PCI devices named by address exist. It leaves mappings to Proxmox.
-// A VM starts without its USB devices, and gets them when they are plugged in.
-func checkDevices(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
-	for _, d := range hw.GetPci() {
-		first, _, _ := strings.Cut(d, ",")
-		for one := range strings.SplitSeq(first, ";") {
-			m := pciAddress.FindStringSubmatch(one)
-			if m == nil {
-				continue
-			}
-			address := strings.ToLower(m[1])
-			if len(address) < len("0000:00:00") || address[4] != ':' {
-				address = "0000:" + address
-			}
-
-			// An address without a function number means all functions of the device.
-			matches := func(have string) bool { return have == address || strings.HasPrefix(have, address+".") }
-			if !slices.ContainsFunc(o.GetPciDevices(), matches) {
-				return errdefs.Errorf(errdefs.ErrRefused, "PCI device %s does not exist (lspci -nn)", address)
-			}
+// checkRequirements returns an error unless the host is proven to have all that a VM needs to start.
+func checkRequirements(o *homelabv1.Observation, hw *homelabv1.Hardware) error {
+	for _, r := range requirement.Of(hw) {
+		if met := r.MetBy(o); !fact.IsYes(met) && r.Kind != requirement.USBDevice {
+			return errdefs.Errorf(errdefs.ErrRefused, "%s on this host", met.GetReason())
 		}
 	}
 	return nil

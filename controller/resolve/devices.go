@@ -7,20 +7,22 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/setting"
 )
 
 // socketOf returns the first PCI address or USB port of a guest, or "". Those name no device: another host may have its
 // disk controller there.
 func socketOf(g *guest) string {
 	for _, d := range g.PCI {
-		if addresses := spec.DeviceAddresses(d); len(addresses) > 0 {
+		if addresses := requirement.DeviceAddresses(d); len(addresses) > 0 {
 			return "PCI address " + addresses[0]
 		}
 	}
 	for _, d := range g.USB {
-		if addresses := spec.DeviceAddresses(d); len(addresses) > 0 && strings.Contains(addresses[0], "-") {
+		if addresses := requirement.DeviceAddresses(d); len(addresses) > 0 && strings.Contains(addresses[0], "-") {
 			return "USB port " + addresses[0]
 		}
 	}
@@ -37,7 +39,10 @@ func (r *resolver) checkDeviceAmbiguity(g *guest) blocker.Reason {
 
 	var may []string
 	for _, h := range r.hosts {
-		hasIt := h.Obs != nil && len(assess.MissingDevices(h.Obs, g.Guest)) == 0
+		lacksDevice := func(needed requirement.Requirement) bool {
+			return (needed.Key == setting.PCI || needed.Key == setting.USB) && !fact.IsYes(needed.MetBy(h.Obs))
+		}
+		hasIt := h.Obs != nil && !slices.ContainsFunc(assess.RequirementsOf(g.Guest), lacksDevice)
 		unseen := h.Obs == nil && (!h.removed || h.Name == g.earlier.host)
 		allowed := g.mayStayOn(h.Name) && (h.listed || h.Name == g.earlier.host)
 		if allowed && (hasIt || unseen) {

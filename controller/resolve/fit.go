@@ -3,13 +3,13 @@ package resolve
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/capacity"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/bridge"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -53,7 +53,13 @@ func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 			all = append(all, gap.fact)
 		}
 	}
-	all = append(all, assess.MissingDevices(h.Obs, g.Guest)...)
+	for _, needed := range assess.RequirementsOf(g.Guest) {
+		met := needed.MetBy(h.Obs)
+		leftToAgent := needed.Kind == requirement.HookScript && !fact.IsNo(met)
+		if !fact.IsYes(met) && !leftToAgent {
+			all = append(all, met.GetReason())
+		}
+	}
 	for _, device := range g.ExclusiveDevices() {
 		if other := h.devices[device]; other != "" {
 			all = append(all, other+" already uses "+device)
@@ -99,12 +105,6 @@ func (r *resolver) unmetStorageNeeds(h *host, g *guest) (all []string) {
 	}
 	if disks := h.Storages[h.Want.Storages[disksKey.name]]; g.Clone == spec.CloneLinked && !assess.SupportsTemplates(disks) {
 		all = append(all, "storage "+disks.GetName()+" cannot hold linked clones")
-	}
-	if storage, name, ok := strings.Cut(g.HookScript, ":snippets/"); ok {
-		s := h.Storages[storage]
-		if missing := fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name); s == nil || missing {
-			all = append(all, "the host has no hook script "+name)
-		}
 	}
 
 	need := capacity.StorageBytes{}

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/pve/requirement"
 )
 
 // A propertyFormat is one of Proxmox's lists such as q35,viommu=intel. The patterns follow
@@ -125,30 +127,13 @@ func readDevices(m *mapping, b bus) []string {
 	return devices
 }
 
-// DeviceAddresses returns what an entry of Guest.PCI or Guest.USB takes from its host: PCI
-// addresses with their domain, a USB ID or a USB port. It returns none for a mapping, which only
-// Proxmox can resolve, and for SPICE.
-func DeviceAddresses(device string) []string {
-	first, _, _ := strings.Cut(device, ",")
-	if strings.HasPrefix(first, "mapping=") || first == "spice" {
-		return nil
-	}
-	all := strings.Split(first, ";")
-	for i, a := range all {
-		if len(a) >= 5 && a[2] == ':' { // b3:00.0 is 0000:b3:00.0
-			all[i] = "0000:" + a
-		}
-	}
-	return all
-}
-
 // exclusiveAddresses returns the addresses of a device that nobody else can use. A mediated device, such as
 // a virtual GPU, shares its card.
 func exclusiveAddresses(device string) []string {
 	if strings.Contains(device, ",mdev=") {
 		return nil
 	}
-	return DeviceAddresses(device)
+	return requirement.DeviceAddresses(device)
 }
 
 func hasPCIeFlag(device string) bool { return slices.Contains(strings.Split(device, ","), "pcie=1") }

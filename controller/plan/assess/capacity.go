@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/capacity"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
@@ -137,14 +138,17 @@ func (cp *Capacity) CheckMigration(r *Migration, f *blocker.Reasons) {
 	g := r.g
 	next := cp.st.AtTarget(r.g)
 	CheckBridges(cp.st, next, f)
-	for _, nic := range g.VM.GetHardware().GetNics() {
-		if nic.GetBridge() != "" && next.Host.Bridges[nic.GetBridge()] == nil {
-			f.Refuse("the VM uses bridge %s, which %s does not have", nic.GetBridge(), next.Host.Name)
+	present := slices.DeleteFunc(requirement.Of(g.VM.GetHardware()), func(needed requirement.Requirement) bool {
+		return needed.Kind == requirement.HookScript && isChangedByRun(cp.st, g, needed)
+	})
+	for _, needed := range append(present, RequirementsOf(next.Want)...) {
+		amongObstacles := needed.Kind != requirement.Bridge && needed.Kind != requirement.HookScript
+		if !amongObstacles && fact.IsNo(needed.MetBy(next.Host.Obs)) {
+			f.AddOnce(explainUnmet(cp.st, next, next.Host, needed))
 		}
 	}
 
 	checkCPUs(cp.st, next, f)
-	checkHookScript(cp.st, next, f)
 	CheckProcessor(cp.st, next, f)
 	cp.checkMemory(next, f)
 

@@ -3,13 +3,13 @@ package assess
 import (
 	"cmp"
 	"path"
-	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -17,23 +17,17 @@ import (
 // CheckDevices adds the CPUs, passed-through devices and files that the guest needs and its host lacks.
 func CheckDevices(st *State, g *Guest, f *blocker.Reasons) {
 	h := g.Host
-	key := "guests." + g.Name
 	checkCPUs(st, g, f)
 
-	for _, d := range g.Want.PCI {
-		for _, a := range spec.DeviceAddresses(d) {
-			if !hasPCI(h.Obs, a) {
-				f.Refuse("PCI device %s does not exist on %s", a, h.Name).AddFixes(st.CorrectKeyFix(key + ".pci"))
-			}
+	for _, r := range RequirementsOf(g.Want) {
+		switch met := r.MetBy(h.Obs); {
+		case fact.IsYes(met), r.Kind == requirement.USBDevice && h.Obs.GetFollowsQmStart():
+		case r.Kind == requirement.USBDevice:
+			f.Refuse("%v is not plugged into %s, and the host agent is too old to start a VM without it", r, h.Name).AddFixes(remediation.UpgradeHosts.To("plug it in, or upgrade the host agent", h.Name))
+		case fact.IsNo(met), r.Kind == requirement.PCIDevice:
+			f.Add(explainUnmet(st, g, h, r))
 		}
 	}
-	if !h.Obs.GetFollowsQmStart() {
-		for _, id := range UnpluggedUSB(g) {
-			f.Refuse("USB device %s is not plugged into %s, and the host agent is too old to start a VM without it", id, h.Name).AddFixes(remediation.UpgradeHosts.To("plug it in, or upgrade the host agent", h.Name))
-		}
-	}
-	checkMappings(g, "pci", g.Want.PCI, f)
-	checkMappings(g, "usb", g.Want.USB, f)
 
 	for _, cd := range []bool{false, true} {
 		if i := st.Images.For(g, cd); i != nil && (cd || st.Images.Template(g, i.SHA256) == nil) {
@@ -41,37 +35,28 @@ func CheckDevices(st *State, g *Guest, f *blocker.Reasons) {
 		}
 	}
 	CheckK3sFiles(st, g, f)
-	checkHookScript(st, g, f)
 }
 
-func hasPCI(o *homelabv1.Observation, address string) bool {
-	return slices.ContainsFunc(o.GetPciDevices(), func(there string) bool { return there == address || strings.HasPrefix(there, address+".") })
+// RequirementsOf returns what a guest of the Spec needs from any host. Its bridges depend on the host; see CheckBridges.
+func RequirementsOf(g *spec.Guest) []requirement.Requirement {
+	return requirement.Of(&homelabv1.Hardware{Pci: g.PCI, Usb: g.USB, Hookscript: g.HookScript, Options: g.Options})
 }
 
-// isUnplugged reports whether a host lacks a USB device. A port may be empty.
-func isUnplugged(o *homelabv1.Observation, address string) bool {
-	isPort := strings.Contains(address, "-")
-	return !isPort && !slices.Contains(o.GetUsbDevices(), address)
-}
+// explainUnmet refuses a guest on a host that lacks a requirement.
+func explainUnmet(st *State, g *Guest, h *inventory.Host, r requirement.Requirement) blocker.Reason {
+	refusal := blocker.Refused(r.MetBy(h.Obs).GetReason() + " on " + h.Name)
+	key := "guests." + g.Name + "." + string(r.Key)
+	storage, name := parse.Snippet(r.Name)
 
-// MissingDevices says which devices of a guest a host lacks now.
-func MissingDevices(o *homelabv1.Observation, g *spec.Guest) (all []string) {
-	for i, d := range slices.Concat(g.PCI, g.USB) {
-		kind := "pci"
-		if i >= len(g.PCI) {
-			kind = "usb"
-		}
-
-		if name := parse.Options(d, "host")["mapping"]; name != "" && !slices.Contains(o.GetMappings(), kind+":"+name) {
-			all = append(all, "mapping "+name+" has no device there")
-		}
-		for _, a := range spec.DeviceAddresses(d) {
-			if (kind == "pci" && !hasPCI(o, a)) || (kind == "usb" && isUnplugged(o, a)) {
-				all = append(all, "the host has no "+strings.ToUpper(kind)+" device "+a)
-			}
-		}
+	switch s := h.Storages[storage]; {
+	case r.IsMapping():
+		return refusal.With(remediation.Manual("add one in Proxmox, under Datacenter > Resource Mappings or Directory Mappings").Then(remediation.Plan))
+	case r.Kind == requirement.HookScript && s != nil:
+		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
+		return refusal.With(
+			remediation.Manual("copy it to "+file).FollowedBy(remediation.OnHost(h.Name, "then", "chmod +x %s", file)), st.EditKeyFix(key, "or set %s to another value", key).Then(remediation.Plan))
 	}
-	return all
+	return refusal.With(st.CorrectKeyFix(key))
 }
 
 func checkCPUs(st *State, g *Guest, f *blocker.Reasons) {
@@ -94,49 +79,6 @@ func checkCloudInit(g *Guest, f *blocker.Reasons) {
 	refuses := g.Want.CloudInitNeedsNewerAgent && !g.Host.Obs.GetTakesSshSettings()
 	if ignores || refuses {
 		f.Add(ExplainOldAgent(g.Host.Name, "for cloudInit"))
-	}
-}
-
-// checkHookScript refuses a hook script that the host does not have: Proxmox would neither set it nor start
-// the VM. If the host's scripts are unknown, the agent checks before it creates the VM.
-func checkHookScript(st *State, g *Guest, f *blocker.Reasons) {
-	storage, name, _ := strings.Cut(g.Want.HookScript, ":snippets/")
-	h := g.Host
-	s := h.Storages[storage]
-	switch {
-	case g.Want.HookScript == "":
-	case s == nil && fact.IsYes(h.Obs.GetStoragesKnown()):
-		f.Refuse("hook script %s: there is no storage %s on %s", name, storage, h.Name).AddFixes(st.CorrectKeyFix("guests." + g.Name + ".hookscript"))
-	case fact.IsYes(s.GetHookScriptsKnown()) && !slices.Contains(s.GetHookScripts(), name):
-		file := path.Join(cmp.Or(s.GetFolders()["snippets"], path.Join(s.GetPath(), "snippets")), name)
-		key := "guests." + g.Name + ".hookscript"
-		f.Refuse("hook script %s is not in storage %s of %s, or is not executable", name, storage, h.Name).AddFixes(
-			remediation.Manual("copy it to "+file).FollowedBy(remediation.OnHost(h.Name, "then", "chmod +x %s", file)), st.EditKeyFix(key, "or set %s to another value", key).Then(remediation.Plan))
-	}
-}
-
-// UnpluggedUSB returns the ids of the guest's USB devices that its host lacks now. The VM starts without them.
-func UnpluggedUSB(g *Guest) (ids []string) {
-	for _, d := range g.Want.USB {
-		for _, a := range spec.DeviceAddresses(d) {
-			if isUnplugged(g.Host.Obs, a) {
-				ids = append(ids, a)
-			}
-		}
-	}
-	return ids
-}
-
-// checkMappings refuses a resource mapping that has no device on the guest's host: the VM would not start.
-func checkMappings(g *Guest, kind string, devices []string, f *blocker.Reasons) {
-	if !g.Host.Obs.GetPlacesSnippets() { // older agents list no mappings
-		return
-	}
-	for _, d := range devices {
-		if name := parse.Options(d, "host")["mapping"]; name != "" && !slices.Contains(g.Host.Obs.GetMappings(), kind+":"+name) {
-			f.Refuse("%s mapping %s has no device on %s", strings.ToUpper(kind), name, g.Host.Name).AddFixes(
-				remediation.Manual("add one in Proxmox, under Datacenter > Resource Mappings").Then(remediation.Plan))
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -42,6 +43,7 @@ type Migration struct {
 func (st *State) MigrationOf(g *Guest, stopped bool) *Migration {
 	r := &Migration{g: g, grows: st.Desired.Operation == nil, planned: map[string]string{}}
 	stops := []string{whyCPUMayDiffer(g), whyTargetTooOld(g), r.checkDevices(), r.checkReplication()}
+	r.checkMappings(st)
 	r.checkSnippets(st.Desired.Fleet)
 	for _, d := range drivesOf(g) {
 		if r.isCopied(d) {
@@ -126,18 +128,18 @@ func (r *Migration) checkDevices() (stops string) {
 	}
 
 	for _, d := range hw.GetPci() {
-		stops = r.checkDevice("pci", "PCI device", d, parse.Options(d, "host")["mapping"])
+		stops = r.checkDevice("PCI device", d, parse.Options(d, "host")["mapping"])
 	}
 	for _, d := range hw.GetUsb() {
 		if o := parse.Options(d, "host"); !strings.EqualFold(o["host"], "spice") {
-			stops = r.checkDevice("usb", "USB device", d, o["mapping"])
+			stops = r.checkDevice("USB device", d, o["mapping"])
 		}
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(hw.GetOptions())) {
 		switch value := hw.GetOptions()[key]; {
 		case strings.HasPrefix(key, "virtiofs"):
-			stops = r.checkDevice("dir", "folder", value, parse.Options(value, "dirid")["dirid"])
+			stops = r.checkDevice("folder", value, parse.Options(value, "dirid")["dirid"])
 		case hostPort.MatchString(key) && value != "socket":
 			r.refuse(remediation.Manual("remove the setting for the move"), "the setting %s ties the VM to %s", key, r.g.Host.Name)
 		case key == "amd-sev", key == "intel-tdx", key == "vga" && parse.Options(value, "type")["clipboard"] == "vnc":
@@ -147,15 +149,21 @@ func (r *Migration) checkDevices() (stops string) {
 	return stops
 }
 
-// checkDevice accepts a device that has a resource mapping on the Target. Such a device needs a stop.
-func (r *Migration) checkDevice(kind, what, device, mapping string) (stops string) {
-	switch {
-	case mapping == "":
+// checkDevice accepts a device that has a resource mapping. Such a device needs a stop.
+func (r *Migration) checkDevice(what, device, mapping string) (stops string) {
+	if mapping == "" {
 		r.refuse(remediation.Manual("remove the device from the Spec or in Proxmox, or give it a resource mapping there"), "the VM uses the %s %s of %s", what, device, r.g.Host.Name)
-	case !slices.Contains(r.g.Target.Obs.GetMappings(), kind+":"+mapping):
-		r.refuse(remediation.Manual("add one in Proxmox, under Datacenter"), "its %s %s has no known resource mapping on %s", what, mapping, r.g.Target.Name)
 	}
 	return fmt.Sprintf("the VM uses the %s %s", what, mapping)
+}
+
+// checkMappings adds the VM's resource mappings that the Target is not proven to have.
+func (r *Migration) checkMappings(st *State) {
+	for _, needed := range requirement.Of(r.g.VM.GetHardware()) {
+		if needed.IsMapping() && !fact.IsYes(needed.MetBy(r.g.Target.Obs)) {
+			r.Obstacles.AddOnce(explainUnmet(st, r.g, r.g.Target, needed))
+		}
+	}
 }
 
 // isVMReplicated reports whether Proxmox replicates the VM to the Target.

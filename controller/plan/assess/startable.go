@@ -1,7 +1,6 @@
 package assess
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -11,16 +10,16 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/setting"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // startObstacle is something that a VM's configuration names, and that its host is proven to lack.
 type startObstacle struct {
 	text string
-	// key is that of the Spec whose change may remove the obstacle, if there is one.
-	key string
+	// unmet is set if a change of the Spec may remove the obstacle.
+	unmet requirement.Requirement
 	// ownDrive is true for our cloud-init drive, which the host agent replaces before a start.
 	ownDrive bool
 }
@@ -32,10 +31,12 @@ func (st *State) CheckStartable(g *Guest) blocker.Reason {
 
 // checkRestartable is CheckStartable, without the obstacles that this run removes before the start.
 func (st *State) checkRestartable(g *Guest) blocker.Reason {
-	return explainObstacles(g, slices.DeleteFunc(findStartObstacles(st, g), func(o startObstacle) bool {
-		changes := slices.ContainsFunc(st.Drift(g).Hardware(), func(c *homelabv1.Change) bool { return setting.Parse(c).Key.TopLevel() == o.key })
-		return o.ownDrive || (changes && st.Desired.Operation == nil)
-	}))
+	return explainObstacles(g, slices.DeleteFunc(findStartObstacles(st, g), func(o startObstacle) bool { return o.ownDrive || isChangedByRun(st, g, o.unmet) }))
+}
+
+// isChangedByRun reports whether this run changes the setting that asks for a requirement.
+func isChangedByRun(st *State, g *Guest, r requirement.Requirement) bool {
+	return st.Desired.Operation == nil && slices.ContainsFunc(st.Drift(g).Hardware(), func(c *homelabv1.Change) bool { return r.ComesFrom(setting.Parse(c).Setting) })
 }
 
 func explainObstacles(g *Guest, obstacles []startObstacle) blocker.Reason {
@@ -60,9 +61,9 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	}
 	h := g.Host
 	hw := g.VM.GetHardware()
-	add := func(key, what, fault string) {
+	add := func(what, fault string) {
 		if fault != "" {
-			all = append(all, startObstacle{key: key, text: what + " " + fault})
+			all = append(all, startObstacle{text: what + " " + fault})
 		}
 	}
 
@@ -75,9 +76,9 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 			own := !g.Adopted() && parse.IsOwnCloudInitSlot(slot) && slices.Contains(h.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT)
 			all = append(all, startObstacle{text: "the cloud-init drive " + fault, ownDrive: own})
 		case d.GetMissing() && !generated:
-			add("", slot, "needs "+d.GetVolid()+", which does not exist")
+			add(slot, "needs "+d.GetVolid()+", which does not exist")
 		default:
-			add("", slot, fault)
+			add(slot, fault)
 		}
 	}
 
@@ -85,44 +86,19 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	for _, volid := range g.VM.GetSnippets() {
 		switch volid {
 		case own: // the host agent writes these three again
-			add("", "the cloud-init snippet", whyStorageUnusable(h, volid))
+			add("the cloud-init snippet", whyStorageUnusable(h, volid))
 		case mark.MetaDataOf(own), mark.NetworkDataOf(own):
 		default:
-			add("", "snippet "+volid, whySnippetUnusable(h, volid))
-		}
-	}
-	add("hookscript", "hook script "+hw.GetHookscript(), whySnippetUnusable(h, hw.GetHookscript()))
-
-	for _, nic := range hw.GetNics() {
-		if name := nic.GetBridge(); name != "" && h.Bridges[name] == nil && fact.IsYes(h.Obs.GetBridgesKnown()) {
-			add("networks", "bridge "+name, "does not exist")
-		}
-	}
-	return append(all, findMissingDevices(h, hw)...)
-}
-
-// findMissingDevices skips USB devices without a mapping, because a VM starts without those.
-func findMissingDevices(h *inventory.Host, hw *homelabv1.Hardware) (all []startObstacle) {
-	checkMapping := func(kind, name string) {
-		if name != "" && h.Obs.GetPlacesSnippets() && !slices.Contains(h.Obs.GetMappings(), kind+":"+name) { // older agents list none
-			all = append(all, startObstacle{key: kind, text: "mapping " + name + " has no entry for " + h.Name})
+			add("snippet "+volid, whySnippetUnusable(h, volid))
 		}
 	}
 
-	for _, d := range hw.GetPci() {
-		checkMapping("pci", parse.Options(d, "host")["mapping"])
-		for _, address := range spec.DeviceAddresses(d) {
-			if len(h.Obs.GetPciDevices()) > 0 && !hasPCI(h.Obs, address) {
-				all = append(all, startObstacle{key: "pci", text: "PCI device " + address + " does not exist"})
-			}
-		}
-	}
-	for _, d := range hw.GetUsb() {
-		checkMapping("usb", parse.Options(d, "host")["mapping"])
-	}
-	for _, key := range slices.Sorted(maps.Keys(hw.GetOptions())) {
-		if strings.HasPrefix(key, "virtiofs") {
-			checkMapping("dir", parse.Options(hw.GetOptions()[key], "dirid")["dirid"])
+	for _, r := range requirement.Of(hw) {
+		switch met := r.MetBy(h.Obs); {
+		case r.Kind == requirement.HookScript && whyStorageUnusable(h, r.Name) != "":
+			all = append(all, startObstacle{unmet: r, text: r.String() + " " + whyStorageUnusable(h, r.Name)})
+		case fact.IsNo(met) && r.Kind != requirement.USBDevice:
+			all = append(all, startObstacle{unmet: r, text: met.GetReason() + " on " + h.Name})
 		}
 	}
 	return all

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -114,8 +115,10 @@ func warnOfBridges(p *planner, g *assess.Guest) {
 }
 
 func warnOfUSB(p *planner, g *assess.Guest) {
-	for _, id := range assess.UnpluggedUSB(g) {
-		p.note(g, blocker.Warning(fmt.Sprintf("USB device %s is not plugged into %s; it is passed through when you plug it in", id, g.Host.Name)))
+	for _, r := range assess.RequirementsOf(g.Want) {
+		if r.Kind == requirement.USBDevice && fact.IsNo(r.MetBy(g.Host.Obs)) {
+			p.note(g, blocker.Warning(fmt.Sprintf("%v is not plugged into %s; it is passed through when you plug it in", r, g.Host.Name)))
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
@@ -237,6 +238,10 @@ func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) b
 	if parsed.IsOption(setting.Options, "cpu") && g.Record.Image == g.Want.Image {
 		assess.CheckProcessor(p.State, g, &all)
 	}
+	if slices.ContainsFunc(assess.RequirementsOf(g.Want), func(r requirement.Requirement) bool { return r.ComesFrom(parsed.Setting) }) {
+		assess.CheckDevices(p.State, g, &all)
+	}
+
 	switch parsed.Key {
 	case setting.NIC:
 		if !parsed.IsIP() || parsed.Op == setting.Add { // the address of a new interface needs the interface
@@ -248,8 +253,6 @@ func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) b
 		if g.Want.Memory.Bytes > g.VM.GetMemoryBytes() {
 			p.capacity.CheckMoreMemory(g, &all)
 		}
-	case setting.PCI, setting.USB, setting.Hookscript:
-		assess.CheckDevices(p.State, g, &all)
 	case setting.CloudInit, setting.Packages:
 		if !g.Host.Obs.GetInstallsPackages() {
 			all.Add(assess.ExplainOldAgent(g.Host.Name, "to install packages"))

@@ -28,6 +28,13 @@ func (r *VMs) runHookscript(vmid, script, phase string) error {
 	if err != nil {
 		return err
 	}
+	if info, err := os.Stat(r.Path(v.Path())); err == nil && info.Mode()&0o111 == 0 {
+		if phase != "pre-start" {
+			return nil
+		}
+		return fail.With(255, "hookscript error for %s on %s: script '%s' is not executable", vmid, phase, script)
+	}
+
 	text, err := os.ReadFile(r.Path(v.Path()))
 	if err != nil {
 		return err

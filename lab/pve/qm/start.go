@@ -112,6 +112,9 @@ func (r *VMs) boot(vmid string, s section) error {
 			return fail.With(255, "bridge '%s' does not exist", b)
 		}
 	}
+	if err := r.checkDirectoryMappings(s); err != nil {
+		return err
+	}
 
 	args, err := r.kvmArgs(vmid, s)
 	if err != nil {
@@ -255,4 +258,21 @@ func (r *VMs) execKVM(vmid string, args []string) (pid int, err error) {
 			return 0, fail.With(255, "start failed: command '%s' failed: got timeout", strings.Join(args[:3], " "))
 		}
 	}
+}
+
+func (r *VMs) checkDirectoryMappings(s section) error {
+	for key, value := range s {
+		if schema.BusOf(key) != "virtiofs" {
+			continue
+		}
+
+		name, _, _ := strings.Cut(value, ",")
+		if named := mappingOf.FindStringSubmatch(value); named != nil {
+			name = named[1]
+		}
+		if !r.hasMapping(mappingFiles["virtiofs"], name) {
+			return fail.With(255, "No directory mapping for node %s.", r.Config().NodeName)
+		}
+	}
+	return nil
 }
