@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -110,7 +111,8 @@ func (s *Service) ListBackups(ctx context.Context, req *agentv1.ListBackupsReque
 		return nil, err
 	}
 
-	resp := new(agentv1.ListBackupsResponse)
+	folder, onHost := strings.CutPrefix(req.GetPlace().GetFolder(), s.host.Path("/"))
+	resp := &agentv1.ListBackupsResponse{OnRoot: onHost && s.host.IsOnRoot(folder)}
 	for _, f := range files {
 		resp.Files = append(resp.Files, f.Proto())
 	}

@@ -120,7 +120,7 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 		{"content", "storage local does not allow the content type snippets", func(w *world, _ *homelabv1.GuestWant) {
 			w.writeFile("etc/pve/storage.cfg", "dir: local\n\tpath /var/lib/vz\n\tcontent images\n")
 		}},
-		{"PCI", "PCI device 0000:b3:00.0 does not exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Pci = []string{"0000:b3:00.0,pcie=1"} }},
+		{"PCI", "PCI device 0000:b3:00.0 is not known to exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Pci = []string{"0000:b3:00.0,pcie=1"} }},
 		{"image", "image other is not on storage local", func(_ *world, g *homelabv1.GuestWant) { g.Image.Name = "other" }},
 		{"VMID of a container", "VMID 201 is in use on host pve2 (lxc)", func(w *world, _ *homelabv1.GuestWant) {
 			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}

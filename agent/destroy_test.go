@@ -84,7 +84,7 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Nics[0].Bridge = "vmbr9" },
 		},
 		{
-			name: "no device", want: "PCI device 0000:b3:00.0 does not exist", purge: false,
+			name: "no device", want: "PCI device 0000:b3:00.0 is not known to exist", purge: false,
 			mutate: func(_ *world, r *agentv1.RunRequest) { r.Want.Hardware.Pci = []string{"0000:b3:00.0"} },
 		},
 		{

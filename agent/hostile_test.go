@@ -241,6 +241,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.ProbeAddresses(t.Context(), m.(*agentv1.ProbeAddressesRequest))
 			return err
 		},
+		"CheckCluster": func(m proto.Message) error {
+			_, err := w.svc.CheckCluster(t.Context(), m.(*agentv1.CheckClusterRequest))
+			return err
+		},
 		"ReadWorkloads": func(m proto.Message) error {
 			_, err := w.svc.ReadWorkloads(t.Context(), m.(*agentv1.ReadWorkloadsRequest))
 			return err

@@ -181,6 +181,14 @@ func (s *Service) MayLeave(ctx context.Context, req *agentv1.MayLeaveRequest) (*
 	return &agentv1.MayLeaveResponse{Allowed: allowed}, nil
 }
 
+// CheckCluster reports the faults of k3s's components and of the manifests, and the hostPaths with data.
+func (s *Service) CheckCluster(ctx context.Context, req *agentv1.CheckClusterRequest) (*agentv1.CheckClusterResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+	return s.cluster.CheckCluster(ctx, req)
+}
+
 // ReadWorkloads reports the impact of planned outages, and how far workloads have recovered from earlier ones.
 func (s *Service) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
 	if err := checkFields(req); err != nil {

@@ -269,7 +269,7 @@ func TestFailedCloneReportsProxmoxReason(t *testing.T) {
 		req.Want.Hardware.Hookscript = "local:snippets/not-there.sh"
 	}
 	_, err := l.runStep(1, createStep, hooked)
-	expect.ErrorOf(t, "what can be seen is refused before", err, errdefs.ErrRefused, "the hook script local:snippets/not-there.sh is not there")
+	expect.ErrorOf(t, "what can be seen is refused before", err, errdefs.ErrRefused, "hook script local:snippets/not-there.sh is missing")
 	vm, intents := l.observeVM(201)
 	if vm != nil {
 		t.Fatalf("VM = %v, want none", vm)

@@ -39,9 +39,10 @@ func doctorCommand(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Run all checks, and suggest a fix for each problem", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
-cluster, the certificates, the versions and Proxmox's firewall. It also plans a restore
-of the newest etcd snapshot, as if Kubernetes were down. It lists the same problems as
-status, each with a fix, and also the checks that passed. It changes nothing.
+cluster with k3s's own components, the age of the backups, the certificates, the
+versions and Proxmox's firewall. It also plans a restore of the newest etcd snapshot, as
+if Kubernetes were down. It lists the same problems as status, each with a fix, and also
+the checks that passed. It changes nothing.
 
 Exit codes: 0 no problems, 3 a warning or worse, 1 no controller responds. An intended
 state, such as a drained host or a pause, is only a note. So are volumes without a
@@ -102,7 +103,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	resp.Version = c.Program.GetVersion() // an older controller omits the version
 	known := problem.Of(resp, env.Now())
 	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfQDevices(resp),
-		problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfRestores(resp, known))
+		problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfBackupKeys(resp), problem.OfUncheckedAddOns(resp), problem.OfRestores(resp, known))
 
 	var docs []checkDoc
 	check := func(name problem.Check, well string) {
@@ -126,7 +127,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	check(problem.CheckCluster, clustersText(resp))
 	check(problem.CheckCertificates, "all are valid, and renewed in time")
 	check(problem.CheckBackups, backupsText(resp.GetBackups()))
-	check(problem.CheckVolumes, volumesText(resp))
+	check(problem.CheckVolumes, volumesText(resp, env.Now()))
 	check(problem.CheckRestore, restoresText(resp))
 	check(problem.CheckFirewall, "no required port was found blocked")
 	check(problem.CheckChanges, "")

@@ -4,6 +4,8 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
@@ -51,15 +53,39 @@ type guestDiskDoc struct {
 	Slot    string `json:"slot"`
 	Storage string `json:"storage"`
 	Bytes   int64  `json:"bytes"`
+	// Usage has each mounted file system of a data disk.
+	Usage []*usageDoc `json:"usage,omitempty"`
+}
+
+// usageDoc is the usage of a file system in JSON.
+type usageDoc struct {
+	Mount     string `json:"mount"`
+	UsedBytes int64  `json:"usedBytes"`
+	FreeBytes int64  `json:"freeBytes"`
+}
+
+func usageJSON(m *homelabv1.DiskMount) *usageDoc {
+	if m == nil {
+		return nil
+	}
+	return &usageDoc{Mount: m.GetPath(), UsedBytes: m.GetUsedBytes(), FreeBytes: m.GetFreeBytes()}
 }
 
 // disksOf returns the disks of a guest's VM, the system disk first.
 func disksOf(g *controllerv1.GuestStatus) []guestDiskDoc {
 	docs := []guestDiskDoc{}
 	for _, d := range diskslot.AllDisks(g.GetHardware()) {
-		if d != nil {
-			docs = append(docs, guestDiskDoc{d.GetSlot(), d.GetStorage(), d.GetSizeBytes()})
+		if d == nil {
+			continue
 		}
+
+		doc := guestDiskDoc{Slot: d.GetSlot(), Storage: d.GetStorage(), Bytes: d.GetSizeBytes()}
+		for _, m := range words.MeasuredMounts(g) {
+			if m.GetSlot() == d.GetSlot() {
+				doc.Usage = append(doc.Usage, usageJSON(m))
+			}
+		}
+		docs = append(docs, doc)
 	}
 	return docs
 }

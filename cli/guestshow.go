@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/oldtext"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -99,8 +100,10 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 		line("CPUs", fmt.Sprint(h.GetCpus()))
 		line("memory", human.Size(h.GetMemoryBytes()))
 	}
-	for _, d := range disksOf(g) {
-		line("disk", fmt.Sprintf("%s, %s on %s", d.Slot, human.Size(d.Bytes), d.Storage))
+	for _, d := range diskslot.AllDisks(g.GetHardware()) {
+		if d != nil {
+			line("disk", d.GetSlot()+", "+words.Disk(g, d))
+		}
 	}
 	for _, v := range g.GetVolumes() {
 		where := human.Join(" on ", words.VolumeName(v), v.GetSlot())

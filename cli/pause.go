@@ -50,6 +50,9 @@ command.
 With GUEST, homelab tries again to repair that guest. Repairs are suspended after
 recreating the guest has failed several times.
 
+If there is nothing else to resume, both forms dismiss the warning about backups that
+have stopped. Use that if you have ended the backups on purpose.
+
 With NAMESPACE/NAME, homelab stops waiting for a workload that has not recovered from a
 drain. Later drains wait only for as many pods as are Ready now. The workload itself is
 not changed.`,

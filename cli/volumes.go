@@ -29,6 +29,8 @@ type persistentVolumeDoc struct {
 	Host     string           `json:"host"`
 	Disk     string           `json:"disk"`
 	Path     string           `json:"path"`
+	Workload string           `json:"workload,omitempty"` // for a hostPath of pods
+	Usage    *usageDoc        `json:"usage,omitempty"`
 	Lost     bool             `json:"lost"`
 	Coverage string           `json:"coverage"`
 	Reason   string           `json:"reason"`
@@ -36,11 +38,12 @@ type persistentVolumeDoc struct {
 }
 
 type volumeBackupDoc struct {
-	Archive  string  `json:"archive"`
-	Storage  string  `json:"storage"`
-	At       *string `json:"at"`
-	SameHost bool    `json:"sameHost"`
-	ListedAt *string `json:"listedAt"`
+	Archive   string  `json:"archive"`
+	Storage   string  `json:"storage"`
+	At        *string `json:"at"`
+	Encrypted bool    `json:"encrypted,omitempty"`
+	SameHost  bool    `json:"sameHost"`
+	ListedAt  *string `json:"listedAt"`
 }
 
 func volumesJSON(volumes []*homelabv1.VolumeStatus) (docs []persistentVolumeDoc) {
@@ -48,11 +51,12 @@ func volumesJSON(volumes []*homelabv1.VolumeStatus) (docs []persistentVolumeDoc)
 		doc := persistentVolumeDoc{
 			Name: v.GetName(), Claim: v.GetClaim(), Node: v.GetNode(), Guest: v.GetGuest(), Host: v.GetHost(), Disk: v.GetSlot(), Path: v.GetPath(),
 			Lost: v.GetLost(), Coverage: human.Word(v.GetCoverage(), "COVERAGE_"), Reason: v.GetReason(),
+			Workload: v.GetWorkload(), Usage: usageJSON(v.GetUsage()),
 		}
 		if b := v.GetBackup(); v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP {
 			a := b.GetArchive()
 			doc.Backup = &volumeBackupDoc{
-				Archive: a.GetVolid(), Storage: parse.Storage(a.GetVolid()), SameHost: b.GetSameHost(),
+				Archive: a.GetVolid(), Storage: parse.Storage(a.GetVolid()), SameHost: b.GetSameHost(), Encrypted: a.GetEncrypted(),
 				At: terminal.TimeOrNull(a.GetAt().AsTime()), ListedAt: terminal.TimeOrNull(b.GetListed().AsTime()),
 			}
 		}
@@ -65,7 +69,9 @@ func volumesCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "volumes", Short: "Show where each persistent volume is, and its newest backup", Args: cobra.NoArgs,
 		Long: `volumes lists the persistent volumes of all Specs, each with its disk and the newest
-Proxmox backup that contains it. homelab does not back up VMs itself.
+Proxmox backup that contains it. It also lists the hostPath folders in which
+applications keep data. USED is the usage of the whole data disk. homelab does not back
+up VMs itself.
 
   none         no archive is proven to contain the volume
   unknown      a storage did not respond, or the volume's disk is not proven
@@ -106,7 +112,7 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 
 	return env.Print(docs, func() {
 		if len(rows) > 0 {
-			env.PrintTable([]string{"CLAIM", "NODE", "HOST", "DISK", "BACKUP", ""}, rows)
+			env.PrintTable([]string{"CLAIM", "NODE", "HOST", "DISK", "USED", "BACKUP", ""}, rows)
 		} else if current {
 			env.Println("There are no persistent volumes.")
 		}
@@ -114,20 +120,20 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 }
 
 func volumeRow(v *homelabv1.VolumeStatus, spec string, now time.Time) (row []terminal.Cell) {
-	for _, text := range []string{human.Join(": ", spec, words.VolumeName(v)), v.GetNode(), v.GetHost(), v.GetSlot(), words.Backup(v, now)} {
+	for _, text := range []string{human.Join(": ", spec, words.VolumeName(v)), v.GetNode(), v.GetHost(), v.GetSlot(), words.UsedPercent(v.GetUsage()), words.Backup(v, now)} {
 		row = append(row, terminal.Plain(cmp.Or(text, "-")))
 	}
 	return append(row, terminal.Plain(words.VolumeRemarks(v, now)))
 }
 
 // volumesText counts the volumes that are backed up, for doctor. It is empty if there are none.
-func volumesText(resp *controllerv1.StatusResponse) string {
-	count := 0
+func volumesText(resp *controllerv1.StatusResponse, now time.Time) string {
+	var volumes []*homelabv1.VolumeStatus
 	for _, s := range problem.Specs(resp) {
-		count += len(s.GetCluster().GetVolumes())
+		volumes = append(volumes, s.GetCluster().GetVolumes()...)
 	}
-	if count == 0 {
+	if len(volumes) == 0 {
 		return ""
 	}
-	return terminal.Plural(count, "volume is", "volumes are") + " in a Proxmox backup"
+	return human.Join(", ", terminal.Plural(len(volumes), "volume is", "volumes are")+" in a Proxmox backup", words.GreatestBackupAge(volumes, now))
 }

@@ -135,6 +135,7 @@ func (f *fakeFleet) startAgent(name string) {
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
 		agentv1.AgentService_Exec_FullMethodName, agentv1.AgentService_Credentials_FullMethodName,
 		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName,
+		agentv1.AgentService_CheckCluster_FullMethodName,
 		agentv1.AgentService_Inspect_FullMethodName, agentv1.AgentService_ProbeAddresses_FullMethodName,
 	}
 	if f.mayLeave != nil {

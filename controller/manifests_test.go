@@ -2,10 +2,14 @@ package controller
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"testing"
 
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
@@ -35,4 +39,31 @@ func TestServerJoinsWithoutAManifestThatWouldDeleteObjects(t *testing.T) {
 	if got["manifests.b"] == "" {
 		t.Error("digest of manifest b is empty, want a value")
 	}
+}
+
+func (a *fakeAgent) CheckCluster(_ context.Context, req *agentv1.CheckClusterRequest) (*agentv1.CheckClusterResponse, error) {
+	a.f.mu.Lock()
+	defer a.f.mu.Unlock()
+
+	resp := &agentv1.CheckClusterResponse{}
+	if req.GetManifestErrorsWithin() != nil {
+		resp.Faults = a.f.apps.rejections
+	}
+	return resp, nil
+}
+
+func TestApplyShowsARejectedManifestAndSucceeds(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	c := f.startController()
+	c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
+
+	f.changeApps(func(apps *fakePods) {
+		apps.rejections = []*homelabv1.AddOnFault{{Kind: homelabv1.AddOnFaultKind_ADD_ON_FAULT_KIND_REJECTED, Name: "a", Reason: "the name is invalid"}}
+	})
+	text := bytes.Replace(specWithDataDisk(), []byte("+k3s1}"), []byte(`+k3s1, manifests: [{a: "{apiVersion: v1, kind: Namespace, metadata: {name: a}}"}]}`), 1)
+	result := c.apply(t.Context(), text, "", true)
+
+	result.mustBeComplete(t)
+	expect.Contains(t, fmt.Sprint(result.events), `keeps trying\nthe name is invalid`)
 }

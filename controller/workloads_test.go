@@ -25,6 +25,7 @@ const (
 type fakePods struct {
 	pods        []*workload.Pod
 	budgets     []workload.Budget
+	rejections  []*homelabv1.AddOnFault
 	unreachable bool
 	tooOld      bool // the agents do not implement ReadWorkloads
 	reads       int

@@ -89,21 +89,29 @@ func listInto[T any](ctx context.Context, api *apiReader, c k3s.Collection, all 
 
 // readPods reads the objects that show whether the moved workloads have recovered.
 func readPods(ctx context.Context, api *apiReader, moved []*homelabv1.Workload) (c *workload.Cluster, err error) {
-	c = &workload.Cluster{Now: time.Now(), Owners: map[workload.ID]workload.Owner{}}
-	if c.Nodes, err = list[workload.Node](ctx, api, k3s.AllNodes); err != nil {
+	c, err = readNodesAndPods(ctx, api, k3s.AllPods)
+	if err != nil {
 		return nil, err
 	}
-	if c.Pods, err = list[*workload.Pod](ctx, api, k3s.AllPods); err != nil {
-		return nil, err
-	}
-	c.Pods = slices.DeleteFunc(c.Pods, func(p *workload.Pod) bool { return p == nil }) // a guest's output must not crash the agent
-	c.ForgetShutdowns()
 
 	for _, id := range c.LackingPods(moved) {
 		if c.Owners[id], err = readOwner(ctx, api.sh, id); err != nil {
 			return nil, err
 		}
 	}
+	return c, nil
+}
+
+func readNodesAndPods(ctx context.Context, api *apiReader, pods k3s.Collection) (c *workload.Cluster, err error) {
+	c = &workload.Cluster{Now: time.Now(), Owners: map[workload.ID]workload.Owner{}}
+	if c.Nodes, err = list[workload.Node](ctx, api, k3s.AllNodes); err != nil {
+		return nil, err
+	}
+	if c.Pods, err = list[*workload.Pod](ctx, api, pods); err != nil {
+		return nil, err
+	}
+	c.Pods = slices.DeleteFunc(c.Pods, func(p *workload.Pod) bool { return p == nil }) // a guest's output must not crash the agent
+	c.ForgetShutdowns()
 	return c, nil
 }
 

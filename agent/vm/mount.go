@@ -2,6 +2,7 @@ package vm
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -63,6 +64,15 @@ func (s *settings) mount(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if why := s.growFileSystems(ctx, req.GetWant(), result.Reused, e); why != "" {
 		result.Done = append(result.Done, why)
 	}
+	for _, c := range req.GetStep().GetChanges() {
+		if change := setting.Parse(c); change.IsFileSystem() {
+			if why := s.growFileSystems(ctx, req.GetWant(), []string{change.Device}, e); why != "" {
+				return nil, errors.New(why)
+			}
+			result.Done = append(result.Done, "grew the file system of "+change.Device)
+		}
+	}
+
 	if len(result.Done) == 0 {
 		return step.Done(false, "%s", unchanged), nil
 	}
@@ -94,6 +104,8 @@ func mountRequest(req *agentv1.RunRequest, vm *homelabv1.VirtualMachine) (mount.
 		mounts := change.HasNewValue()
 		inSlot := func(d *homelabv1.Disk) bool { return d.GetSlot() == slot }
 		switch {
+		case change.IsFileSystem() && slices.ContainsFunc(vm.GetDisks(), inSlot):
+			continue
 		case !change.IsMount(), mounts && !diskslot.MountPath.MatchString(c.GetTo()), !mounts && len(req.GetStep().GetMoves()) > 0:
 			return r, errdefs.Errorf(errdefs.ErrInvalid, "%s %q is not a mount of a data disk", c.GetSetting(), c.GetTo())
 		case mounts && !slices.ContainsFunc(vm.GetDisks(), inSlot):

@@ -68,15 +68,7 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 		return s.Watcher.TemporaryStatus(ctx, chosen, req.GetFresh(), req.GetLooks())
 	}
 
-	refreshArchives := s.Watcher.RefreshArchivesAfterLoss
-	if req.GetListArchives() {
-		refreshArchives = s.Watcher.RefreshArchives
-	}
-
-	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
-	if err == nil && refreshArchives(ctx) {
-		resp, err = s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
-	}
+	resp, err := s.readStatus(ctx, req)
 	if err != nil || rpc.SpecOf(ctx) == "" {
 		return resp, err
 	}
@@ -86,6 +78,18 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 		return nil, errUnreadable
 	}
 	return resp, nil
+}
+
+func (s *Service) readStatus(ctx context.Context, req *controllerv1.StatusRequest) (*controllerv1.StatusResponse, error) {
+	if req.GetListArchives() {
+		return s.Watcher.FullStatus(ctx)
+	}
+
+	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+	if err == nil && s.Watcher.RefreshArchivesAfterLoss(ctx) {
+		return s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+	}
+	return resp, err
 }
 
 var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", remediation.Version.See())

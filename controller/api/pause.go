@@ -1,14 +1,18 @@
 package api
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -30,7 +34,7 @@ func (s *Service) Pause(ctx context.Context, req *controllerv1.PauseRequest) (*c
 	return resp, err
 }
 
-// Resume ends a pause, dismisses failed goals, retries a guest whose repair is suspended, or lets changes go on without a workload.
+// Resume ends a pause, dismisses failed goals and stopped backups, retries a guest whose repair is suspended, or lets changes go on without a workload.
 func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (*controllerv1.ResumeResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	if err != nil {
@@ -47,7 +51,7 @@ func (s *Service) Resume(ctx context.Context, req *controllerv1.ResumeRequest) (
 			return nil, err
 		}
 		if paused == "" {
-			return s.dismissFailedGoals(ctx)
+			return s.dismissWarnings(ctx)
 		}
 
 		if err := s.Fleet.Store.Pause.End(ctx); err != nil {
@@ -76,16 +80,43 @@ func (s *Service) retryGuests(ctx context.Context, name, by string) (*controller
 			return nil, err
 		}
 	}
-	return &controllerv1.ResumeResponse{Text: name + " will be retried; its failure count was reset"}, nil
+
+	ended, err := s.dismissStoppedBackups(ctx, set.ExpandPools(name))
+	return &controllerv1.ResumeResponse{Text: cmp.Or(ended, name+" will be retried; its failure count was reset")}, err
 }
 
-func (s *Service) dismissFailedGoals(ctx context.Context) (*controllerv1.ResumeResponse, error) {
+// dismissWarnings dismisses the failed goals, or else the stopped backups. A person who wants the first may not have seen the second.
+func (s *Service) dismissWarnings(ctx context.Context) (*controllerv1.ResumeResponse, error) {
 	dismissed, err := s.Reconciler.DismissFailedGoals(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if len(dismissed) == 0 {
-		return &controllerv1.ResumeResponse{Text: "changes were not paused"}, nil
+	if len(dismissed) > 0 {
+		return &controllerv1.ResumeResponse{Text: "Left unfinished and no longer reported: " + strings.Join(dismissed, "; ")}, nil
 	}
-	return &controllerv1.ResumeResponse{Text: "Left unfinished and no longer reported: " + strings.Join(dismissed, "; ")}, nil
+
+	ended, err := s.dismissStoppedBackups(ctx, nil)
+	return &controllerv1.ResumeResponse{Text: cmp.Or(ended, "changes were not paused")}, err
+}
+
+// dismissStoppedBackups ends that warning for the named guests, or for all if names is nil, and says what it has done. It skips
+// a guest whose repair is suspended, because the command is then about that repair.
+func (s *Service) dismissStoppedBackups(ctx context.Context, names []string) (string, error) {
+	var dismissed []string
+	for _, g := range problem.AllGuests(s.Watcher.Latest()) {
+		isMeant := names == nil || (slices.Contains(names, g.GetName()) && g.GetParked() == "")
+		if !isMeant || !slices.ContainsFunc(g.GetVolumes(), (*homelabv1.VolumeStatus).GetStopped) {
+			continue
+		}
+
+		if _, _, err := s.Fleet.Store.Guests.Write(ctx, nil, records.DismissBackups(g.GetName(), s.Fleet.Now())); err != nil {
+			return "", err
+		}
+		dismissed = append(dismissed, g.GetName())
+	}
+
+	if len(dismissed) == 0 {
+		return "", nil
+	}
+	return "The stopped backups of " + strings.Join(dismissed, ", ") + " are no longer a warning. After a new backup, they are checked again.", nil
 }

@@ -185,7 +185,7 @@ func (b *Backups) Status(ctx context.Context) ([]*controllerv1.BackupStatus, err
 	var all []*controllerv1.BackupStatus
 	for _, k := range slices.Sorted(maps.Keys(status.Destinations)) {
 		for _, p := range status.Of(k) {
-			s := &controllerv1.BackupStatus{Kind: k, Place: p.Location, Name: p.Name, Hosts: p.Hosts, Failed: p.Failed}
+			s := &controllerv1.BackupStatus{Kind: k, Place: p.Location, Name: p.Name, Hosts: p.Hosts, Failed: p.Failed, OnRoot: p.OnRoot}
 			if !p.At.IsZero() {
 				s.At = timestamppb.New(p.At)
 			}

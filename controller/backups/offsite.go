@@ -126,7 +126,18 @@ func (b *Backups) copyOffSite(ctx context.Context, k kind, status store.BackupSt
 			continue
 		}
 
-		by, err := o.tryHosts(b.reachableHosts(ctx), func(a backup.Agent) error { return b.sendBackup(ctx, a, file, o.keep) })
+		by, err := o.tryHosts(b.reachableHosts(ctx), func(a backup.Agent) error {
+			if err := b.sendBackup(ctx, a, file, o.keep); err != nil {
+				return err
+			}
+
+			ctx, cancel := context.WithTimeout(ctx, listTimeout)
+			defer cancel()
+			if onRoot, err := a.IsOnRoot(ctx); err == nil { // otherwise, the last answer stays
+				last.OnRoot = onRoot
+			}
+			return nil
+		})
 		if err == nil {
 			last.Name = file.Name
 			last.At = b.fleet.Now().UTC()

@@ -152,6 +152,7 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 	}
 
 	sr.workloads.finishDrains(ctx, w)
+	sr.reportRejectedManifests(ctx, w)
 	if sr.req.Options.Op.RollsBack() {
 		sr.rollback.endDrain(w, len(sr.req.Stages) == 0)
 	} else {

@@ -38,6 +38,7 @@ type Fleet struct {
 	// volumes has the trackedVolumes of each Spec, by store.SpecID.
 	volumes sync.Map
 	losses  lossTracker
+	checks  clusterChecks
 
 	mu     sync.Mutex
 	busy   map[string]bool       // the guests that a run of this controller works on

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -114,3 +115,13 @@ func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 
 // CredentialsTimeout bounds the reading of a token or a kubeconfig.
 const CredentialsTimeout = 15 * time.Second
+
+// reachServer returns the agent of a server's host, and what that agent needs to log in to the server.
+func (f *Fleet) reachServer(sp *spec.Spec, sv Server) (agentv1.AgentServiceClient, *homelabv1.GuestWant, error) {
+	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
+	if err != nil {
+		return nil, nil, err
+	}
+	through, err := f.Signer.GuestWant(sp, sv.Record)
+	return client, through, err
+}

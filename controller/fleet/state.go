@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -30,6 +31,7 @@ type Stored struct {
 	Cluster   *homelabv1.ClusterRecord // nil if there is no cluster
 	unmanaged []records.UnmanagedNode
 	volumes   records.Volumes
+	check     records.ClusterCheck
 	archives  map[string]records.ArchiveList
 	Paused    string                        // why all changes are paused; empty when they are not
 	Drained   map[string]records.Drain      // by host
@@ -94,6 +96,9 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 		return Stored{}, err
 	}
 	if s.volumes, err = f.loadVolumes(ctx, s.SpecID()); err != nil {
+		return Stored{}, err
+	}
+	if s.check, err = f.loadCheck(ctx, s.SpecID()); err != nil {
 		return Stored{}, err
 	}
 	if s.archives, err = f.Store.Volumes.Archives(ctx); err != nil {
@@ -230,6 +235,11 @@ func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, g
 		probe := &agentv1.LookRequest{Want: want, Cluster: rec.AsCreated(sp.Guests[name]).IsServer()}
 		probe.FindKubeVips = probe.GetCluster() && op.Recreates()
 		probe.VolumeFolders = mem.histories[name].FoldersToCheck()
+		for _, h := range mem.check.HostPaths {
+			if h.Node == rec.AsCreated(sp.Guests[name]).NodeName() && k3s.CanCheckFolder(h.Path) {
+				probe.VolumeFolders = append(probe.VolumeFolders, h.Path)
+			}
+		}
 		for _, d := range sp.Guests[name].DataDisks {
 			if d.Mount != "" {
 				probe.Folders = append(probe.Folders, d.Mount)
@@ -268,7 +278,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
 		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
-		Volumes: w.volumes, Archives: w.archives, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
+		Volumes: w.volumes, Archives: w.archives, Check: w.check, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),

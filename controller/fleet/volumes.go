@@ -10,14 +10,19 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // volumesEvery is how often the volumes are stored while only the time of their last observation changes.
 const volumesEvery = 10 * time.Minute
 
-// retryListingEvery is how often a storage that has failed is asked again while something is lost.
-const retryListingEvery = time.Minute
+// These say how often a storage that has failed is asked again: usually, and while something is lost.
+const (
+	retryListingEvery   = time.Hour
+	retryAfterLossEvery = time.Minute
+)
 
 // trackedVolumes are the volumes of a Spec as they were last seen, and as the store has them.
 type trackedVolumes struct{ current, stored records.Volumes }
@@ -65,7 +70,7 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 	for host, at := range f.Observer.All() {
 		for key, s := range records.BackupStorages(host, at.Observation) {
 			list := lists[key]
-			if asked[key] || !IsReachable(at) || !f.isListingDue(list, maxAge) {
+			if asked[key] || !IsReachable(at) || !f.isListingDue(list, s, maxAge) {
 				continue
 			}
 
@@ -73,6 +78,7 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 			list.Host = host
 			list.Storage = s.GetName()
 			list.Shared = s.GetShared()
+			list.Inactive = !fact.IsYes(s.GetActive())
 			asking.Go(func() error {
 				if err := f.updateList(ctx, at.Address, vmids, &list); err != nil {
 					return err
@@ -85,8 +91,14 @@ func (f *Fleet) ListArchives(ctx context.Context, maxAge time.Duration) (bool, e
 }
 
 // isListingDue reports whether a storage must be asked again.
-func (f *Fleet) isListingDue(list records.ArchiveList, maxAge time.Duration) bool {
-	if list.Failure != "" && f.HasLosses() {
+func (f *Fleet) isListingDue(list records.ArchiveList, s *homelabv1.Storage, maxAge time.Duration) bool {
+	switch {
+	case list.Failure == "":
+	case list.Inactive && fact.IsYes(s.GetActive()): // a NAS may be on for less than an hour
+		return true
+	case f.HasLosses():
+		maxAge = min(maxAge, retryAfterLossEvery)
+	default:
 		maxAge = min(maxAge, retryListingEvery)
 	}
 	return f.Now().Sub(list.Asked) >= maxAge || list.Asked.Before(f.losses.latestLoss())
@@ -134,6 +146,7 @@ func (f *Fleet) updateList(ctx context.Context, address string, vmids []int32, l
 		list.Listed = list.Asked
 		list.VMIDs = vmids
 		list.Archives = resp.GetArchives()
+		list.Neighbours = resp.GetNeighbours()
 	}
 	return nil
 }

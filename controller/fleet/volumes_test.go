@@ -52,8 +52,8 @@ func fleetWithNAS(t *testing.T, list func() *agentv1.ListArchivesResponse) *Flee
 }
 
 func TestListArchivesLetsAStorageSleep(t *testing.T) {
-	for name, failure := range map[string]string{"the storage answers": "", "the storage hangs": "no response"} {
-		t.Run(name, func(t *testing.T) {
+	for failure, want := range map[string]int{"": 2, "no response": 24} {
+		t.Run(failure, func(t *testing.T) {
 			listings := 0
 			f := fleetWithNAS(t, func() *agentv1.ListArchivesResponse {
 				listings++
@@ -66,9 +66,7 @@ func TestListArchivesLetsAStorageSleep(t *testing.T) {
 				expect.NoError(t, "ListArchives", err)
 			}
 
-			if listings != 2 {
-				t.Errorf("listings in a day = %d, want 2", listings)
-			}
+			expect.Equal(t, "listings in a day", listings, want)
 		})
 	}
 }

@@ -42,14 +42,12 @@ func (f *Fleet) ReadWorkloads(ctx context.Context, sp *spec.Spec, servers []Serv
 }
 
 func (f *Fleet) readWorkloadsOn(ctx context.Context, sp *spec.Spec, sv Server, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
-	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
+	client, through, err := f.reachServer(sp, sv)
 	if err != nil {
 		return nil, err
 	}
-	req.Through, err = f.Signer.GuestWant(sp, sv.Record)
-	if err != nil {
-		return nil, err
-	}
+
+	req.Through = through
 	ctx, cancel := context.WithTimeout(ctx, workloadsTimeout)
 	defer cancel()
 	return client.ReadWorkloads(ctx, req)

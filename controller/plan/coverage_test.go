@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -76,25 +77,43 @@ func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
 		want   string
 		change func(*backupStory)
 	}{
-		"a backup":                   {found, func(*backupStory) {}},
-		"from before an adoption":    {found, func(s *backupStory) { s.archive.Mark = "" }},
-		"on the same host":           {found + " (same host)", func(s *backupStory) { s.list.Shared = false }},
-		"a job without archives":     {"none", func(s *backupStory) { s.list.Archives = nil }},
-		"backup=0":                   {"none", func(s *backupStory) { s.archive.Disks = map[string]string{"scsi1": "local"} }},
-		"another VM with the VMID":   {"none", func(s *backupStory) { s.archive.Uuid, s.archive.Mark = uuidOf(1), "" }},
-		"a copy with another VMID":   {"none", func(s *backupStory) { s.archive.Vmid, s.archive.Mark = 203, "" }},
-		"a marker that is not valid": {"none", func(s *backupStory) { s.archive.Mark = s.host.Vms[0].GetMark() }},
-		"older than the volume":      {"none", func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(day) }},
-		"older than the folder":      {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = s.ago(time.Hour) }},
-		"a folder of unknown age":    {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
-		"the storage was removed":    {"none", func(s *backupStory) { s.host.Storages = s.host.Storages[:1] }},
-		"the storage fails":          {"unknown", func(s *backupStory) { s.list.Failure = "timeout" }},
-		"the storage is not listed":  {"unknown", func(s *backupStory) { s.list = records.ArchiveList{} }},
-		"an encrypted archive":       {"unknown", func(s *backupStory) { s.archive.Unreadable = "no key" }},
-		"virtiofs or a share":        {"unknown", func(s *backupStory) { s.folders.Disks = nil }},
-		"LVM over several disks":     {"unknown", func(s *backupStory) { s.folders.Disks[photosFolder] = &homelabv1.FolderDisk{Root: true} }},
-		"on any node":                {"not checked", func(s *backupStory) { s.nodes.LocalVolumes[0].Node = "" }},
-		"Longhorn":                   {"not checked", func(s *backupStory) { s.nodes.Claims = map[string]string{"pvc-2": "apps/db"} }},
+		"a backup":                     {found, func(*backupStory) {}},
+		"from before an adoption":      {found, func(s *backupStory) { s.archive.Mark = "" }},
+		"on the same host":             {found + " (same host)", func(s *backupStory) { s.list.Shared = false }},
+		"a job without archives":       {"none", func(s *backupStory) { s.list.Archives = nil }},
+		"backup=0":                     {"none", func(s *backupStory) { s.archive.Disks = map[string]string{"scsi1": "local"} }},
+		"another VM with the VMID":     {"none", func(s *backupStory) { s.archive.Uuid, s.archive.Mark = uuidOf(1), "" }},
+		"a copy with another VMID":     {"none", func(s *backupStory) { s.archive.Vmid, s.archive.Mark = 203, "" }},
+		"a marker that is not valid":   {"none", func(s *backupStory) { s.archive.Mark = s.host.Vms[0].GetMark() }},
+		"older than the volume":        {"none", func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(day) }},
+		"older than the folder":        {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = s.ago(time.Hour) }},
+		"a folder of unknown age":      {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
+		"the storage was removed":      {"none", func(s *backupStory) { s.host.Storages = s.host.Storages[:1] }},
+		"the storage fails":            {"unknown", func(s *backupStory) { s.list.Failure = "timeout" }},
+		"the storage is not listed":    {"unknown", func(s *backupStory) { s.list = records.ArchiveList{} }},
+		"an encrypted archive":         {"unknown", func(s *backupStory) { s.archive.Unreadable = "no key" }},
+		"virtiofs or a share":          {"unknown", func(s *backupStory) { s.folders.Disks = nil }},
+		"LVM over several disks":       {"unknown", func(s *backupStory) { s.folders.Disks[photosFolder] = &homelabv1.FolderDisk{Root: true} }},
+		"on any node, with one folder": {found, func(s *backupStory) { s.nodes.LocalVolumes[0].Node = "" }},
+		"Longhorn":                     {"not checked", func(s *backupStory) { s.nodes.Claims = map[string]string{"pvc-2": "apps/db"} }},
+		"on any node, with two folders": {"not checked", func(s *backupStory) {
+			s.nodes.LocalVolumes[0].Node = ""
+			s.seen.Hosts["pve1"].Probes["server"].VolumeFolders = s.folders
+		}},
+		"an old folder after an undo": {"none", func(s *backupStory) {
+			rec := s.want.Guests["worker"]
+			rec.Disk.UUID = uuidOf(202)
+			s.want.Guests["worker"] = rec
+		}},
+		"a newer backup has the kubelet's empty folder": {"28 h ago on nas", func(s *backupStory) {
+			disks := s.folders.GetDisks()
+			s.loseFolder()
+			s.observe()
+			s.folders.Empty = []string{photosFolder}
+			s.folders.Disks = disks
+			s.observe()
+			s.addArchive(time.Minute)
+		}},
 		"older than the move to its disk": {"none", func(s *backupStory) {
 			s.observe()
 			s.folders.Disks[photosFolder].Slot = "scsi1"
@@ -159,6 +178,41 @@ func TestRestoreAdviceKeepsOtherData(t *testing.T) {
 	}
 }
 
+func TestRestoreOverAVMIsNotAdvisedAtAnyRisk(t *testing.T) {
+	for name, change := range map[string]func(*backupStory){
+		"another volume": func(s *backupStory) {
+			s.nodes.LocalVolumes = append(s.nodes.LocalVolumes, &homelabv1.LocalVolume{Node: "worker", Claim: "apps/wiki", Name: "pvc-2", Path: "/srv/wiki"})
+		},
+		"the quorum": func(s *backupStory) {
+			rec := s.want.Guests["worker"]
+			rec.Role = spec.RoleServer
+			s.want.Guests["worker"] = rec
+			s.want.Spec.Guests["worker"].K3s.Role = spec.RoleServer
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newBackupStory(t)
+			s.loseFolder()
+			s.host.Vms[1].Disks = s.host.Vms[1].Disks[:1]
+			change(s)
+
+			st := assess.Of(s.want, s.seen, s.now)
+			expect.Contains(t, st.RestoreBackupFix(st.Guest("worker")).String(), "10202 --unique 1")
+		})
+	}
+}
+
+func TestRecreationNamesAHostPath(t *testing.T) {
+	s := newVolumeStory(t, volumeScene{})
+	s.want.Spec.Guests["worker"].Keep = 7 * day
+	s.want.Check.HostPaths = []records.HostPath{{Workload: "apps/ha", Node: "worker", Path: "/opt/ha"}, {Workload: "apps/db", Node: "worker", Path: "/data/db"}}
+
+	p := s.plan()
+	expect.Contains(t, render(p), "destroy/pve1/worker", "(/opt/ha of apps/ha)", "does not expire")
+	expect.Absent(t, render(p), "/data/db")
+	expect.Equal(t, "a step records the folder", slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return len(s.GetKept().GetClaims()) == 1 }), true)
+}
+
 func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
 	s := newBackupStory(t)
 	s.observe()
@@ -183,6 +237,7 @@ func TestRetainedDiskOutlivesItsVolumes(t *testing.T) {
 	}{
 		"no record":             {false, func(*backupStory) {}},
 		"a recorded claim":      {false, recorded(records.System{Listed: listed, Claims: map[string]string{"pvc-1": "apps/photos"}})},
+		"a recorded hostPath":   {false, recorded(records.System{Listed: listed, Claims: map[string]string{records.HostPath{}.VolumeName(): "/opt/ha of apps/ha"}})},
 		"Kubernetes is unknown": {false, func(s *backupStory) { s.nodes.Reset() }},
 		"a released volume":     {false, func(s *backupStory) { s.nodes.UnboundVolumes, s.nodes.LocalVolumes = s.nodes.LocalVolumes, nil }},
 		"no recorded claim":     {true, recorded(records.System{Listed: listed})},

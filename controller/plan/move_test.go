@@ -216,7 +216,7 @@ func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
 			m.vm.Hardware.Usb = []string{"mapping=zigbee"}
 			m.to.Mappings = []string{"usb:zigbee"}
 		}, "stopped"},
-		{"a device that is not mapped there", func(m *moveStory) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "no known resource mapping on pve2"},
+		{"a device that is not mapped there", func(m *moveStory) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "is not known to exist on pve2"},
 		{"a USB device that has left the Spec", func(m *moveStory) { m.addDroppedDevices(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
 		{"a PCI device that has left the Spec", func(m *moveStory) { m.addDroppedDevices(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
 		{"a USB device that is new in the Spec", func(m *moveStory) {

@@ -108,7 +108,7 @@ func nextGeneration(old Guest, now time.Time) Guest {
 		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
-		EarlierDisks: old.EarlierDisks,
+		EarlierDisks: old.EarlierDisks, BackupsDismissed: old.BackupsDismissed,
 	}
 	if old.Disk.UUID != "" {
 		next.EarlierDisks = map[int32]DiskOrigin{old.Generation: old.Disk}

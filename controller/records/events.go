@@ -83,3 +83,11 @@ func (r *Guest) MarkHealthy(now time.Time) bool {
 	}
 	return true
 }
+
+// DismissBackups records that the backups of a guest's VM have ended on purpose.
+func DismissBackups(guest string, now time.Time) Write {
+	return Write{Guest: guest, Change: func(rec *Guest) error {
+		rec.BackupsDismissed = now
+		return nil
+	}}
+}

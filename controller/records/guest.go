@@ -102,6 +102,8 @@ type Guest struct {
 	// Mounts are the folders at which its system disk was set up to mount data disks, by slot. They count only while the
 	// guest cannot be asked.
 	Mounts map[string]string `json:"mounts,omitempty"`
+	// BackupsDismissed is when a person said that the backups of its VM have ended on purpose.
+	BackupsDismissed time.Time `json:"backupsDismissed,omitzero"`
 	// Placeholder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
 	// are seen back on the guest's VM.
 	Placeholder PlaceholderVM `json:"holder,omitzero"`
@@ -232,10 +234,12 @@ func (r *Guest) RecordMounts(changes []*homelabv1.Change) {
 	all := map[string]string{} // other steps read the cached record
 	maps.Copy(all, r.Mounts)
 	for _, c := range changes {
-		slot := setting.Parse(c).Device
-		all[slot] = c.GetTo()
-		if !setting.Parse(c).HasNewValue() {
-			delete(all, slot)
+		switch change := setting.Parse(c); {
+		case !change.IsMount():
+		case change.HasNewValue():
+			all[change.Device] = c.GetTo()
+		default:
+			delete(all, change.Device)
 		}
 	}
 	r.Mounts = all

@@ -19,6 +19,8 @@ type Volume struct {
 	Claim   string    `json:"claim,omitempty"`
 	Path    string    `json:"path,omitempty"`
 	Created time.Time `json:"created,omitzero"`
+	// Workload is set for a hostPath of pods, which has no claim.
+	Workload string `json:"workload,omitempty"`
 	// Node is empty unless the volume is on exactly one. Guest has or had that Node.
 	Node  string `json:"node,omitempty"`
 	Guest string `json:"guest,omitempty"`
@@ -29,6 +31,29 @@ type Volume struct {
 	Periods []Period   `json:"periods,omitempty"`
 	// Generation is that of the system disk, if Disk is one.
 	Generation int32 `json:"generation,omitempty"`
+	// Backups are those that were ever seen of Disk, by the key of their ArchiveList.
+	Backups map[string]BackupSeries `json:"backups,omitempty"`
+}
+
+// BackupSeries has the last backups of a volume on one storage. It outlives their archives, so it shows the interval of a job
+// that keeps only one.
+type BackupSeries struct {
+	Storage  string      `json:"storage"`
+	SameHost bool        `json:"sameHost,omitempty"`
+	Times    []time.Time `json:"times"` // newest first, at most three
+}
+
+// Add returns the series with one more backup. After a guest has moved, the backups on its former host are elsewhere, but no job
+// has made them for that purpose. So only a new backup can clear SameHost.
+func (s BackupSeries) Add(at time.Time, sameHost bool) BackupSeries {
+	isNew := len(s.Times) == 0 || at.After(s.Times[0])
+	s.SameHost = sameHost || (s.SameHost && !isNew)
+
+	times := append([]time.Time{at}, s.Times...)
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	times = slices.CompactFunc(times, time.Time.Equal)
+	s.Times = times[:min(3, len(times))]
+	return s
 }
 
 // FolderState says whether a volume's folder is still on its recorded disk.
@@ -62,6 +87,7 @@ func (v *Volume) MarkPresent(disk VolumeDisk, seen Period) {
 	switch {
 	case disk.UUID != v.Disk.UUID || disk.Slot != v.Disk.Slot: // a restore may change the VMID
 		v.Periods = []Period{seen}
+		v.Backups = nil
 	case v.Folder == FolderPresent:
 		v.Extend(seen.To)
 	default:
@@ -98,10 +124,14 @@ type ArchiveList struct {
 	Storage string    `json:"storage"`
 	Asked   time.Time `json:"asked"`
 	Failure string    `json:"failure,omitempty"`
+	// Inactive is true if Proxmox did not show the storage as active then.
+	Inactive bool `json:"inactive,omitempty"`
 	// Archives are those of the VMIDs at Listed, the time of the last answer.
 	Listed   time.Time            `json:"listed,omitzero"`
 	VMIDs    []int32              `json:"vmids,omitempty"`
 	Archives []*homelabv1.Archive `json:"archives,omitempty"`
+	// Neighbours says where the storage's server ran at Listed, as Host saw it.
+	Neighbours *homelabv1.HostInspection `json:"neighbours,omitempty"`
 }
 
 // BackupStorages returns the storages that a host can write backups to, by the key of their ArchiveList. A job may enable a

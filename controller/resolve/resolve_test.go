@@ -84,9 +84,15 @@ func TestChoicesForANewFleet(t *testing.T) {
 				f.Hosts["pve2"].CPUs = 8
 				f.Hosts["pve2"].Storages[0].FreeBytes = 100 << 30
 			},
-			said: "REFUSED ai: the guest does not fit on any host\n  pve1: 48 GiB of memory needed, 30.5 GiB free (of 32 GiB, 1.5 GiB for the host); the host has no PCI device 0000:01:00.0\n" +
-				"  pve2: 12 CPUs needed, 8 allowed; the host has no PCI device 0000:01:00.0; 500 GiB needed on local, 100 GiB free\n" +
+			said: "REFUSED ai: the guest does not fit on any host\n  pve1: 48 GiB of memory needed, 30.5 GiB free (of 32 GiB, 1.5 GiB for the host); PCI device 0000:01:00.0 is not known to exist\n" +
+				"  pve2: 12 CPUs needed, 8 allowed; PCI device 0000:01:00.0 is not known to exist; 500 GiB needed on local, 100 GiB free\n" +
 				"change guests.ai in homelab.yaml:6, free up resources, or add a host, then: hlctl plan",
+		},
+		{
+			name: "mappings and a hook script",
+			text: lan + "guests:\n  ai: {pci: [mapping=gpu], usb: [mapping=zigbee], options: {virtiofs0: media}, hookscript: 'nas:snippets/a.sh', hosts: [pve1]}\n",
+			said: "REFUSED ai: the guest does not fit on any host\n  pve1: hook script nas:snippets/a.sh is missing or not executable; PCI mapping gpu is not known to exist; " +
+				"USB mapping zigbee is not known to exist; directory mapping media is not known to exist\nchange guests.ai in homelab.yaml:6, free up resources, or add a host, then: hlctl plan",
 		},
 		{
 			name: "a data disk needs its storage", text: lan + "guests:\n  nas: {dataDisks: [{size: 1G, storage: tank}]}\n",

@@ -59,6 +59,11 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	s.Findings = clusterFindings(st)
 	s.NewerPatch = newerPatch
 	s.MissingVolumes = missingVolumes(st)
+	s.Existing = st.JoinsExisting()
+	if st.ClusterExists {
+		s.AddOnFaults = st.Desired.Check.LastingFaults()
+		s.AddOnsUnknown = st.Desired.Check.Unknown
+	}
 
 	for _, m := range cluster.Members {
 		s.Members = append(s.Members, etcdMemberStatus(st, m))

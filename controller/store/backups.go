@@ -51,6 +51,8 @@ type BackupDestination struct {
 	Name  string    `json:"name,omitempty"`
 	At    time.Time `json:"at,omitzero"`
 	Hosts []string  `json:"hosts,omitempty"`
+	// OnRoot is true if the folder is on the root file system of that host.
+	OnRoot bool `json:"onRoot,omitempty"`
 	// Failed says why the last attempt failed.
 	Failed string `json:"failed,omitempty"`
 }

@@ -64,3 +64,15 @@ func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.
 func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
 	return putJSON(ctx, t.db, nil, id.key(unmanagedKind), nodes)
 }
+
+const checkKind = "check"
+
+// Check returns what the periodic checks know of a Spec's cluster.
+func (t ClusterTable) Check(ctx context.Context, id SpecID) (records.ClusterCheck, error) {
+	return getOrZero[records.ClusterCheck](ctx, t.db, id.key(checkKind))
+}
+
+// PutCheck replaces that record. It comes from observations, so it needs no lock.
+func (t ClusterTable) PutCheck(ctx context.Context, id SpecID, check records.ClusterCheck) error {
+	return putJSON(ctx, t.db, nil, id.key(checkKind), check)
+}

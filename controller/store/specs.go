@@ -135,7 +135,7 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 // Delete removes a Spec with all its own records. Those of its guests stay.
 func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
 	ops := []clientv3.Op{t.db.delete(setAsidePrefix + string(id))}
-	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind, volumesKind} {
+	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind, volumesKind, checkKind} {
 		ops = append(ops, t.db.delete(id.key(kind)))
 	}
 	for _, kind := range []string{specParts, "images"} {

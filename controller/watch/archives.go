@@ -25,12 +25,7 @@ func (w *Watcher) watchArchives(ctx context.Context) error {
 	return nil
 }
 
-// RefreshArchives lists the backup storages now, and reports whether the status may have changed.
-func (w *Watcher) RefreshArchives(ctx context.Context) bool {
-	return w.listArchives(ctx, 0, requestedListTimeout)
-}
-
-// RefreshArchivesAfterLoss is RefreshArchives for the storages that were not asked since the latest loss.
+// RefreshArchivesAfterLoss lists the storages that were not asked since the latest loss, and reports whether there were any.
 func (w *Watcher) RefreshArchivesAfterLoss(ctx context.Context) bool {
 	return w.fleet.HasLosses() && w.listArchives(ctx, archivesEvery, lossListTimeout)
 }

@@ -48,6 +48,7 @@ type Watcher struct {
 	hooks      Hooks
 
 	firstSeen firstSeen
+	probed    atomic.Pointer[[]view] // of the last check in the background
 	latest    atomic.Pointer[controllerv1.StatusResponse]
 
 	mu     sync.Mutex
@@ -68,6 +69,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	g.Go(func() error { return w.watchGossip(ctx) })
 	g.Go(func() error { return w.watchHosts(ctx) })
 	g.Go(func() error { return w.watchArchives(ctx) })
+	g.Go(func() error { return w.watchClusters(ctx) })
 	return g.Wait()
 }
 
@@ -146,6 +148,7 @@ func (w *Watcher) check(ctx context.Context) ([]view, error) {
 	if err != nil {
 		return nil, err
 	}
+	w.probed.Store(&views)
 	w.hooks.Checked(ctx, s)
 	if err := w.fleet.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		w.fleet.Log.Warn("use of the storages not stored", "error", err)

@@ -48,6 +48,8 @@ func ChangeText(c *homelabv1.Change) string {
 		return fmt.Sprintf("address%s %s -> %s", strings.TrimSuffix(which, " on net0"), c.GetFrom(), c.GetTo())
 	case change.IsIP() && change.Op == setting.Add:
 		return fmt.Sprintf("bring up %s with %s", change.Device, c.GetTo())
+	case change.IsFileSystem():
+		return fmt.Sprintf("grow the file system of %s from %s to %s", change.Device, c.GetFrom(), c.GetTo())
 	case change.Is(setting.K3sToken):
 		return "new cluster token"
 	case change.Is(setting.Packages):

@@ -26,6 +26,15 @@ func (a Agent) List(ctx context.Context) ([]File, error) {
 	return backupsAmong(files), err
 }
 
+// IsOnRoot reports whether the destination is a folder on the root file system of the agent's host.
+func (a Agent) IsOnRoot(ctx context.Context) (bool, error) {
+	if a.Destination.GetFolder() == "" {
+		return false, nil
+	}
+	resp, err := a.Client.ListBackups(ctx, &agentv1.ListBackupsRequest{Place: a.Destination})
+	return resp.GetOnRoot(), err
+}
+
 // Get implements Source.
 func (a Agent) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -49,9 +49,27 @@ func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
 			folder := cmp.Or(more...)
 			supported := slices.Contains(more, "supported") && diskslot.MountPath.MatchString(folder)
 			s.Mounts = append(s.Mounts, &homelabv1.DiskMount{Slot: value, Path: folder, Supported: supported, InFstab: slices.Contains(more, "fstab")})
+		case "usage", "blocks":
+			if len(s.Mounts) > 0 && len(more) > 0 {
+				readUsage(s.Mounts[len(s.Mounts)-1], words)
+			}
 		}
 	}
 	return s
+}
+
+// readUsage adds a line of print_usage to the mount before it.
+func readUsage(m *homelabv1.DiskMount, words []string) {
+	switch {
+	case words[0] == "blocks":
+		count, _ := strconv.ParseInt(words[1], 10, 64)
+		size, _ := strconv.ParseInt(words[2], 10, 64)
+		m.SizeBytes = count * size
+	case words[len(words)-1] == m.GetPath() && len(words) > 3: // after an unmount, df shows another file system
+		m.SizeBytes = parseKiB(words[1])
+		m.UsedBytes = parseKiB(words[2])
+		m.FreeBytes = parseKiB(words[3])
+	}
 }
 
 // parseKiB returns bytes, or 0 if the text is not a number.

@@ -109,6 +109,9 @@ func (s Setting) IsDevice(keys ...Key) bool { return s.Is(keys...) && s.Option =
 // IsMount reports whether the setting is the folder of a data disk.
 func (s Setting) IsMount() bool { return s.IsOption(DataDisk, "mount") }
 
+// IsFileSystem reports whether the setting is the size of a data disk's file system.
+func (s Setting) IsFileSystem() bool { return s.IsOption(DataDisk, "fileSystem") }
+
 // IsIP reports whether the setting is the address of an interface.
 func (s Setting) IsIP() bool { return s.IsOption(NIC, "ip") }
 

@@ -301,3 +301,17 @@ func readK3sConfig(r *reader, n *yaml.Node, path string, into map[string]any, on
 
 	checkNodeLabels(r, n, m.pathOf(k3s.NodeLabel), into[k3s.NodeLabel])
 }
+
+func (s *Spec) disabledComponents() []string {
+	settings := s.serverSettings()
+	return k3s.ListItems("disable", settings["disable"]+" "+settings["disable+"])
+}
+
+// EnabledComponents returns the Deployments of those components of k3s that the Spec does not disable, sorted.
+func (s *Spec) EnabledComponents() []string {
+	enabled := maps.Clone(k3s.Components)
+	for _, name := range s.disabledComponents() {
+		delete(enabled, name)
+	}
+	return slices.Sorted(maps.Values(enabled))
+}

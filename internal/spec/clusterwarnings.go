@@ -36,8 +36,7 @@ func (c *clusterChecker) warnOfMistakes() {
 		return
 	}
 
-	settings := c.spec.serverSettings()
-	disabled := k3s.ListItems("disable", settings["disable"]+" "+settings["disable+"])
+	disabled := c.spec.disabledComponents()
 	c.warnOfDisabled(disabled)
 	c.warnOfConflictingAddons(disabled)
 	c.warnOfTaints()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // createArgs is one qm create as an agent makes it.
@@ -323,12 +324,21 @@ func TestHookscriptRunsBeforeStart(t *testing.T) {
 	w := newWorld(t)
 	w.write("/var/lib/vz/snippets/hook.sh", "#!/bin/sh\necho hook $1 $2\ntouch /tmp/never\n[ $2 != pre-start ] || exit ${FAIL:-0}\n")
 	w.mustRun("qm", "create", "101", "--hookscript", "local:snippets/hook.sh")
+	w.wantExit(w.try("qm", "start", "101"), 255, "is not executable")
+
+	expect.NoError(t, "chmod", os.Chmod(w.path("/var/lib/vz/snippets/hook.sh"), 0o755))
 	w.wantContains(w.mustRun("qm", "start", "101"), "hook 101 pre-start\n", "hook 101 post-start\n")
 
 	w.mustRun("qm", "stop", "101")
 	w.write("/var/lib/vz/snippets/hook.sh", "exit 3\n")
 	w.wantExit(w.try("qm", "start", "101"), 255, "failed: exit code 3")
 	w.wantRunning("101", false)
+}
+
+func TestStartNeedsItsDirectoryMapping(t *testing.T) {
+	w := newWorld(t)
+	w.mustRun("qm", "create", "101", "--virtiofs0", "media")
+	w.wantExit(w.try("qm", "start", "101"), 255, "No directory mapping")
 }
 
 func TestTwoCreatesOfOneVMID(t *testing.T) {

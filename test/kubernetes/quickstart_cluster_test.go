@@ -66,6 +66,7 @@ func useQuickStart(t *testing.T) *cluster {
 
 	adapt := strings.NewReplacer(
 		"192.0.2.20-192.0.2.49", serverAddress+"-10.77.0.109",
+		"size: 32G", "size: 1G", // a stage fills one
 		"k3s: {region: home}", fmt.Sprintf(siteSettings, c.must("cat", "lab/pki/id_ed25519.pub"), oldVersion),
 	)
 	c.writeFile("homelab.yaml", adapt.Replace(c.findInDocs("guide/quick-start.md", "# homelab.yaml\n[^`]+")))

@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -29,6 +30,7 @@ func TestQuickStart(t *testing.T) {
 		{"recreate-server", underWrites(func(c *cluster) { c.recreateNode(onlyServer) })},
 		{"reboot", underWrites((*cluster).rebootOnlyHost)},
 		{"restore", underWrites((*cluster).restoreDeletedIngress)},
+		{"faults", (*cluster).crashDNSAndFillDisk},
 	}
 
 	for _, stage := range stages {
@@ -58,6 +60,7 @@ func underWrites(change func(*cluster)) func(*cluster) {
 			c.mustHaveWrites(l, answers)
 		}
 		c.mustBeAtRest()
+		expect.Absent(c.t, c.try("hlctl", "doctor", "-o", "json").stdout, "component-down", "components-unknown", "data-disk-full")
 	}
 }
 
@@ -144,6 +147,32 @@ func (c *cluster) restoreDeletedIngress() {
 	c.kubectl("delete ingress hello")
 	c.hlctl(0, restore)
 	c.kubectl("get ingress hello")
+}
+
+// crashDNSAndFillDisk causes two faults at once, because the first takes five minutes to become a problem.
+func (c *cluster) crashDNSAndFillDisk() {
+	const filler = volumesFolder + "/.filler"
+	c.kubectl(`patch deployment coredns -n kube-system --type=json -p [{"op":"add","path":"/spec/template/spec/containers/0/args","value":["-typo"]}]`)
+	c.mustInGuest(onlyWorker, "fallocate -l $(($(df -Pk "+volumesFolder+" | awk 'NR == 2 {print $4}') * 95 / 100))K "+filler)
+
+	early := c.hlctl(3, "doctor", "Data disk scsi1 of worker-1 is nearly full", "default/"+workerLedger.Name())
+	expect.Absent(c.t, early.stdout, "coredns")
+	c.hlctl(0, "volumes")
+	c.mustInGuest(onlyWorker, "rm "+filler)
+
+	expect.NoError(c.t, "the wait for the problem", poll(8*time.Minute, func() error {
+		if status := c.must("hlctl", "status"); !strings.Contains(status, "coredns") {
+			time.Sleep(10 * time.Second)
+			return errors.New(status)
+		}
+		return nil
+	}))
+	c.hlctl(3, "doctor", "coredns has no Ready pod")
+	c.hlctl(0, apply, "nothing to do")
+
+	c.kubectl("rollout undo deployment coredns -n kube-system")
+	c.awaitHello()
+	expect.Absent(c.t, c.try("hlctl", "doctor").stdout, "coredns", "nearly full")
 }
 
 // mustRunOnWorker checks that both movable applications run on the worker, and nowhere else.

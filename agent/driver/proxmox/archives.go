@@ -70,7 +70,7 @@ func (d *Driver) readArchive(ctx context.Context, s parse.StorageConfig, b parse
 		return a
 	}
 
-	a := &homelabv1.Archive{Volid: b.Volid, Vmid: b.VMID, At: timestamppb.New(time.Unix(b.Began, 0)), Protected: b.Protected != 0}
+	a := &homelabv1.Archive{Volid: b.Volid, Vmid: b.VMID, At: timestamppb.New(time.Unix(b.Began, 0)), Protected: b.Protected != 0, Encrypted: bool(b.Encrypted)}
 	out, err := d.programs.Run(ctx, args.ExtractConfig(b.Volid), nil, discardEvent)
 	if err != nil {
 		a.Unreadable = err.Error()

@@ -21,7 +21,16 @@ import (
 )
 
 // Coverage returns each persistent volume with its newest backup, sorted by claim. Nobody may change the result.
-func (st *State) Coverage() []*homelabv1.VolumeStatus { return st.coverage() }
+func (st *State) Coverage() []*homelabv1.VolumeStatus {
+	_, all := st.coverage()
+	return all
+}
+
+// Volumes returns the records of the persistent volumes, with the current observation added. Nobody may change the result.
+func (st *State) Volumes() records.Volumes {
+	volumes, _ := st.coverage()
+	return volumes
+}
 
 // CoverageOf is Coverage for the volumes of one guest.
 func (st *State) CoverageOf(guest string) (all []*homelabv1.VolumeStatus) {
@@ -33,12 +42,14 @@ func (st *State) CoverageOf(guest string) (all []*homelabv1.VolumeStatus) {
 	return all
 }
 
-func judgeVolumes(st *State) (all []*homelabv1.VolumeStatus) {
-	for _, v := range st.Volumes().All {
-		s := &homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Node: v.Node, Guest: v.Guest, Path: v.Path, Slot: v.Disk.Slot}
+func judgeVolumes(st *State) (volumes records.Volumes, all []*homelabv1.VolumeStatus) {
+	volumes = locateVolumes(st)
+	for i, v := range volumes.All {
+		s := &homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Workload: v.Workload, Node: v.Node, Guest: v.Guest, Path: v.Path, Slot: v.Disk.Slot}
 		if g := st.Guest(v.Guest); g != nil {
 			s.Host = cmp.Or(g.Record.Host, g.Want.Host)
 			s.Lost = v.Folder == records.FolderMissing || g.hasLostDisk(v.Disk.Slot)
+			s.Usage = g.usageAt(v.Path)
 		}
 
 		switch {
@@ -49,11 +60,15 @@ func judgeVolumes(st *State) (all []*homelabv1.VolumeStatus) {
 			s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
 			s.Reason = "the guest has not shown which disk holds the files"
 		default:
-			judgeCoverage(st, v, s)
+			found := judgeCoverage(st, v, s)
+			volumes.All[i].Backups = found.series
+			if !s.GetLost() {
+				s.Age, s.Stopped = judgeBackupAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
+			}
 		}
 		all = append(all, s)
 	}
-	return all
+	return volumes, all
 }
 
 // Losses returns what the guest has lost, each with its newest backup: its volumes, and last a VM that had data. The status of such
@@ -88,13 +103,12 @@ func (g *Guest) hasLostDisk(slot string) bool {
 }
 
 // judgeCoverage completes the status of a volume whose disk is known.
-func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
+func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) archiveSearch {
 	found := searchArchives(st, v, s.GetHost(), s.GetLost())
 	switch {
 	case len(found.proven) > 0:
 		s.Coverage = homelabv1.Coverage_COVERAGE_BACKED_UP
 		s.Backup = found.proven[0]
-		s.Stopped = found.doubt == "" && !s.GetLost() && haveBackupsStopped(found.proven)
 		if i := slices.IndexFunc(found.proven, func(b *homelabv1.VolumeBackup) bool { return !b.GetSameHost() }); i > 0 {
 			s.OffHost = found.proven[i]
 		}
@@ -109,6 +123,7 @@ func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) {
 		s.Coverage = homelabv1.Coverage_COVERAGE_NONE
 		s.Reason = found.mismatch
 	}
+	return found
 }
 
 // archiveSearch is what the storages have for one volume.
@@ -117,12 +132,18 @@ type archiveSearch struct {
 	lastSeen *homelabv1.VolumeBackup   // on a storage that no longer answers
 	doubt    string                    // why there may be further backups
 	mismatch string                    // why a backup of the VM does not count
+
+	// These are by the key of an ArchiveList. newest lacks a storage unless its last list proves which archives are left.
+	series map[string]records.BackupSeries
+	newest map[string]time.Time
 }
 
 // searchArchives finds the backups of a volume. An empty slot stands for the whole VM. For a volume that is lost, the last list of
 // a storage still counts after the storage was removed, because a newly installed host lacks all its storages.
 func searchArchives(st *State, v records.Volume, host string, lost bool) archiveSearch {
-	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID)}
+	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID), series: map[string]records.BackupSeries{}, newest: map[string]time.Time{}}
+	maps.Copy(found.series, v.Backups)
+
 	vmids := append(st.Desired.Guests[v.Guest].VMIDs(), v.Disk.VMID)
 	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
 		list := st.Desired.Archives[key]
@@ -132,6 +153,7 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 			continue
 		}
 
+		var newest, unreadable time.Time
 		for _, a := range list.Archives {
 			_, hasDisk := a.GetDisks()[v.Disk.Slot]
 			at := a.GetAt().AsTime()
@@ -140,22 +162,38 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 			case !at.After(v.Created) || !v.WasOnDiskAt(at):
 			case a.GetUnreadable() != "":
 				found.doubt = cmp.Or(found.doubt, a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()))
+				unreadable = laterOf(unreadable, at)
 			case a.GetUuid() != v.Disk.UUID || hasForeignMark(st, a):
 			case !hasDisk && v.Disk.Slot != "":
 				found.mismatch = fmt.Sprintf("the backups of VM %d exclude disk %s", a.GetVmid(), v.Disk.Slot)
-			case list.Failure != "" || removed || st.Desired.Removed[list.Host]:
-				found.doubt = cmp.Or(found.doubt, "storage "+list.Storage+" can no longer be listed on "+list.Host)
-				if at.After(timeOfBackup(found.lastSeen)) {
-					found.lastSeen = describeBackup(st, a, list, host)
-				}
 			default:
-				found.proven = append(found.proven, describeBackup(st, a, list, host))
+				found.add(key, list, describeBackup(st, a, list, host), list.Failure == "" && !removed && !st.Desired.Removed[list.Host])
+				newest = laterOf(newest, at)
 			}
+		}
+		if !unreadable.After(newest) && slices.Contains(list.VMIDs, v.Disk.VMID) {
+			found.newest[key] = newest
 		}
 	}
 
 	slices.SortStableFunc(found.proven, func(a, b *homelabv1.VolumeBackup) int { return timeOfBackup(b).Compare(timeOfBackup(a)) })
 	return found
+}
+
+// add adds a backup that contains the volume. answers is false if its storage can no longer be listed.
+func (found *archiveSearch) add(key string, list records.ArchiveList, b *homelabv1.VolumeBackup, answers bool) {
+	series := found.series[key].Add(timeOfBackup(b), b.GetSameHost())
+	series.Storage = list.Storage
+	found.series[key] = series
+
+	if answers {
+		found.proven = append(found.proven, b)
+		return
+	}
+	found.doubt = cmp.Or(found.doubt, "storage "+list.Storage+" can no longer be listed on "+list.Host)
+	if timeOfBackup(b).After(timeOfBackup(found.lastSeen)) {
+		found.lastSeen = b
+	}
 }
 
 func timeOfBackup(b *homelabv1.VolumeBackup) time.Time { return b.GetArchive().GetAt().AsTime() }
@@ -204,28 +242,8 @@ func describeBackup(st *State, a *homelabv1.Archive, list records.ArchiveList, h
 		b.Host = list.Host
 	}
 
-	h := st.Fleet.Hosts[host]
-	served := h != nil && slices.ContainsFunc(st.ServicesOf(h), func(s Service) bool { return s.Storage == list.Storage && !s.Unknown })
-	b.SameHost = b.GetHost() == host || served
+	site := locateStorage(st, list, host)
+	b.SameHost = site.sameHost
+	b.UnlocatedServer = site.unlocated
 	return b
-}
-
-// haveBackupsStopped reports whether the last three backups on the newest one's storage were regular, and two more are overdue.
-func haveBackupsStopped(backups []*homelabv1.VolumeBackup) bool {
-	const shortest = 30 * time.Minute
-	const weekend = 36 * time.Hour // added to two days, this covers a job that runs on weekdays
-
-	var times []time.Time
-	for _, b := range backups {
-		if parse.Storage(b.GetArchive().GetVolid()) == parse.Storage(backups[0].GetArchive().GetVolid()) {
-			times = append(times, timeOfBackup(b))
-		}
-	}
-	if len(times) < 3 {
-		return false
-	}
-
-	gaps := []time.Duration{times[0].Sub(times[1]), times[1].Sub(times[2])}
-	regular := slices.Min(gaps) >= shortest && slices.Max(gaps) < 8*slices.Min(gaps) // pruning may leave one a week
-	return regular && backups[0].GetListed().AsTime().Sub(times[0]) > 2*gaps[0]+weekend
 }

@@ -34,6 +34,8 @@ type Desired struct {
 	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
 	Volumes  records.Volumes
 	Archives map[string]records.ArchiveList
+	// Check has the faults of add-ons, which no plan depends on, and the hostPaths with data.
+	Check records.ClusterCheck
 	// OutageAssumed is true in the rehearsal of a restore, where no server is expected to recover by itself.
 	OutageAssumed bool
 	// DiscardedFor is the snapshot for whose restore the removal of the cluster has begun, or empty.

@@ -27,7 +27,11 @@ type Instance struct {
 }
 
 // Instances returns the VMs of all hosts that answer, and what the inspection of h adds about its PVE cluster.
-func (st *State) Instances(h *inventory.Host) (all []*Instance) {
+func (st *State) Instances(h *inventory.Host) []*Instance {
+	return listInstances(st, h, st.Desired.Inspection.Hosts[h.Name])
+}
+
+func listInstances(st *State, h *inventory.Host, found *homelabv1.HostInspection) (all []*Instance) {
 	guests := map[*homelabv1.VirtualMachine]*Guest{}
 	for _, g := range st.Guests {
 		guests[g.VM] = g
@@ -49,7 +53,6 @@ func (st *State) Instances(h *inventory.Host) (all []*Instance) {
 		}
 	}
 
-	found := st.Desired.Inspection.Hosts[h.Name]
 	for _, c := range found.GetContainers() {
 		r := &Instance{UnmanagedGuest: UnmanagedGuest{c.GetVmid(), c.GetName(), true}, Host: h.Name, Runs: true, StartsAtBoot: c.GetOnboot()}
 		byVMID[r.VMID] = r

@@ -3,6 +3,7 @@ package assess
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -50,6 +51,17 @@ func MountsIn(probe *homelabv1.GuestLook) Mounts {
 		all[m.GetSlot()] = m.GetPath()
 	}
 	return all
+}
+
+// usageAt returns the usage of the data disk that has a folder, or nil.
+func (g *Guest) usageAt(folder string) (usage *homelabv1.DiskMount) {
+	for _, m := range g.System().GetMounts() {
+		isDeeper := strings.HasPrefix(folder+"/", m.GetPath()+"/") && len(m.GetPath()) > len(usage.GetPath())
+		if isDeeper && diskslot.UsableBytes(m) > 0 {
+			usage = m
+		}
+	}
+	return usage
 }
 
 // HasFailedMount reports whether one of the guest's mounts has failed. k3s does not start then.

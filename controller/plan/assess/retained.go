@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -115,18 +118,23 @@ func RetainedDiskText(d *homelabv1.KeptDisk) string {
 
 // AddClaims adds the volumes on the guest's system disk to the description under which that disk is retained.
 func (st *State) AddClaims(g *Guest, d *homelabv1.KeptDisk) {
+	d.Claims = st.HostPathsOn(g, diskslot.System)
 	volumes, known := st.persistentVolumes()
 	if !known {
 		return
 	}
 
 	d.Listed = timestamppb.New(st.Now)
-	d.Claims = map[string]string{}
 	for _, v := range volumes {
-		if v.MayBeOn(g.Want.NodeName()) && g.Disks().Mounts().contains(diskslot.System, v.Path) && g.folderState(v.Path) != folderMissing {
+		if v.Workload == "" && g.mayHaveOn(diskslot.System, v) {
 			d.Claims[v.Name] = v.Claim
 		}
 	}
+}
+
+// mayHaveOn reports whether a disk of the guest may have files of a volume.
+func (g *Guest) mayHaveOn(slot string, v cluster.PersistentVolume) bool {
+	return v.MayBeOn(g.Want.NodeName()) && g.Disks().Mounts().contains(slot, v.Path) && g.folderState(v.Path) != folderMissing
 }
 
 // ClaimsBlockingExpiry returns the existing volumes that may have their only copy on a retained disk, and why the disk must not expire, or "".
@@ -145,9 +153,15 @@ func (st *State) ClaimsBlockingExpiry(k RetainedDisk) (claims map[string]string,
 		_, recorded := system.Claims[v.Name]
 		unlisted := (v.Created.IsZero() || v.Created.After(system.Listed)) && !v.Created.After(system.Retained)
 		if recorded || (unlisted && v.MayBeOn(system.NodeName) && Mounts(system.Mounts).contains(diskslot.System, v.Path)) {
-			claims[v.Name] = cmp.Or(v.Claim, v.Name)
+			claims[v.Name] = words.VolumeName(&homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Workload: v.Workload, Path: v.Path})
 		}
 	}
+	for name, folder := range system.Claims {
+		if strings.HasPrefix(name, records.HostPathPrefix) { // nothing in Kubernetes says that its files are no longer needed
+			claims[name] = folder
+		}
+	}
+
 	if len(claims) == 0 {
 		return nil, ""
 	}

@@ -31,7 +31,7 @@ func (st *State) ServicesOf(h *inventory.Host) []Service {
 }
 
 func findServices(st *State, h *inventory.Host) (all []Service) {
-	providers := providersAround(st, h)
+	providers := providersAround(st, h, st.Desired.Inspection.Hosts[h.Name])
 	if h.Obs == nil || len(providers) == 0 {
 		return nil
 	}
@@ -63,8 +63,8 @@ type provider struct {
 	pve string
 }
 
-func providersAround(st *State, h *inventory.Host) (all []provider) {
-	for _, p := range st.Desired.Inspection.Hosts[h.Name].GetProviders() {
+func providersAround(st *State, h *inventory.Host, found *homelabv1.HostInspection) (all []provider) {
+	for _, p := range found.GetProviders() {
 		all = append(all, provider{p, inventory.PVEKey(h)})
 	}
 

@@ -78,7 +78,8 @@ type State struct {
 	machines       map[netip.Addr][]inventory.Machine // for OtherAddressOwner
 	othersAt       map[netip.Addr]string              // the addresses of other Specs
 	blockedUpdates func() []BlockedUpdate
-	coverage       func() []*homelabv1.VolumeStatus
+	coverage       func() (records.Volumes, []*homelabv1.VolumeStatus)
+	storageSites   map[storageOfHost]storageSite // for locateStorage
 	services       map[*inventory.Host][]Service // for ServicesOf
 
 	// Nodes share these files, so each is parsed once.
@@ -94,7 +95,8 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
-	st.coverage = sync.OnceValue(func() []*homelabv1.VolumeStatus { return judgeVolumes(st) })
+	st.coverage = sync.OnceValues(func() (records.Volumes, []*homelabv1.VolumeStatus) { return judgeVolumes(st) })
+	st.storageSites = map[storageOfHost]storageSite{}
 	st.services = map[*inventory.Host][]Service{}
 
 	markDrained(st, seen)

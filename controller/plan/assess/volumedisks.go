@@ -13,19 +13,19 @@ import (
 // persistentVolumes returns the volumes that exist now. If there is provably no cluster, there are none.
 func (st *State) persistentVolumes() (all []cluster.PersistentVolume, known bool) {
 	if st.Cluster.ListsVolumes() {
-		return st.Cluster.PersistentVolumes(), true
+		return append(st.Cluster.PersistentVolumes(), st.hostPathVolumes()...), true
 	}
 	return nil, !st.ClusterExists && st.Desired.Cluster == nil && st.InRecreation == nil && len(st.Fleet.Unseen) == 0
 }
 
-// Volumes returns the records of the persistent volumes, with the current observation added.
-func (st *State) Volumes() records.Volumes {
+// locateVolumes returns the records of the persistent volumes, with what the guests show of their folders.
+func locateVolumes(st *State) records.Volumes {
 	last := st.Desired.Volumes
 	next := records.Volumes{Listed: last.Listed, All: slices.Clone(last.All)}
 	if listed, known := st.persistentVolumes(); known {
 		next = records.Volumes{Listed: st.Now}
 		for _, v := range listed {
-			next.All = append(next.All, volumeRecordOf(v, last.All))
+			next.All = append(next.All, volumeRecordOf(st, v, last.All))
 		}
 	}
 
@@ -38,18 +38,35 @@ func (st *State) Volumes() records.Volumes {
 }
 
 // volumeRecordOf returns the record of a listed volume, with what the last records say of its folder.
-func volumeRecordOf(listed cluster.PersistentVolume, last []records.Volume) records.Volume {
+func volumeRecordOf(st *State, listed cluster.PersistentVolume, last []records.Volume) records.Volume {
 	v := records.Volume{Name: listed.Name, Path: listed.Path, Created: listed.Created}
-	if len(listed.Nodes) == 1 {
-		v.Node = listed.Nodes[0]
+	nodes := listed.Nodes
+	onAnyNode := slices.Contains(nodes, "")
+	if onAnyNode {
+		nodes = nodesWithFiles(st, v.Path)
 	}
+	if len(nodes) == 1 {
+		v.Node = nodes[0]
+	}
+
 	for _, old := range last {
-		if old.Name == v.Name && old.Path == v.Path && old.Node == v.Node && old.Created.Equal(v.Created) {
+		sameNode := old.Node == v.Node || (onAnyNode && len(nodes) == 0)
+		if old.Name == v.Name && old.Path == v.Path && sameNode && old.Created.Equal(v.Created) {
 			v = old
 		}
 	}
 	v.Claim = listed.Claim
+	v.Workload = listed.Workload
 	return v
+}
+
+func nodesWithFiles(st *State, folder string) (nodes []string) {
+	for _, g := range st.Guests {
+		if g.Want.IsK3sNode() && g.folderState(folder) == folderHasFiles {
+			nodes = append(nodes, g.Want.NodeName())
+		}
+	}
+	return nodes
 }
 
 // locateFolder adds what the guest shows of a volume's folder to its record.

@@ -15,8 +15,8 @@ import (
 // describeBackups returns a further line for each of the claims, with the age of its backup.
 func describeBackups(p *planner, claims []string) (lines string) {
 	for _, v := range p.Coverage() {
-		if slices.Contains(claims, v.GetClaim()) {
-			lines += "\n  backup of " + v.GetClaim() + ": " + words.Backup(v, p.Now)
+		if slices.Contains(claims, words.VolumeName(v)) {
+			lines += "\n  backup of " + words.VolumeName(v) + ": " + words.Backup(v, p.Now)
 		}
 	}
 	return lines

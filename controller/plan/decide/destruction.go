@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // purpose says why a VM is destroyed.
@@ -278,6 +280,12 @@ func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.Kep
 		warn(text)
 	}
 
+	if retained != nil {
+		warnOfHostPaths(p, g, diskslot.System, "they remain on the old system disk, which does not expire, and the application starts without them")
+	} else {
+		warnOfHostPaths(p, g, diskslot.System, "they are destroyed too")
+	}
+
 	for _, slot := range g.Disks().Data() {
 		switch op := p.Desired.Operation; {
 		case op != nil && op.DataDisks:
@@ -307,6 +315,13 @@ func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.Kep
 func warnOfClaims(p *planner, g *assess.Guest, slot, fate string) {
 	if claims, _ := claimsOnDisk(p, g, slot); len(claims) > 0 {
 		p.note(g, blocker.Warning(fmt.Sprintf("data disk %s has persistent volumes (%s); %s", slot, blocker.JoinFirst(claims, 3), fate)))
+	}
+	warnOfHostPaths(p, g, slot, human.FirstLine(fate))
+}
+
+func warnOfHostPaths(p *planner, g *assess.Guest, slot, fate string) {
+	if folders := slices.Sorted(maps.Values(p.HostPathsOn(g, slot))); len(folders) > 0 {
+		p.note(g, blocker.Warning(fmt.Sprintf("disk %s has files in a hostPath (%s); %s", slot, blocker.JoinFirst(folders, 3), fate)))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -96,7 +97,7 @@ func warnOfEmptyDisks(p *planner, g *assess.Guest, slots []string) {
 	var claims []string
 	for _, v := range p.CoverageOf(g.Name) {
 		if slices.Contains(slots, v.GetSlot()) {
-			claims = append(claims, v.GetClaim())
+			claims = append(claims, words.VolumeName(v))
 		}
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/setting"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // A guest that runs gets its mounts at once: before a restart takes a disk away, and before it moves. What remains
@@ -25,6 +26,7 @@ func mountNow(p *planner, g *assess.Guest) {
 	unsure := func(slot string) bool { return g.Disks().MountFailed(slot) || g.Disks().InterruptedMoves()[slot] != "" }
 	wanted := g.Disks().MountChanges(g.Disks().Mounts(), unsure)
 	changes := allowedMounts(p, g, withInterruptedMoves(g, wanted))
+	changes = append(changes, findGrowth(p, g)...)
 	if len(changes) == 0 || g.Situation != assess.Booted || g.SpecEntry == nil {
 		return
 	}
@@ -57,7 +59,7 @@ func mountNow(p *planner, g *assess.Guest) {
 			continue
 		}
 		plain = append(plain, c)
-		if !setting.Parse(c).Repeats {
+		if setting.Parse(c).IsMount() && !setting.Parse(c).Repeats {
 			warnOfClaims(p, g, slot, unmountedFate)
 		}
 	}
@@ -74,6 +76,30 @@ func mountNow(p *planner, g *assess.Guest) {
 			noteSkippedMounts(p, g, reason.WithPrefix(moveText(moves)))
 		}
 	}
+}
+
+// findGrowth returns a change for each of our file systems whose disk somebody else has enlarged. Only a person's apply makes it.
+func findGrowth(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {
+	if p.Desired.Operation != nil || p.policy.heal {
+		return nil
+	}
+
+	for _, m := range g.System().GetMounts() {
+		slot := m.GetSlot()
+		if !diskslot.CanGrow(m, g.VM.GetDisks()) || g.Disks().InterruptedMoves()[slot] != "" {
+			continue
+		}
+
+		stays := g.Disks().Mounts()[slot] == m.GetPath() && g.Disks().WantedMounts()[slot] == m.GetPath()
+		resized := p.lastDecision(g, func(d *Decision) bool { return slices.Contains(SettingsOf(d.Changes), slot) }) != nil
+		if stays && !resized {
+			changes = append(changes, &homelabv1.Change{
+				Setting: diskslot.FileSystemSetting(slot), Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE,
+				From: human.Size(m.GetSizeBytes()), To: human.Size(assess.DiskAt(g.VM.GetDisks(), slot).GetSizeBytes()),
+			})
+		}
+	}
+	return changes
 }
 
 // noteSkippedMounts says why mounts are not changed. A new node does not join without them.

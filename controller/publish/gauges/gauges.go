@@ -1,7 +1,7 @@
 // Package gauges exports the controller's metrics to Prometheus. Problems, hosts, guests and the quorum are reported as
 // last observed, so a scrape asks no host. Steps are counted when they end.
 //
-// Labels hold only names from the Spec, names of volumes, and words from fixed lists, never reasons or other free text.
+// Labels hold only names from the Spec, names of volumes and mounts, and words from fixed lists, never reasons or other free text.
 package gauges
 
 import (
@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -62,6 +63,8 @@ var (
 	hostPackages  = newPackageGauges("homelab_host_updates_pending", "homelab_host_reboot_needed", "host")
 	etcdFsync     = newGaugeDesc("homelab_etcd_fsync_seconds", "The 99th percentile of etcd's fsync latency on the server, over about five minutes.", "guest", "host")
 	backupAge     = newGaugeDesc("homelab_volume_backup_age_seconds", "Age of the newest Proxmox backup with the volume; +Inf if there is none, and absent if that is unknown.", "guest", "host", "claim", "volume")
+	diskUsed      = newGaugeDesc("homelab_data_disk_used_bytes", "Used space of a mounted data disk.", "guest", "host", "disk", "mount")
+	diskFree      = newGaugeDesc("homelab_data_disk_free_bytes", "Free space of a mounted data disk.", "guest", "host", "disk", "mount")
 	oldestCluster = clusterGauges()
 	laterClusters = clusterGauges("spec")
 	oneProblem    = newGaugeDesc("homelab_problem", "1 for each problem that hlctl status lists.", "kind", "topic", "subject", "host", "severity", "cause")
@@ -104,7 +107,7 @@ func (m *Metrics) Describe(out chan<- *prometheus.Desc) {
 	m.steps.Describe(out)
 	for _, d := range []*prometheus.Desc{
 		hostState, hostSeen, guestHealth, oldestCluster.margin, oldestCluster.voters, oneProblem, problems, paused,
-		guestPackages.updates, guestPackages.reboot, hostPackages.updates, hostPackages.reboot, etcdFsync, backupAge,
+		guestPackages.updates, guestPackages.reboot, hostPackages.updates, hostPackages.reboot, etcdFsync, backupAge, diskUsed, diskFree,
 	} {
 		out <- d
 	}
@@ -141,6 +144,10 @@ func (m *Metrics) Collect(out chan<- prometheus.Metric) {
 		emitEnum(g.GetHealth(), controllerv1.Health_name, "HEALTH_", func(health string, v float64) { emit(guestHealth, v, g.GetName(), g.GetHost(), health) })
 		guestPackages.emit(g.GetLook().GetPackages(), emit, g.GetName(), g.GetHost())
 		emitBackupAges(g, emit)
+		for _, m := range words.MeasuredMounts(g) {
+			emit(diskUsed, float64(m.GetUsedBytes()), g.GetName(), g.GetHost(), m.GetSlot(), m.GetPath())
+			emit(diskFree, float64(m.GetFreeBytes()), g.GetName(), g.GetHost(), m.GetSlot(), m.GetPath())
+		}
 		if disk := g.GetLook().GetK3S().GetEtcdDisk(); disk != nil {
 			emit(etcdFsync, disk.GetFsyncP99().AsDuration().Seconds(), g.GetName(), g.GetHost())
 		}

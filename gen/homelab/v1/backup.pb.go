@@ -220,7 +220,9 @@ type Archive struct {
 	// The saved VM's ownership marker; empty if it had none.
 	Mark string `protobuf:"bytes,7,opt,name=mark,proto3" json:"mark,omitempty"`
 	// The storage of each saved disk, by slot.
-	Disks         map[string]string `protobuf:"bytes,8,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Disks map[string]string `protobuf:"bytes,8,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Whether it is encrypted with the storage's key.
+	Encrypted     bool `protobuf:"varint,9,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +313,13 @@ func (x *Archive) GetDisks() map[string]string {
 	return nil
 }
 
+func (x *Archive) GetEncrypted() bool {
+	if x != nil {
+		return x.Encrypted
+	}
+	return false
+}
+
 // BackupJob is a backup job of Proxmox that lists its VMs.
 type BackupJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -376,9 +385,11 @@ type VolumeBackup struct {
 	// Whether the storage is on the volume's host, or is served from there.
 	SameHost bool `protobuf:"varint,3,opt,name=same_host,json=sameHost,proto3" json:"same_host,omitempty"`
 	// When the storage was listed.
-	Listed        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=listed,proto3" json:"listed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Listed *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=listed,proto3" json:"listed,omitempty"`
+	// The storage's server, if it is unknown whether that server runs on the volume's host.
+	UnlocatedServer string `protobuf:"bytes,5,opt,name=unlocated_server,json=unlocatedServer,proto3" json:"unlocated_server,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *VolumeBackup) Reset() {
@@ -439,6 +450,13 @@ func (x *VolumeBackup) GetListed() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *VolumeBackup) GetUnlocatedServer() string {
+	if x != nil {
+		return x.UnlocatedServer
+	}
+	return ""
+}
+
 // VolumeStatus says where a persistent volume is, and whether it is backed up.
 type VolumeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -466,8 +484,14 @@ type VolumeStatus struct {
 	Backup *VolumeBackup `protobuf:"bytes,11,opt,name=backup,proto3" json:"backup,omitempty"`
 	// Its newest backup that does not depend on its host, if that is another one.
 	OffHost *VolumeBackup `protobuf:"bytes,12,opt,name=off_host,json=offHost,proto3" json:"off_host,omitempty"`
-	// Whether its backups were regular, and have stopped.
-	Stopped       bool `protobuf:"varint,13,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// Whether its backups were repeated and are overdue or gone, and nobody has dismissed that.
+	Stopped bool `protobuf:"varint,13,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// The backup whose age counts; unset if none was ever seen.
+	Age *BackupAge `protobuf:"bytes,14,opt,name=age,proto3" json:"age,omitempty"`
+	// The usage of the data disk that has its folder; unset if there is none.
+	Usage *DiskMount `protobuf:"bytes,15,opt,name=usage,proto3" json:"usage,omitempty"`
+	// For a hostPath of pods, their workload (namespace/name). There is no PersistentVolume and no claim then.
+	Workload      string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,12 +617,97 @@ func (x *VolumeStatus) GetStopped() bool {
 	return false
 }
 
+func (x *VolumeStatus) GetAge() *BackupAge {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *VolumeStatus) GetUsage() *DiskMount {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *VolumeStatus) GetWorkload() string {
+	if x != nil {
+		return x.Workload
+	}
+	return ""
+}
+
+// BackupAge is the newest known backup of a volume on another machine, or on the same host if there never was another.
+type BackupAge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// When the backup began; unset if all such backups have vanished.
+	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	// Whether a newer backup should exist.
+	Overdue       bool `protobuf:"varint,3,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupAge) Reset() {
+	*x = BackupAge{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupAge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupAge) ProtoMessage() {}
+
+func (x *BackupAge) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupAge.ProtoReflect.Descriptor instead.
+func (*BackupAge) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BackupAge) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *BackupAge) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *BackupAge) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
 var File_homelab_v1_backup_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/backup.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"c\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16homelab/v1/guest.proto\"c\n" +
 	"\vBackupPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x15\n" +
 	"\x06s3_url\x18\x02 \x01(\tR\x05s3Url\x12%\n" +
@@ -606,7 +715,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xb5\x02\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xd3\x02\n" +
 	"\aArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
@@ -617,19 +726,21 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"unreadable\x12\x12\n" +
 	"\x04uuid\x18\x06 \x01(\tR\x04uuid\x12\x12\n" +
 	"\x04mark\x18\a \x01(\tR\x04mark\x124\n" +
-	"\x05disks\x18\b \x03(\v2\x1e.homelab.v1.Archive.DisksEntryR\x05disks\x1a8\n" +
+	"\x05disks\x18\b \x03(\v2\x1e.homelab.v1.Archive.DisksEntryR\x05disks\x12\x1c\n" +
+	"\tencrypted\x18\t \x01(\bR\tencrypted\x1a8\n" +
 	"\n" +
 	"DisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"1\n" +
 	"\tBackupJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"\xa2\x01\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"\xcd\x01\n" +
 	"\fVolumeBackup\x12-\n" +
 	"\aarchive\x18\x01 \x01(\v2\x13.homelab.v1.ArchiveR\aarchive\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
 	"\tsame_host\x18\x03 \x01(\bR\bsameHost\x122\n" +
-	"\x06listed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06listed\"\xfd\x02\n" +
+	"\x06listed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06listed\x12)\n" +
+	"\x10unlocated_server\x18\x05 \x01(\tR\x0funlocatedServer\"\xef\x03\n" +
 	"\fVolumeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x12\n" +
@@ -644,7 +755,14 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	" \x01(\tR\x06reason\x120\n" +
 	"\x06backup\x18\v \x01(\v2\x18.homelab.v1.VolumeBackupR\x06backup\x123\n" +
 	"\boff_host\x18\f \x01(\v2\x18.homelab.v1.VolumeBackupR\aoffHost\x12\x18\n" +
-	"\astopped\x18\r \x01(\bR\astopped*\x7f\n" +
+	"\astopped\x18\r \x01(\bR\astopped\x12'\n" +
+	"\x03age\x18\x0e \x01(\v2\x15.homelab.v1.BackupAgeR\x03age\x12+\n" +
+	"\x05usage\x18\x0f \x01(\v2\x15.homelab.v1.DiskMountR\x05usage\x12\x1a\n" +
+	"\bworkload\x18\x10 \x01(\tR\bworkload\"k\n" +
+	"\tBackupAge\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x12*\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
+	"\aoverdue\x18\x03 \x01(\bR\aoverdue*\x7f\n" +
 	"\bCoverage\x12\x18\n" +
 	"\x14COVERAGE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12COVERAGE_BACKED_UP\x10\x01\x12\x11\n" +
@@ -665,7 +783,7 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_homelab_v1_backup_proto_goTypes = []any{
 	(Coverage)(0),                 // 0: homelab.v1.Coverage
 	(*BackupPlace)(nil),           // 1: homelab.v1.BackupPlace
@@ -674,22 +792,27 @@ var file_homelab_v1_backup_proto_goTypes = []any{
 	(*BackupJob)(nil),             // 4: homelab.v1.BackupJob
 	(*VolumeBackup)(nil),          // 5: homelab.v1.VolumeBackup
 	(*VolumeStatus)(nil),          // 6: homelab.v1.VolumeStatus
-	nil,                           // 7: homelab.v1.Archive.DisksEntry
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*BackupAge)(nil),             // 7: homelab.v1.BackupAge
+	nil,                           // 8: homelab.v1.Archive.DisksEntry
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*DiskMount)(nil),             // 10: homelab.v1.DiskMount
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	8, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
-	7, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
-	3, // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
-	8, // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
-	0, // 4: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
-	5, // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
-	5, // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	9,  // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	8,  // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
+	3,  // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
+	9,  // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	0,  // 4: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
+	5,  // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
+	5,  // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
+	7,  // 7: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
+	10, // 8: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
+	9,  // 9: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -697,13 +820,14 @@ func file_homelab_v1_backup_proto_init() {
 	if File_homelab_v1_backup_proto != nil {
 		return
 	}
+	file_homelab_v1_guest_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

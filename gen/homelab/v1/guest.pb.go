@@ -3250,7 +3250,13 @@ type DiskMount struct {
 	// Whether the key mount supports the disk: it has no partitions, and a file system that homelab knows.
 	Supported bool `protobuf:"varint,3,opt,name=supported,proto3" json:"supported,omitempty"`
 	// Whether /etc/fstab has the folder.
-	InFstab       bool `protobuf:"varint,4,opt,name=in_fstab,json=inFstab,proto3" json:"in_fstab,omitempty"`
+	InFstab bool `protobuf:"varint,4,opt,name=in_fstab,json=inFstab,proto3" json:"in_fstab,omitempty"`
+	// The used space in bytes; 0 if unknown.
+	UsedBytes int64 `protobuf:"varint,5,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// The space that applications can still use, in bytes.
+	FreeBytes int64 `protobuf:"varint,6,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	// How much of its disk the file system covers, in bytes; 0 if unknown.
+	SizeBytes     int64 `protobuf:"varint,7,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3311,6 +3317,27 @@ func (x *DiskMount) GetInFstab() bool {
 		return x.InFstab
 	}
 	return false
+}
+
+func (x *DiskMount) GetUsedBytes() int64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *DiskMount) GetFreeBytes() int64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DiskMount) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
 }
 
 var File_homelab_v1_guest_proto protoreflect.FileDescriptor
@@ -3634,12 +3661,18 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x16available_memory_bytes\x18\t \x01(\x03R\x14availableMemoryBytes\x1a:\n" +
 	"\fSshKeysEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"l\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
 	"\tDiskMount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1c\n" +
 	"\tsupported\x18\x03 \x01(\bR\tsupported\x12\x19\n" +
-	"\bin_fstab\x18\x04 \x01(\bR\ainFstab*M\n" +
+	"\bin_fstab\x18\x04 \x01(\bR\ainFstab\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x05 \x01(\x03R\tusedBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x06 \x01(\x03R\tfreeBytes\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\a \x01(\x03R\tsizeBytes*M\n" +
 	"\bFirmware\x12\x18\n" +
 	"\x14FIRMWARE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10FIRMWARE_SEABIOS\x10\x01\x12\x11\n" +

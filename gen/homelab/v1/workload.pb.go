@@ -11,6 +11,7 @@ package homelabv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -151,6 +152,63 @@ func (x DownCause) Number() protoreflect.EnumNumber {
 // Deprecated: Use DownCause.Descriptor instead.
 func (DownCause) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{1}
+}
+
+// AddOnFaultKind says what has failed.
+type AddOnFaultKind int32
+
+const (
+	// A bug.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_UNSPECIFIED AddOnFaultKind = 0
+	// A Deployment has no Ready pod.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_NOT_READY AddOnFaultKind = 1
+	// An installation Job has not succeeded.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_NOT_INSTALLED AddOnFaultKind = 2
+	// A manifest is rejected.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_REJECTED AddOnFaultKind = 3
+)
+
+// Enum value maps for AddOnFaultKind.
+var (
+	AddOnFaultKind_name = map[int32]string{
+		0: "ADD_ON_FAULT_KIND_UNSPECIFIED",
+		1: "ADD_ON_FAULT_KIND_NOT_READY",
+		2: "ADD_ON_FAULT_KIND_NOT_INSTALLED",
+		3: "ADD_ON_FAULT_KIND_REJECTED",
+	}
+	AddOnFaultKind_value = map[string]int32{
+		"ADD_ON_FAULT_KIND_UNSPECIFIED":   0,
+		"ADD_ON_FAULT_KIND_NOT_READY":     1,
+		"ADD_ON_FAULT_KIND_NOT_INSTALLED": 2,
+		"ADD_ON_FAULT_KIND_REJECTED":      3,
+	}
+)
+
+func (x AddOnFaultKind) Enum() *AddOnFaultKind {
+	p := new(AddOnFaultKind)
+	*p = x
+	return p
+}
+
+func (x AddOnFaultKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AddOnFaultKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_workload_proto_enumTypes[2].Descriptor()
+}
+
+func (AddOnFaultKind) Type() protoreflect.EnumType {
+	return &file_homelab_v1_workload_proto_enumTypes[2]
+}
+
+func (x AddOnFaultKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AddOnFaultKind.Descriptor instead.
+func (AddOnFaultKind) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{2}
 }
 
 // Workload is a Kubernetes object that keeps pods running, such as a Deployment or a DaemonSet. A Job is not a workload.
@@ -780,7 +838,9 @@ type HostPathData struct {
 	// The folder.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	// The Node's label kubernetes.io/hostname.
-	Hostname      string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	Hostname string `protobuf:"bytes,3,opt,name=hostname,proto3" json:"hostname,omitempty"`
+	// The Node's name. Only in a CheckClusterResponse.
+	Node          string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +892,13 @@ func (x *HostPathData) GetPath() string {
 func (x *HostPathData) GetHostname() string {
 	if x != nil {
 		return x.Hostname
+	}
+	return ""
+}
+
+func (x *HostPathData) GetNode() string {
+	if x != nil {
+		return x.Node
 	}
 	return ""
 }
@@ -1092,12 +1159,94 @@ func (x *StuckPods) GetPods() []string {
 	return nil
 }
 
+// AddOnFault is a component of k3s that does not work, or a manifest of the Spec that Kubernetes rejects.
+type AddOnFault struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What has failed.
+	Kind AddOnFaultKind `protobuf:"varint,1,opt,name=kind,proto3,enum=homelab.v1.AddOnFaultKind" json:"kind,omitempty"`
+	// The component's Deployment, or the manifest's name in the Spec.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Kubernetes' reason. That of a manifest can quote a secret, so no record and no status has it.
+	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The Node of the component's pod; empty if there is none.
+	Node string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
+	// How long the fault must last before it is a problem.
+	Grace         *durationpb.Duration `protobuf:"bytes,5,opt,name=grace,proto3" json:"grace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddOnFault) Reset() {
+	*x = AddOnFault{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddOnFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddOnFault) ProtoMessage() {}
+
+func (x *AddOnFault) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddOnFault.ProtoReflect.Descriptor instead.
+func (*AddOnFault) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *AddOnFault) GetKind() AddOnFaultKind {
+	if x != nil {
+		return x.Kind
+	}
+	return AddOnFaultKind_ADD_ON_FAULT_KIND_UNSPECIFIED
+}
+
+func (x *AddOnFault) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *AddOnFault) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *AddOnFault) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *AddOnFault) GetGrace() *durationpb.Duration {
+	if x != nil {
+		return x.Grace
+	}
+	return nil
+}
+
 var File_homelab_v1_workload_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\n" +
 	"\x19homelab/v1/workload.proto\x12\n" +
-	"homelab.v1\"\x9f\x01\n" +
+	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\"\x9f\x01\n" +
 	"\bWorkload\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1c\n" +
@@ -1150,11 +1299,12 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x10uses_only_server\x18\v \x01(\bR\x0eusesOnlyServer\x127\n" +
 	"\n" +
 	"host_paths\x18\f \x03(\v2\x18.homelab.v1.HostPathDataR\thostPaths\x12%\n" +
-	"\x0edown_addresses\x18\r \x03(\tR\rdownAddresses\"R\n" +
+	"\x0edown_addresses\x18\r \x03(\tR\rdownAddresses\"f\n" +
 	"\fHostPathData\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
-	"\bhostname\x18\x03 \x01(\tR\bhostname\"N\n" +
+	"\bhostname\x18\x03 \x01(\tR\bhostname\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\"N\n" +
 	"\bOverride\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x18\n" +
@@ -1171,7 +1321,14 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x05stuck\x18\x03 \x03(\v2\x15.homelab.v1.StuckPodsR\x05stuck\"3\n" +
 	"\tStuckPods\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
-	"\x04pods\x18\x02 \x03(\tR\x04pods*}\n" +
+	"\x04pods\x18\x02 \x03(\tR\x04pods\"\xad\x01\n" +
+	"\n" +
+	"AddOnFault\x12.\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1a.homelab.v1.AddOnFaultKindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\x12/\n" +
+	"\x05grace\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05grace*}\n" +
 	"\bRecovery\x12\x18\n" +
 	"\x14RECOVERY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rRECOVERY_BACK\x10\x01\x12\x15\n" +
@@ -1185,7 +1342,12 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x16DOWN_CAUSE_ONE_REPLICA\x10\x03\x12\x1a\n" +
 	"\x16DOWN_CAUSE_LOST_VOLUME\x10\x04\x12\x1a\n" +
 	"\x16DOWN_CAUSE_NOT_DRAINED\x10\x05\x12\x1f\n" +
-	"\x1bDOWN_CAUSE_WAITS_FOR_WORKER\x10\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x1bDOWN_CAUSE_WAITS_FOR_WORKER\x10\x06*\x99\x01\n" +
+	"\x0eAddOnFaultKind\x12!\n" +
+	"\x1dADD_ON_FAULT_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
+	"\x1bADD_ON_FAULT_KIND_NOT_READY\x10\x01\x12#\n" +
+	"\x1fADD_ON_FAULT_KIND_NOT_INSTALLED\x10\x02\x12\x1e\n" +
+	"\x1aADD_ON_FAULT_KIND_REJECTED\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_workload_proto_rawDescOnce sync.Once
@@ -1199,42 +1361,47 @@ func file_homelab_v1_workload_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_workload_proto_rawDescData
 }
 
-var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_homelab_v1_workload_proto_goTypes = []any{
-	(Recovery)(0),         // 0: homelab.v1.Recovery
-	(DownCause)(0),        // 1: homelab.v1.DownCause
-	(*Workload)(nil),      // 2: homelab.v1.Workload
-	(*WorkloadState)(nil), // 3: homelab.v1.WorkloadState
-	(*Outage)(nil),        // 4: homelab.v1.Outage
-	(*OnlyServer)(nil),    // 5: homelab.v1.OnlyServer
-	(*DownWorkload)(nil),  // 6: homelab.v1.DownWorkload
-	(*ClosedBudget)(nil),  // 7: homelab.v1.ClosedBudget
-	(*Impact)(nil),        // 8: homelab.v1.Impact
-	(*HostPathData)(nil),  // 9: homelab.v1.HostPathData
-	(*Override)(nil),      // 10: homelab.v1.Override
-	(*LostMajority)(nil),  // 11: homelab.v1.LostMajority
-	(*PodFindings)(nil),   // 12: homelab.v1.PodFindings
-	(*StuckPods)(nil),     // 13: homelab.v1.StuckPods
+	(Recovery)(0),               // 0: homelab.v1.Recovery
+	(DownCause)(0),              // 1: homelab.v1.DownCause
+	(AddOnFaultKind)(0),         // 2: homelab.v1.AddOnFaultKind
+	(*Workload)(nil),            // 3: homelab.v1.Workload
+	(*WorkloadState)(nil),       // 4: homelab.v1.WorkloadState
+	(*Outage)(nil),              // 5: homelab.v1.Outage
+	(*OnlyServer)(nil),          // 6: homelab.v1.OnlyServer
+	(*DownWorkload)(nil),        // 7: homelab.v1.DownWorkload
+	(*ClosedBudget)(nil),        // 8: homelab.v1.ClosedBudget
+	(*Impact)(nil),              // 9: homelab.v1.Impact
+	(*HostPathData)(nil),        // 10: homelab.v1.HostPathData
+	(*Override)(nil),            // 11: homelab.v1.Override
+	(*LostMajority)(nil),        // 12: homelab.v1.LostMajority
+	(*PodFindings)(nil),         // 13: homelab.v1.PodFindings
+	(*StuckPods)(nil),           // 14: homelab.v1.StuckPods
+	(*AddOnFault)(nil),          // 15: homelab.v1.AddOnFault
+	(*durationpb.Duration)(nil), // 16: google.protobuf.Duration
 }
 var file_homelab_v1_workload_proto_depIdxs = []int32{
-	2,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
+	3,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
 	0,  // 1: homelab.v1.WorkloadState.recovery:type_name -> homelab.v1.Recovery
-	5,  // 2: homelab.v1.Outage.only_server:type_name -> homelab.v1.OnlyServer
-	2,  // 3: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
+	6,  // 2: homelab.v1.Outage.only_server:type_name -> homelab.v1.OnlyServer
+	3,  // 3: homelab.v1.DownWorkload.workload:type_name -> homelab.v1.Workload
 	1,  // 4: homelab.v1.DownWorkload.cause:type_name -> homelab.v1.DownCause
-	4,  // 5: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
-	2,  // 6: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
-	6,  // 7: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
-	7,  // 8: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
-	11, // 9: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
-	9,  // 10: homelab.v1.Impact.host_paths:type_name -> homelab.v1.HostPathData
-	13, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	5,  // 5: homelab.v1.Impact.outage:type_name -> homelab.v1.Outage
+	3,  // 6: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
+	7,  // 7: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
+	8,  // 8: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
+	12, // 9: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
+	10, // 10: homelab.v1.Impact.host_paths:type_name -> homelab.v1.HostPathData
+	14, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
+	2,  // 12: homelab.v1.AddOnFault.kind:type_name -> homelab.v1.AddOnFaultKind
+	16, // 13: homelab.v1.AddOnFault.grace:type_name -> google.protobuf.Duration
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_workload_proto_init() }
@@ -1247,8 +1414,8 @@ func file_homelab_v1_workload_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_workload_proto_rawDesc), len(file_homelab_v1_workload_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   12,
+			NumEnums:      3,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

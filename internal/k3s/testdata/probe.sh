@@ -128,7 +128,7 @@ printf '%s\n' "$table" | while read -r device folder _ options _; do
 	esac
 done
 printf '@@hl end mounts %s\n' "$code"
-# Prints what a recreation must reproduce, and the memory, as lines of a keyword and its values; see system.go.
+# Prints what a recreation must reproduce, and the usage of memory and data disks, as lines of a keyword and its values; see system.go.
 print_mounts() {
 	slot=${1##*-}
 	devices=$(timeout -k 1 5 lsblk -rnpo NAME,FSTYPE "$1") && mounted=$(findmnt -rnvo SOURCE,TARGET,FSTYPE) || return
@@ -143,8 +143,15 @@ print_mounts() {
 			case $type in ext[234] | xfs | btrfs) [ "$device" != "${devices%% *}" ] || traits=supported ;; esac
 			! grep -qE "^[^#]*[[:space:]]$folder/?[[:space:]]" /etc/fstab || traits="$traits fstab"
 			printf 'mount %s %s %s\n' "$slot" "$folder" "$traits"
+			print_usage "$device" "$folder" "$type"
 		done
 	done
+}
+
+# The size that df shows for ext4 lacks the file system's own tables, so only the superblock says whether it fills its disk.
+print_usage() {
+	timeout -k 1 2 df -Pk "$2" | sed -n '2s/^[^ ]*/usage/p'
+	case $3 in ext[234]) echo "blocks $(timeout -k 1 2 dumpe2fs -h "$1" | sed -n -e 's/^Block count://p' -e 's/^Block size://p' | tr -d '\n') 0 0" ;; esac
 }
 
 print_os() (

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"path"
 	"regexp"
 	"slices"
@@ -16,11 +17,32 @@ var (
 	socketOrLog  = regexp.MustCompile(`(\.sock|\.socket|[./]logs?)$`)
 )
 
+// HostPaths returns the folders with data that pods use, and without a Node all hostPaths in the templates of the Owners.
+func (c *Cluster) HostPaths() (all []*homelabv1.HostPathData) {
+	for _, p := range filterPods(c.Pods, func(p *Pod) bool { return p.Spec.NodeName != "" }) {
+		id, _ := p.workload()
+		for _, folder := range p.dataFolders() {
+			all = append(all, &homelabv1.HostPathData{Name: id.Path(), Path: folder, Node: p.Spec.NodeName})
+		}
+	}
+
+	for id, owner := range c.Owners {
+		for _, v := range owner.Spec.Template.Spec.Volumes {
+			if v.HostPath.Path != "" {
+				all = append(all, &homelabv1.HostPathData{Name: id.Path(), Path: path.Clean("/" + v.HostPath.Path)})
+			}
+		}
+	}
+	return all
+}
+
 // HostPathWithData returns the first folder of its Node in which an application can write data, or "".
-func (p *Pod) HostPathWithData() string {
+func (p *Pod) HostPathWithData() string { return cmp.Or(p.dataFolders()...) }
+
+func (p *Pod) dataFolders() (all []string) {
 	id, _ := p.workload()
 	if (id.Kind != Deployment && id.Kind != StatefulSet) || p.isCritical() || p.mayServeVolumes() {
-		return ""
+		return nil
 	}
 
 	for _, v := range p.Spec.Volumes {
@@ -28,10 +50,10 @@ func (p *Pod) HostPathWithData() string {
 		isFolder := slices.Contains([]string{"", "Directory", "DirectoryOrCreate"}, v.HostPath.Type) && !socketOrLog.MatchString(folder)
 		holdsData := !systemFolder.MatchString(folder) || k3s.InStorageDir(folder)
 		if isFolder && holdsData && p.writesTo(v) {
-			return folder
+			all = append(all, folder)
 		}
 	}
-	return ""
+	return all
 }
 
 // writesTo is false for a volume in which a storage driver mounts other volumes.

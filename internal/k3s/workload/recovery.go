@@ -22,8 +22,13 @@ type Owner struct {
 	Metadata metadata
 	Spec     struct {
 		Replicas, Instances *int
-		Template            struct{ Spec struct{ NodeName string } }
-		Strategy            struct {
+		Template            struct {
+			Spec struct {
+				NodeName string
+				Volumes  []podVolume
+			}
+		}
+		Strategy struct {
 			Type          string
 			RollingUpdate struct{ MaxSurge json.RawMessage } // a number or a percentage
 		}

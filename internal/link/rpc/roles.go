@@ -75,6 +75,7 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_Observe_FullMethodName:       controllerReads,
 	agentv1.AgentService_Inspect_FullMethodName:       controllerReads,
 	agentv1.AgentService_ReadWorkloads_FullMethodName: controllerReads,
+	agentv1.AgentService_CheckCluster_FullMethodName:  controllerReads,
 	agentv1.AgentService_MayLeave_FullMethodName:      controllerReads,
 	agentv1.AgentService_ListArchives_FullMethodName:  controllerReads,
 	agentv1.AgentService_Orphans_FullMethodName:       controllerReads,

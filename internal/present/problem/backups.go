@@ -59,13 +59,16 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 
 	fix := remediation.Edit("backups", "", "to keep a copy off-site, set backups.folder or backups.s3 in the Spec").Then(remediation.Apply)
 	for _, b := range status.GetBackups() {
-		offSite := b.GetPlace() != ""
+		offSite := b.GetPlace() != "" && !b.GetOnRoot()
 		elsewhere := offSite || slices.ContainsFunc(b.GetHosts(), func(host string) bool { return host != on[0] })
 		if elsewhere && b.GetName() != "" {
 			return nil
 		}
 		if offSite {
 			fix = hlctlFix("to write a backup to "+b.GetPlace(), "backup create")
+		}
+		if b.GetOnRoot() {
+			fix = remediation.Manual(b.GetPlace() + " is on the host's root file system; mount a share there, or set backups.s3 in the Spec")
 		}
 	}
 

@@ -110,4 +110,10 @@ const (
 	VolumeUnclaimed    Kind = "volume-unclaimed"
 	VolumesNotCovered  Kind = "volumes-not-backed-up"
 	VMBackupsStopped   Kind = "vm-backups-stopped"
+	VMBackupOld        Kind = "vm-backup-old"
+	BackupKeyOnHost    Kind = "backup-key-on-host"
+	DataDiskFull       Kind = "data-disk-full"
+	ComponentDown      Kind = "component-down"
+	ComponentsUnknown  Kind = "components-unknown"
+	ManifestRejected   Kind = "manifest-rejected"
 )

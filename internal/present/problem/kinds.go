@@ -521,8 +521,38 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: VMBackupsStopped, Check: CheckVolumes, Severity: Warning,
-		Meaning: "A guest's volumes were backed up regularly, and [those backups have stopped](../guide/volumes.md#backups-that-have-stopped)",
-		Fix:     "repair the job in Proxmox, then run `hlctl volumes`",
+		Meaning: "A guest's volumes were backed up repeatedly, and [those backups are overdue or gone](../guide/volumes.md#backups-that-have-stopped)",
+		Fix:     "repair the job in Proxmox, then run `hlctl volumes`. If you have ended the backups on purpose: `hlctl resume GUEST`",
+	},
+	{
+		Kind: VMBackupOld, Check: CheckVolumes, Severity: Info,
+		Meaning: "The newest backup of a volume is old. It was made only once, or you have dismissed the warning",
+		Fix:     "add a backup job in Proxmox",
+	},
+	{
+		Kind: BackupKeyOnHost, Check: CheckBackups, Severity: Info,
+		Meaning: "Backups of volumes are encrypted with a key that is stored on the host. Reported only by `doctor`",
+		Fix:     "keep a copy of the named file on another machine",
+	},
+	{
+		Kind: DataDiskFull, Check: CheckVolumes, Severity: Warning, Delay: longDelay,
+		Meaning: "A mounted data disk has less than 10 % and less than 50 GiB free",
+		Fix:     "delete files, or increase the disk's `size` in `dataDisks`",
+	},
+	{
+		Kind: ComponentDown, Check: CheckCluster, Severity: Warning,
+		Meaning: "[A component of k3s](monitoring.md#components-and-manifests), such as CoreDNS, has had no Ready pod for five minutes, or its installation keeps failing",
+		Fix:     "run the command in the message, and remove the cause that it shows",
+	},
+	{
+		Kind: ComponentsUnknown, Check: CheckCluster, Severity: Info,
+		Meaning: "The components of k3s and the manifests could not be checked. Reported only by `doctor`",
+		Fix:     "run `hlctl doctor` again",
+	},
+	{
+		Kind: ManifestRejected, Check: CheckCluster, Severity: Warning,
+		Meaning: "Kubernetes keeps rejecting a manifest in `k3s.manifests`",
+		Fix:     "read the error in `hlctl k3s logs`, correct the manifest, and apply the Spec",
 	},
 }
 

@@ -91,6 +91,7 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeWorkloads(s.GetSpecState())
 	j.judgeReleasedPods(s.GetSpecState())
 	j.judgeNodes()
+	j.judgeAddOns()
 
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {

@@ -2,17 +2,14 @@ package problem
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // judgeVolumes adds the claims that lack their files, and the files that lack their claim.
@@ -28,7 +25,8 @@ func (j *judge) judgeVolumes() {
 		if len(g.GetUnclaimed()) > 0 && !g.GetBusy() {
 			j.judgeUnclaimedFolders(g)
 		}
-		j.addStoppedBackups(g)
+		j.judgeBackupAge(g)
+		j.judgeDataDisks(g)
 	}
 }
 
@@ -113,52 +111,4 @@ func (j *judge) offerServerBackups(p *Problem) {
 			return
 		}
 	}
-}
-
-func (j *judge) addStoppedBackups(g *controllerv1.GuestStatus) {
-	for _, v := range g.GetVolumes() {
-		if v.GetStopped() {
-			inspect := hostCommandFix(g.GetHost(), "check the job in Proxmox; to see its last attempt", fmt.Sprintf("cat /var/log/vzdump/qemu-%d.log", g.GetVmid()))
-			p := j.add(VMBackupsStopped, guestSubject(g), inspect, "The backups of %s have stopped", g.GetName())
-			p.Detail = "the last one with " + words.VolumeName(v) + " is from " + words.Backup(v, j.now)
-		}
-	}
-}
-
-// OfCoverage returns one remark for each cluster with volumes that may be lost with their host. Only doctor shows it,
-// because other tools may back them up.
-func OfCoverage(status *controllerv1.StatusResponse) (all List) {
-	for _, s := range Specs(status) {
-		byGap := map[string][]string{}
-		total := 0
-		for _, v := range s.GetCluster().GetVolumes() {
-			if gap := coverageGap(v); gap != "" {
-				byGap[gap] = append(byGap[gap], words.VolumeName(v))
-				total++
-			}
-		}
-		if total == 0 {
-			continue
-		}
-
-		fix := remediation.Manual("unless another tool covers the volumes, add a job for their VMs in Proxmox, under Datacenter > Backup, with a storage on another machine")
-		p := remarkOnCluster(s, VolumesNotCovered, countWithNoun(total, "volume")+" may not survive the loss of a host", fix)
-		p.Else = hlctlFix("to see each volume", "volumes")
-		for _, gap := range slices.Sorted(maps.Keys(byGap)) {
-			p.Detail = human.Join("; ", p.Detail, human.Abbreviate(byGap[gap], maxNames)+" ("+gap+")")
-		}
-		all = append(all, p)
-	}
-	return all
-}
-
-func coverageGap(v *homelabv1.VolumeStatus) string {
-	if v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP && v.GetBackup().GetSameHost() && v.GetOffHost() == nil {
-		return "backed up only on the same host"
-	}
-	return map[homelabv1.Coverage]string{
-		homelabv1.Coverage_COVERAGE_NONE:        "no backup",
-		homelabv1.Coverage_COVERAGE_UNKNOWN:     "backup unknown",
-		homelabv1.Coverage_COVERAGE_NOT_CHECKED: "not checked",
-	}[v.GetCoverage()]
 }

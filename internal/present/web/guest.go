@@ -216,7 +216,7 @@ func guestFacts(g *controllerv1.GuestStatus) []pair {
 		add("Memory", human.Size(h.GetMemoryBytes()))
 		for _, d := range diskslot.AllDisks(h) {
 			if d != nil {
-				add("Disk "+d.GetSlot(), human.Size(d.GetSizeBytes())+" on "+d.GetStorage())
+				add("Disk "+d.GetSlot(), words.Disk(g, d))
 			}
 		}
 	}

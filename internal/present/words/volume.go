@@ -2,6 +2,7 @@ package words
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,9 @@ func ageAndStorage(b *homelabv1.VolumeBackup, now time.Time) string {
 	if b.GetSameHost() {
 		text += " (same host)"
 	}
+	if b.GetUnlocatedServer() != "" {
+		text += " (server not located)"
+	}
 	return text
 }
 
@@ -39,10 +43,16 @@ func VolumeRemarks(v *homelabv1.VolumeStatus, now time.Time) string {
 		remarks = append(remarks, "the files are missing from the guest")
 	}
 	if b != nil && v.GetCoverage() != homelabv1.Coverage_COVERAGE_BACKED_UP {
-		remarks = append(remarks, "the last known backup is from "+ageAndStorage(b, now))
+		remarks = append(remarks, "that backup is from "+ageAndStorage(b, now))
 	}
 	if v.GetOffHost() != nil {
 		remarks = append(remarks, "another backup is from "+ageAndStorage(v.GetOffHost(), now))
+	}
+	if server := b.GetUnlocatedServer(); server != "" {
+		remarks = append(remarks, "it is unknown whether "+server+" runs on "+v.GetHost())
+	}
+	if b.GetArchive().GetEncrypted() {
+		remarks = append(remarks, "the backup is encrypted")
 	}
 	if age := now.Sub(b.GetListed().AsTime()); b != nil && age > recentReading {
 		remarks = append(remarks, "the storage was listed "+human.Span(age)+" ago")
@@ -50,8 +60,31 @@ func VolumeRemarks(v *homelabv1.VolumeStatus, now time.Time) string {
 	return human.Join("; ", remarks...)
 }
 
+// GreatestBackupAge says how old the backups are that count for the volumes, or returns "" if there are none.
+func GreatestBackupAge(volumes []*homelabv1.VolumeStatus, now time.Time) string {
+	var ages []time.Duration
+	for _, v := range volumes {
+		if at := v.GetAge().GetAt(); at != nil {
+			ages = append(ages, max(0, now.Sub(at.AsTime())))
+		}
+	}
+
+	if len(ages) == 0 {
+		return ""
+	}
+	return "at most " + human.Span(slices.Max(ages)) + " old"
+}
+
 // VolumeName returns a volume's claim, or its own name if it has none.
-func VolumeName(v *homelabv1.VolumeStatus) string { return cmp.Or(v.GetClaim(), v.GetName()) }
+func VolumeName(v *homelabv1.VolumeStatus) string {
+	if v.GetWorkload() != "" {
+		return HostPath(v.GetWorkload(), v.GetPath())
+	}
+	return cmp.Or(v.GetClaim(), v.GetName())
+}
+
+// HostPath names the folder in which a workload keeps data.
+func HostPath(workload, folder string) string { return folder + " of " + workload }
 
 // VolumeReading says how old a cluster's list of volumes is, or returns "" if it is current.
 func VolumeReading(c *controllerv1.ClusterStatus, now time.Time) string {

@@ -16,9 +16,18 @@ type ListedBackup struct {
 	Began        int64  `json:"ctime"`
 	Size         int64  `json:"size"`
 	Protected    int    `json:"protected"`
+	Encrypted    isSet  `json:"encrypted"`
 	Verification struct {
 		State string `json:"state"`
 	} `json:"verification"`
+}
+
+// isSet is true for a field that is either 1 or a key's fingerprint.
+type isSet bool
+
+func (s *isSet) UnmarshalJSON(value []byte) error {
+	*s = isSet(!slices.Contains([]string{"null", "0", `""`}, string(value)))
+	return nil
 }
 
 // VMBackups parses the content of a storage, and returns the usable backups of VMs, newest first.

@@ -2,7 +2,10 @@ package k3s
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -41,6 +44,7 @@ func (d *deployer) run(ctx context.Context) {
 			d.logf("error", "Failed to process config: %v", err)
 		}
 
+		var failures []string
 		for _, f := range files {
 			text, err := d.v.ReadFile(manifestsDir + "/" + f.Name())
 			if err != nil || !strings.HasSuffix(f.Name(), ".yaml") {
@@ -51,13 +55,53 @@ func (d *deployer) run(ctx context.Context) {
 			}
 
 			addon, _, _ := strings.Cut(f.Name(), ".")
-			if err := d.store().deployManifest(ctx, addon, parseObjects(text)); err != nil {
-				d.logf("error", "failed to process %s: %v", f.Name(), err)
+			if err := d.deploy(ctx, addon, text); err != nil {
+				failures = append(failures, fmt.Sprintf("failed to process %s/%s: %v", manifestsDir, f.Name(), err))
 				continue
 			}
 			d.done[f.Name()] = string(text)
 		}
+		if len(failures) > 0 {
+			d.logf("error", "Failed to process config: %s", strings.Join(failures, "\n"))
+		}
 	}
+}
+
+// deploy applies a manifest, and then gives its Addon the checksum.
+func (d *deployer) deploy(ctx context.Context, addon string, text []byte) error {
+	objects := parseObjects(text)
+	for _, o := range objects {
+		if err := o.validate(); err != nil {
+			return fmt.Errorf("failed to create %s/%s apps/v1, Kind=%s for  kube-system/%s: %w", cmp.Or(o.Meta.Namespace, "default"), o.Meta.Name, o.Kind, addon, err)
+		}
+	}
+	if err := d.store().deployManifest(ctx, addon, objects); err != nil {
+		return err
+	}
+
+	_, err := d.store().changeDeployed(ctx, deployedKey("addons", "kube-system", addon), func(o *namespaceObject) error {
+		o.Meta.Name = addon
+		o.Spec = map[string]string{"checksum": fmt.Sprintf("%x", sha256.Sum256(text))}
+		return nil
+	})
+	return err
+}
+
+// validate rejects a Deployment whose selector does not match its pods. The lab accepts everything else.
+func (o object) validate() error {
+	var d deployment
+	text, _ := json.Marshal(o.Spec)
+	_ = json.Unmarshal(text, &d.Spec) // other kinds have other fields
+	if o.Kind != "Deployment" || d.Spec.Selector == nil {
+		return nil
+	}
+
+	for key, value := range d.Spec.Selector.Labels {
+		if labels := d.Spec.Template.Meta.Labels; labels[key] != value {
+			return fmt.Errorf("Deployment.apps %q is invalid: spec.template.metadata.labels: Invalid value: %#v: `selector` does not match template `labels`", o.Meta.Name, labels)
+		}
+	}
+	return nil
 }
 
 // parseObjects returns the documents of a manifest, up to the first invalid one.

@@ -163,6 +163,13 @@ func (s *server) registerDeployedRoutes(mux *http.ServeMux) {
 		return s.listDeployed(r, "DaemonSet", "/registry/daemonsets/")
 	}))
 
+	mux.HandleFunc("GET /apis/k3s.cattle.io/v1/namespaces/kube-system/addons", s.forAdmins("addons", func(r *http.Request) (any, error) {
+		return s.listDeployed(r, "Addon", "/registry/addons/")
+	}))
+	mux.HandleFunc("GET /apis/batch/v1/namespaces/kube-system/jobs", s.forAdmins("jobs", func(r *http.Request) (any, error) {
+		return s.listDeployed(r, "Job", "/registry/jobs/") // the lab installs no chart
+	}))
+
 	for _, resource := range deployedKinds {
 		path := deployedPath(resource, "{ns}", "{name}")
 		mux.HandleFunc("GET "+path, s.forAdmins(resource, func(r *http.Request) (any, error) {

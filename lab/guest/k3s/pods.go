@@ -203,3 +203,19 @@ func (p *pod) isGone(c cluster) bool {
 	rebooted := p.Lab.BootID != n.Status.Info.BootID
 	return n.isReady() && (rebooted || !c.now.Before(p.Lab.Ends))
 }
+
+// mountAll returns volumeMounts with each of the volumes.
+func mountAll(volumes []json.RawMessage) json.RawMessage {
+	if len(volumes) == 0 {
+		return nil
+	}
+
+	mounts := make([]struct {
+		Name string `json:"name"`
+	}, len(volumes))
+	for i, v := range volumes {
+		_ = json.Unmarshal(v, &mounts[i]) // a volume without a name is not mounted
+	}
+	text, _ := json.Marshal(mounts) // strings always encode
+	return text
+}

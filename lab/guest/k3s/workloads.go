@@ -110,7 +110,7 @@ func (w *workloads) addPod(p *pod, now time.Time) {
 	p.Spec.RestartPolicy = cmp.Or(p.Spec.RestartPolicy, "Always")
 	p.Spec.GraceSeconds = cmp.Or(p.Spec.GraceSeconds, new(defaultGraceSeconds))
 	if len(p.Spec.Containers) == 0 {
-		p.Spec.Containers = []container{{Name: "main"}}
+		p.Spec.Containers = []container{{Name: "main", Mounts: mountAll(p.Spec.Volumes)}}
 	}
 	if !p.isFinished() {
 		p.Status = podStatus{Phase: phasePending}

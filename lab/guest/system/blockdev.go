@@ -113,8 +113,11 @@ func (o *OS) diskTools() map[string]shell.Tool {
 		}),
 		// Without a terminal, it does not ask before it erases a file system.
 		"mkfs.ext4": o.onDisk("-q", 1, func(_ *shell.Call, d DataDisk) error { return d.format("ext4", "") }),
-		// The lab's file systems have no size.
-		"resize2fs": succeed, "growpart": succeed,
+		"resize2fs": o.resize2fs, "growpart": succeed,
+		"dumpe2fs": o.onDisk("-h", 1, func(c *shell.Call, d DataDisk) error {
+			c.Printf("Block count:              %d\nReserved block count:     0\nBlock size:               4096\n", d.fileSystemSize()/4096)
+			return nil
+		}),
 		"dd": func(ctx context.Context, c *shell.Call) int {
 			operands := map[string]string{}
 			for _, a := range c.Argv[1:] {

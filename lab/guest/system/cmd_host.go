@@ -128,17 +128,6 @@ func (o *OS) free(_ context.Context, c *shell.Call) int {
 	return 0
 }
 
-func (o *OS) df(_ context.Context, c *shell.Call) int {
-	for _, a := range c.Argv[1:] {
-		if strings.HasPrefix(a, "-") && strings.Trim(a, "-hkPBTmi1") != "" && !strings.HasPrefix(a, "--output") {
-			return c.Refuse("option " + a)
-		}
-	}
-	const size, used = 50 << 20, 3 << 20 // KiB
-	c.Printf("Filesystem     1K-blocks     Used Available Use%% Mounted on\n/dev/sda1       %9d %8d %9d   %d%% /\n", size, used, size-used, used*100/size)
-	return 0
-}
-
 func (o *OS) powerTool(r Reason) shell.Tool {
 	return func(_ context.Context, c *shell.Call) int {
 		if c.User.UID != 0 {

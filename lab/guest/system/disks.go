@@ -39,6 +39,9 @@ func (d DataDisk) format(kind, label string) error {
 	if err := os.MkdirAll(d.filesDir(), 0o755); err != nil {
 		return err
 	}
+	if err := d.growFileSystem(); err != nil {
+		return err
+	}
 	return os.WriteFile(filepath.Join(d.Dir, "type"), []byte(kind+" "+label+"\n"), 0o644)
 }
 
@@ -120,6 +123,9 @@ func (o *OS) mountFrom(at string) error {
 		}
 
 		err := o.mountDisk(f[0], f[1])
+		if d, _, _ := o.dataDisk(f[0]); err == nil && at == "" && strings.Contains(f[3], "x-systemd.growfs") {
+			err = d.growFileSystem()
+		}
 		if !strings.Contains(f[3], "nofail") {
 			errs = append(errs, err)
 		}

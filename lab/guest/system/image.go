@@ -19,7 +19,7 @@ const kernelRelease = "6.8.0-88-generic"
 // sbin are the tools that live in /usr/sbin.
 var sbin = map[string]bool{
 	"modprobe": true, "sysctl": true, "swapoff": true, "reboot": true, "poweroff": true, "shutdown": true, "halt": true,
-	"sshd": true, "useradd": true, "ip": true, "blkid": true, "blockdev": true, "mkfs.ext4": true, "resize2fs": true,
+	"sshd": true, "useradd": true, "ip": true, "blkid": true, "blockdev": true, "mkfs.ext4": true, "resize2fs": true, "dumpe2fs": true,
 }
 
 // packaged are tools that an image does not hold until their package is

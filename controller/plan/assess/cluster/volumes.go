@@ -132,6 +132,8 @@ func (c *State) Binds(folder string) bool { return c.volumes.paths[folder] }
 type PersistentVolume struct {
 	Volume
 	Created time.Time
+	// Workload is set for a hostPath of pods, which Kubernetes does not list as a volume.
+	Workload string
 	// Nodes may have its files on their disks. The empty name stands for any Node.
 	Nodes []string
 }

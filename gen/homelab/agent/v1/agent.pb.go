@@ -2904,7 +2904,9 @@ func (x *ListBackupsRequest) GetPlace() *v1.BackupPlace {
 type ListBackupsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The files, newest first.
-	Files         []*v1.BackupFile `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
+	Files []*v1.BackupFile `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`
+	// Whether the off-site folder is on the host's root file system.
+	OnRoot        bool `protobuf:"varint,2,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2944,6 +2946,13 @@ func (x *ListBackupsResponse) GetFiles() []*v1.BackupFile {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *ListBackupsResponse) GetOnRoot() bool {
+	if x != nil {
+		return x.OnRoot
+	}
+	return false
 }
 
 // GetBackupRequest names a backup.
@@ -3493,7 +3502,9 @@ type ListArchivesResponse struct {
 	// The archives, newest first.
 	Archives []*v1.Archive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
 	// Why the storage could not be listed; empty if it was.
-	Failure       string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The servers of the storages, and the VMs and containers that may be those servers. Unset from older agents.
+	Neighbours    *v1.HostInspection `protobuf:"bytes,3,opt,name=neighbours,proto3" json:"neighbours,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3540,6 +3551,150 @@ func (x *ListArchivesResponse) GetFailure() string {
 		return x.Failure
 	}
 	return ""
+}
+
+func (x *ListArchivesResponse) GetNeighbours() *v1.HostInspection {
+	if x != nil {
+		return x.Neighbours
+	}
+	return nil
+}
+
+// CheckClusterRequest says what to read.
+type CheckClusterRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A server guest on this host.
+	Through *v1.GuestWant `protobuf:"bytes,1,opt,name=through,proto3" json:"through,omitempty"`
+	// The Deployments of the components to check.
+	Components []string `protobuf:"bytes,2,rep,name=components,proto3" json:"components,omitempty"`
+	// How old an error of a manifest may be. If it is unset, no manifest is checked.
+	ManifestErrorsWithin *durationpb.Duration `protobuf:"bytes,3,opt,name=manifest_errors_within,json=manifestErrorsWithin,proto3" json:"manifest_errors_within,omitempty"`
+	// Whether to list the hostPaths with data, which reads all pods.
+	HostPaths     bool `protobuf:"varint,4,opt,name=host_paths,json=hostPaths,proto3" json:"host_paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckClusterRequest) Reset() {
+	*x = CheckClusterRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckClusterRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckClusterRequest) ProtoMessage() {}
+
+func (x *CheckClusterRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckClusterRequest.ProtoReflect.Descriptor instead.
+func (*CheckClusterRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *CheckClusterRequest) GetThrough() *v1.GuestWant {
+	if x != nil {
+		return x.Through
+	}
+	return nil
+}
+
+func (x *CheckClusterRequest) GetComponents() []string {
+	if x != nil {
+		return x.Components
+	}
+	return nil
+}
+
+func (x *CheckClusterRequest) GetManifestErrorsWithin() *durationpb.Duration {
+	if x != nil {
+		return x.ManifestErrorsWithin
+	}
+	return nil
+}
+
+func (x *CheckClusterRequest) GetHostPaths() bool {
+	if x != nil {
+		return x.HostPaths
+	}
+	return false
+}
+
+// CheckClusterResponse has what was asked for.
+type CheckClusterResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What does not work now.
+	Faults []*v1.AddOnFault `protobuf:"bytes,1,rep,name=faults,proto3" json:"faults,omitempty"`
+	// The manifests that k3s has neither deployed nor reported an error for.
+	PendingManifests []string `protobuf:"bytes,2,rep,name=pending_manifests,json=pendingManifests,proto3" json:"pending_manifests,omitempty"`
+	// The hostPaths with data that pods use. Entries without a Node come from the templates of workloads.
+	HostPaths     []*v1.HostPathData `protobuf:"bytes,3,rep,name=host_paths,json=hostPaths,proto3" json:"host_paths,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckClusterResponse) Reset() {
+	*x = CheckClusterResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckClusterResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckClusterResponse) ProtoMessage() {}
+
+func (x *CheckClusterResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckClusterResponse.ProtoReflect.Descriptor instead.
+func (*CheckClusterResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *CheckClusterResponse) GetFaults() []*v1.AddOnFault {
+	if x != nil {
+		return x.Faults
+	}
+	return nil
+}
+
+func (x *CheckClusterResponse) GetPendingManifests() []string {
+	if x != nil {
+		return x.PendingManifests
+	}
+	return nil
+}
+
+func (x *CheckClusterResponse) GetHostPaths() []*v1.HostPathData {
+	if x != nil {
+		return x.HostPaths
+	}
+	return nil
 }
 
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
@@ -3759,9 +3914,10 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04data\x18\x04 \x01(\fR\x04data\"\x14\n" +
 	"\x12KeepBackupResponse\"C\n" +
 	"\x12ListBackupsRequest\x12-\n" +
-	"\x05place\x18\x01 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\"C\n" +
+	"\x05place\x18\x01 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\"\\\n" +
 	"\x13ListBackupsResponse\x12,\n" +
-	"\x05files\x18\x01 \x03(\v2\x16.homelab.v1.BackupFileR\x05files\"U\n" +
+	"\x05files\x18\x01 \x03(\v2\x16.homelab.v1.BackupFileR\x05files\x12\x17\n" +
+	"\aon_root\x18\x02 \x01(\bR\x06onRoot\"U\n" +
 	"\x10GetBackupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x05place\x18\x02 \x01(\v2\x17.homelab.v1.BackupPlaceR\x05place\"'\n" +
@@ -3790,16 +3946,32 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\bfindings\x18\x03 \x01(\v2\x17.homelab.v1.PodFindingsR\bfindings\"E\n" +
 	"\x13ListArchivesRequest\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
-	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"a\n" +
+	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\"\x9d\x01\n" +
 	"\x14ListArchivesResponse\x12/\n" +
 	"\barchives\x18\x01 \x03(\v2\x13.homelab.v1.ArchiveR\barchives\x12\x18\n" +
-	"\afailure\x18\x02 \x01(\tR\afailure*\xbe\x01\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12:\n" +
+	"\n" +
+	"neighbours\x18\x03 \x01(\v2\x1a.homelab.v1.HostInspectionR\n" +
+	"neighbours\"\xd6\x01\n" +
+	"\x13CheckClusterRequest\x12/\n" +
+	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12\x1e\n" +
+	"\n" +
+	"components\x18\x02 \x03(\tR\n" +
+	"components\x12O\n" +
+	"\x16manifest_errors_within\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x14manifestErrorsWithin\x12\x1d\n" +
+	"\n" +
+	"host_paths\x18\x04 \x01(\bR\thostPaths\"\xac\x01\n" +
+	"\x14CheckClusterResponse\x12.\n" +
+	"\x06faults\x18\x01 \x03(\v2\x16.homelab.v1.AddOnFaultR\x06faults\x12+\n" +
+	"\x11pending_manifests\x18\x02 \x03(\tR\x10pendingManifests\x127\n" +
+	"\n" +
+	"host_paths\x18\x03 \x03(\v2\x18.homelab.v1.HostPathDataR\thostPaths*\xbe\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
-	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xae\x0f\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\x8d\x10\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -3809,6 +3981,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\bMayLeave\x12!.homelab.agent.v1.MayLeaveRequest\x1a\".homelab.agent.v1.MayLeaveResponse\x12N\n" +
 	"\aInspect\x12 .homelab.agent.v1.InspectRequest\x1a!.homelab.agent.v1.InspectResponse\x12`\n" +
 	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12]\n" +
+	"\fCheckCluster\x12%.homelab.agent.v1.CheckClusterRequest\x1a&.homelab.agent.v1.CheckClusterResponse\x12]\n" +
 	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12N\n" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
 	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12\\\n" +
@@ -3838,7 +4011,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
@@ -3891,162 +4064,173 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ReadWorkloadsResponse)(nil),  // 48: homelab.agent.v1.ReadWorkloadsResponse
 	(*ListArchivesRequest)(nil),    // 49: homelab.agent.v1.ListArchivesRequest
 	(*ListArchivesResponse)(nil),   // 50: homelab.agent.v1.ListArchivesResponse
-	nil,                            // 51: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 52: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                            // 53: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 54: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 55: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 56: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 57: homelab.v1.Fence
-	(*v1.Step)(nil),                // 58: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 59: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 60: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 61: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 62: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 63: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 64: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 65: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 66: homelab.v1.Snapshot
-	(*v1.Workload)(nil),            // 67: homelab.v1.Workload
-	(*v1.Outage)(nil),              // 68: homelab.v1.Outage
-	(*v1.Volume)(nil),              // 69: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 70: homelab.v1.ImageCopy
-	(*v1.Override)(nil),            // 71: homelab.v1.Override
-	(*v1.Event)(nil),               // 72: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 73: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 74: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),             // 75: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                // 76: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 77: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 78: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 79: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 80: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 81: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 82: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 83: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),         // 84: homelab.v1.PodFindings
-	(*v1.Archive)(nil),             // 85: homelab.v1.Archive
-	(*v1.Packages)(nil),            // 86: homelab.v1.Packages
+	(*CheckClusterRequest)(nil),    // 51: homelab.agent.v1.CheckClusterRequest
+	(*CheckClusterResponse)(nil),   // 52: homelab.agent.v1.CheckClusterResponse
+	nil,                            // 53: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                            // 54: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                            // 55: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),           // 56: homelab.v1.GuestWant
+	(*v1.Observation)(nil),         // 57: homelab.v1.Observation
+	(*v1.HostInspection)(nil),      // 58: homelab.v1.HostInspection
+	(*v1.Fence)(nil),               // 59: homelab.v1.Fence
+	(*v1.Step)(nil),                // 60: homelab.v1.Step
+	(*v1.ImageSource)(nil),         // 61: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),             // 62: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),           // 63: homelab.v1.MemberRef
+	(*v1.Identity)(nil),            // 64: homelab.v1.Identity
+	(*v1.Disk)(nil),                // 65: homelab.v1.Disk
+	(*durationpb.Duration)(nil),    // 66: google.protobuf.Duration
+	(*v1.Destination)(nil),         // 67: homelab.v1.Destination
+	(*v1.Snapshot)(nil),            // 68: homelab.v1.Snapshot
+	(*v1.Workload)(nil),            // 69: homelab.v1.Workload
+	(*v1.Outage)(nil),              // 70: homelab.v1.Outage
+	(*v1.Volume)(nil),              // 71: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),           // 72: homelab.v1.ImageCopy
+	(*v1.Override)(nil),            // 73: homelab.v1.Override
+	(*v1.Event)(nil),               // 74: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),  // 75: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),           // 76: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),             // 77: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                // 78: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 79: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 80: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 81: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 82: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 83: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 84: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 85: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),         // 86: homelab.v1.PodFindings
+	(*v1.Archive)(nil),             // 87: homelab.v1.Archive
+	(*v1.AddOnFault)(nil),          // 88: homelab.v1.AddOnFault
+	(*v1.HostPathData)(nil),        // 89: homelab.v1.HostPathData
+	(*v1.Packages)(nil),            // 90: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	54, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	56, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	55, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	54, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	51, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	56, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	52, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
-	57, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	58, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	54, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	59, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	60, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	54, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	61, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	62, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	63, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	64, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	57, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	56, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	53, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	58, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	54, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	59, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	60, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	56, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	61, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	62, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	56, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	63, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	64, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	65, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	66, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,  // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10, // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	62, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	65, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	62, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	66, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	64, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	64, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	67, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	68, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	64, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	69, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	66, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	63, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	70, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	71, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	64, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	67, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	64, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	68, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	66, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	66, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	69, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	70, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	66, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	71, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	68, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	65, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	72, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	73, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
 	11, // 33: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	72, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	74, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	12, // 35: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	54, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	54, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	56, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	56, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,  // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	73, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	74, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	75, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
-	54, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	61, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	76, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	77, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	76, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	59, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	66, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	78, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	53, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	79, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	66, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	80, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	81, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	81, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	80, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	81, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	75, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	76, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	77, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	56, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	63, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	78, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	79, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	78, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	61, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	68, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	80, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	55, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	81, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	68, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	82, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	83, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	83, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	82, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	83, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
 	44, // 58: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	78, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	54, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	68, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	67, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	82, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	83, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	84, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
-	85, // 66: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	86, // 67: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	75, // 68: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,  // 69: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 70: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 71: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 72: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 73: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 74: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 75: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 76: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	49, // 77: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	20, // 78: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 79: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 80: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 81: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 82: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 83: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 84: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 85: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 86: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 87: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 88: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 89: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 90: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 91: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 92: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 93: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 94: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 95: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 96: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 97: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 98: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	50, // 99: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	21, // 100: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 101: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 102: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 103: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 104: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 105: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 106: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 107: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 108: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 109: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 110: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 111: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 112: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	91, // [91:113] is the sub-list for method output_type
-	69, // [69:91] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	80, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	56, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	70, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	69, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	84, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	85, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	86, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	87, // 66: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	58, // 67: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
+	56, // 68: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
+	66, // 69: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
+	88, // 70: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
+	89, // 71: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
+	90, // 72: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	77, // 73: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 74: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 75: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 76: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 77: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 78: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 79: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 80: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 81: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	51, // 82: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
+	49, // 83: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	20, // 84: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 85: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 86: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 87: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 88: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 89: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 90: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 91: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 92: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 93: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 94: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 95: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 96: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 97: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 98: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 99: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 100: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 101: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 102: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 103: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 104: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	52, // 105: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	50, // 106: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	21, // 107: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 108: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 109: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 110: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 111: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 112: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 113: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 114: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 115: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 116: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 117: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 118: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 119: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	97, // [97:120] is the sub-list for method output_type
+	74, // [74:97] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -4069,7 +4253,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,7 @@ const (
 	AgentService_MayLeave_FullMethodName       = "/homelab.agent.v1.AgentService/MayLeave"
 	AgentService_Inspect_FullMethodName        = "/homelab.agent.v1.AgentService/Inspect"
 	AgentService_ReadWorkloads_FullMethodName  = "/homelab.agent.v1.AgentService/ReadWorkloads"
+	AgentService_CheckCluster_FullMethodName   = "/homelab.agent.v1.AgentService/CheckCluster"
 	AgentService_ListArchives_FullMethodName   = "/homelab.agent.v1.AgentService/ListArchives"
 	AgentService_Orphans_FullMethodName        = "/homelab.agent.v1.AgentService/Orphans"
 	AgentService_ListSnapshots_FullMethodName  = "/homelab.agent.v1.AgentService/ListSnapshots"
@@ -72,6 +73,8 @@ type AgentServiceClient interface {
 	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
 	// after earlier ones. It changes nothing.
 	ReadWorkloads(ctx context.Context, in *ReadWorkloadsRequest, opts ...grpc.CallOption) (*ReadWorkloadsResponse, error)
+	// CheckCluster reads through a server whether k3s's components work and the manifests are accepted, and where pods keep data.
+	CheckCluster(ctx context.Context, in *CheckClusterRequest, opts ...grpc.CallOption) (*CheckClusterResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
@@ -206,6 +209,16 @@ func (c *agentServiceClient) ReadWorkloads(ctx context.Context, in *ReadWorkload
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadWorkloadsResponse)
 	err := c.cc.Invoke(ctx, AgentService_ReadWorkloads_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) CheckCluster(ctx context.Context, in *CheckClusterRequest, opts ...grpc.CallOption) (*CheckClusterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckClusterResponse)
+	err := c.cc.Invoke(ctx, AgentService_CheckCluster_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -403,6 +416,8 @@ type AgentServiceServer interface {
 	// ReadWorkloads reads the cluster's pods through a server. It says what outages would cost, and how far workloads are
 	// after earlier ones. It changes nothing.
 	ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error)
+	// CheckCluster reads through a server whether k3s's components work and the manifests are accepted, and where pods keep data.
+	CheckCluster(context.Context, *CheckClusterRequest) (*CheckClusterResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
@@ -468,6 +483,9 @@ func (UnimplementedAgentServiceServer) Inspect(context.Context, *InspectRequest)
 }
 func (UnimplementedAgentServiceServer) ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadWorkloads not implemented")
+}
+func (UnimplementedAgentServiceServer) CheckCluster(context.Context, *CheckClusterRequest) (*CheckClusterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckCluster not implemented")
 }
 func (UnimplementedAgentServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
@@ -658,6 +676,24 @@ func _AgentService_ReadWorkloads_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).ReadWorkloads(ctx, req.(*ReadWorkloadsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_CheckCluster_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckClusterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).CheckCluster(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_CheckCluster_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).CheckCluster(ctx, req.(*CheckClusterRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -908,6 +944,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadWorkloads",
 			Handler:    _AgentService_ReadWorkloads_Handler,
+		},
+		{
+			MethodName: "CheckCluster",
+			Handler:    _AgentService_CheckCluster_Handler,
 		},
 		{
 			MethodName: "ListArchives",

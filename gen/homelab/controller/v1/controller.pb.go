@@ -1805,7 +1805,13 @@ type ClusterStatus struct {
 	// Set if the conversion from SQLite to etcd has not finished.
 	FailedConversion *v1.Note `protobuf:"bytes,800,opt,name=failed_conversion,json=failedConversion,proto3" json:"failed_conversion,omitempty"`
 	// Set if the etcd files of so many servers are damaged that only a restore helps. Unset from older controllers.
-	DamagedEtcd   *v1.Note `protobuf:"bytes,900,opt,name=damaged_etcd,json=damagedEtcd,proto3" json:"damaged_etcd,omitempty"`
+	DamagedEtcd *v1.Note `protobuf:"bytes,900,opt,name=damaged_etcd,json=damagedEtcd,proto3" json:"damaged_etcd,omitempty"`
+	// The faults of k3s's components and of the Spec's manifests that have outlasted their grace period.
+	AddOnFaults []*v1.AddOnFault `protobuf:"bytes,920,rep,name=add_on_faults,json=addOnFaults,proto3" json:"add_on_faults,omitempty"`
+	// Why the last check of those has failed; empty if it has not.
+	AddOnsUnknown string `protobuf:"bytes,921,opt,name=add_ons_unknown,json=addOnsUnknown,proto3" json:"add_ons_unknown,omitempty"`
+	// Whether the cluster was created elsewhere (k3s.existing).
+	Existing      bool `protobuf:"varint,922,opt,name=existing,proto3" json:"existing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2069,6 +2075,27 @@ func (x *ClusterStatus) GetDamagedEtcd() *v1.Note {
 		return x.DamagedEtcd
 	}
 	return nil
+}
+
+func (x *ClusterStatus) GetAddOnFaults() []*v1.AddOnFault {
+	if x != nil {
+		return x.AddOnFaults
+	}
+	return nil
+}
+
+func (x *ClusterStatus) GetAddOnsUnknown() string {
+	if x != nil {
+		return x.AddOnsUnknown
+	}
+	return ""
+}
+
+func (x *ClusterStatus) GetExisting() bool {
+	if x != nil {
+		return x.Existing
+	}
+	return false
 }
 
 // RestoreRehearsal is the planner's answer to whether the newest snapshot could be restored if Kubernetes were down.
@@ -2371,7 +2398,7 @@ type StatusRequest struct {
 	Fresh bool `protobuf:"varint,1,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// Whether to probe the guests from inside, and the cluster.
 	Looks bool `protobuf:"varint,2,opt,name=looks,proto3" json:"looks,omitempty"`
-	// Whether to list the backup storages now. That can take half a minute.
+	// Whether to list the backup storages, and to check the inside of the clusters now. That can take half a minute.
 	ListArchives  bool `protobuf:"varint,780,opt,name=list_archives,json=listArchives,proto3" json:"list_archives,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7157,7 +7184,9 @@ type BackupStatus struct {
 	// The hosts that keep it, or the host that wrote it off-site.
 	Hosts []string `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// Why the last attempt failed; empty when it succeeded.
-	Failed        string `protobuf:"bytes,6,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed string `protobuf:"bytes,6,opt,name=failed,proto3" json:"failed,omitempty"`
+	// Whether the folder is on the root file system of the host that wrote the backup, and so is not off-site.
+	OnRoot        bool `protobuf:"varint,7,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7232,6 +7261,13 @@ func (x *BackupStatus) GetFailed() string {
 		return x.Failed
 	}
 	return ""
+}
+
+func (x *BackupStatus) GetOnRoot() bool {
+	if x != nil {
+		return x.OnRoot
+	}
+	return false
 }
 
 // CreateBackupRequest asks for a backup now.
@@ -7909,7 +7945,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xd3\v\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xd6\f\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -7950,7 +7986,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x12B\n" +
 	"\x0evolumes_listed\x18\x8d\x06 \x01(\v2\x1a.google.protobuf.TimestampR\rvolumesListed\x12>\n" +
 	"\x11failed_conversion\x18\xa0\x06 \x01(\v2\x10.homelab.v1.NoteR\x10failedConversion\x124\n" +
-	"\fdamaged_etcd\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\vdamagedEtcd\"\x88\x01\n" +
+	"\fdamaged_etcd\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\vdamagedEtcd\x12;\n" +
+	"\radd_on_faults\x18\x98\a \x03(\v2\x16.homelab.v1.AddOnFaultR\vaddOnFaults\x12'\n" +
+	"\x0fadd_ons_unknown\x18\x99\a \x01(\tR\raddOnsUnknown\x12\x1b\n" +
+	"\bexisting\x18\x9a\a \x01(\bR\bexisting\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -8312,14 +8351,15 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x17\n" +
 	"\x04text\x18\x02 \x01(\fB\x03\x80\x01\x01R\x04text\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x12*\n" +
-	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xce\x01\n" +
+	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xe7\x01\n" +
 	"\fBackupStatus\x12:\n" +
 	"\x04kind\x18\x01 \x01(\x0e2&.homelab.controller.v1.BackupPlaceKindR\x04kind\x12\x14\n" +
 	"\x05place\x18\x02 \x01(\tR\x05place\x12\x12\n" +
 	"\x04name\x18\x03 \x01(\tR\x04name\x12*\n" +
 	"\x02at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x16\n" +
-	"\x06failed\x18\x06 \x01(\tR\x06failed\"\x15\n" +
+	"\x06failed\x18\x06 \x01(\tR\x06failed\x12\x17\n" +
+	"\aon_root\x18\a \x01(\bR\x06onRoot\"\x15\n" +
 	"\x13CreateBackupRequest\"\xcf\x01\n" +
 	"\x14CreateBackupResponse\x12*\n" +
 	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12\x1a\n" +
@@ -8582,18 +8622,19 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.Node)(nil),                   // 123: homelab.v1.Node
 	(*v1.EtcdSpace)(nil),              // 124: homelab.v1.EtcdSpace
 	(v1.Datastore)(0),                 // 125: homelab.v1.Datastore
-	(*v1.EtcdMember)(nil),             // 126: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 127: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 128: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 129: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 130: homelab.v1.ImageType
-	(v1.Verification)(0),              // 131: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 132: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 133: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 134: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 135: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 136: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 137: homelab.v1.K3sLook
+	(*v1.AddOnFault)(nil),             // 126: homelab.v1.AddOnFault
+	(*v1.EtcdMember)(nil),             // 127: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 128: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 129: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 130: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 131: homelab.v1.ImageType
+	(v1.Verification)(0),              // 132: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 133: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 134: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 135: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 136: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 137: homelab.v1.BackupFile
+	(*v1.K3SLook)(nil),                // 138: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -8640,180 +8681,181 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	114, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
 	120, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
 	120, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	120, // 44: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	120, // 45: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	117, // 46: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	126, // 47: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	108, // 48: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 49: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 50: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	114, // 51: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	27,  // 52: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	74,  // 53: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	127, // 54: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 55: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	101, // 56: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	102, // 57: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	90,  // 58: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	25,  // 59: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	19,  // 60: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	103, // 61: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	21,  // 62: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	104, // 63: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	20,  // 64: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	120, // 65: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	114, // 66: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	117, // 67: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	26,  // 68: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	128, // 69: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	26,  // 70: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	129, // 71: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	114, // 72: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	117, // 73: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	130, // 74: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	131, // 75: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	114, // 76: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	114, // 77: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	110, // 78: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	28,  // 79: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	109, // 80: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	28,  // 81: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	114, // 82: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	40,  // 83: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 84: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	26,  // 85: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	132, // 86: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	120, // 87: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	48,  // 88: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	127, // 89: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	133, // 90: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	134, // 91: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	120, // 92: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	105, // 93: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	134, // 94: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	134, // 95: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	120, // 96: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	114, // 97: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	55,  // 98: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	114, // 99: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	114, // 100: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	67,  // 101: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	60,  // 102: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	135, // 103: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	60,  // 104: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	114, // 105: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	114, // 106: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	114, // 107: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	60,  // 108: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	67,  // 109: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	114, // 110: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	114, // 111: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	114, // 112: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	67,  // 113: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	74,  // 114: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	74,  // 115: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	114, // 116: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	114, // 117: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	114, // 118: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	79,  // 119: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	79,  // 120: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	82,  // 121: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 122: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	114, // 123: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	82,  // 124: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	87,  // 125: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	114, // 126: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 127: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	114, // 128: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	136, // 129: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	90,  // 130: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	134, // 131: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	136, // 132: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 133: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	94,  // 134: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	120, // 135: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	118, // 136: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	106, // 137: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	114, // 138: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	114, // 139: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	24,  // 140: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	119, // 141: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	137, // 142: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 143: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 144: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 145: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 146: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	22,  // 147: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	29,  // 148: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	31,  // 149: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	33,  // 150: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	35,  // 151: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	37,  // 152: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	39,  // 153: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	42,  // 154: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	44,  // 155: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	46,  // 156: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	49,  // 157: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	51,  // 158: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	88,  // 159: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	91,  // 160: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	93,  // 161: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	96,  // 162: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	53,  // 163: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	56,  // 164: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	58,  // 165: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	61,  // 166: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	63,  // 167: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	65,  // 168: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	68,  // 169: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	70,  // 170: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	72,  // 171: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	75,  // 172: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	77,  // 173: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	80,  // 174: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	83,  // 175: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	85,  // 176: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	99,  // 177: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 178: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 179: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 180: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 181: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	23,  // 182: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	30,  // 183: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	32,  // 184: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	34,  // 185: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	36,  // 186: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	38,  // 187: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	41,  // 188: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	43,  // 189: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	45,  // 190: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	47,  // 191: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	50,  // 192: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	52,  // 193: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	89,  // 194: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	92,  // 195: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	95,  // 196: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	97,  // 197: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	54,  // 198: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	57,  // 199: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	59,  // 200: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	62,  // 201: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	64,  // 202: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	66,  // 203: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	69,  // 204: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	71,  // 205: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	73,  // 206: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	76,  // 207: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	78,  // 208: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	81,  // 209: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	84,  // 210: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	86,  // 211: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	100, // 212: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	178, // [178:213] is the sub-list for method output_type
-	143, // [143:178] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	126, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	120, // 45: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	120, // 46: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	117, // 47: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	127, // 48: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	108, // 49: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 50: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 51: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	114, // 52: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	27,  // 53: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	74,  // 54: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	128, // 55: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 56: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	101, // 57: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	102, // 58: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	90,  // 59: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	25,  // 60: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 61: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	103, // 62: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	21,  // 63: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	104, // 64: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	20,  // 65: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
+	120, // 66: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	114, // 67: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	117, // 68: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	26,  // 69: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	129, // 70: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	26,  // 71: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	130, // 72: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	114, // 73: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	117, // 74: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	131, // 75: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	132, // 76: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	114, // 77: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	114, // 78: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	110, // 79: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	28,  // 80: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	109, // 81: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	28,  // 82: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	114, // 83: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	40,  // 84: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 85: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	26,  // 86: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	133, // 87: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	120, // 88: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	48,  // 89: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	128, // 90: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	134, // 91: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	135, // 92: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	120, // 93: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	105, // 94: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	135, // 95: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	135, // 96: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	120, // 97: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	114, // 98: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	55,  // 99: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	114, // 100: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	114, // 101: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	67,  // 102: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	60,  // 103: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	136, // 104: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	60,  // 105: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	114, // 106: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	114, // 107: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	114, // 108: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	60,  // 109: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	67,  // 110: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	114, // 111: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	114, // 112: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	114, // 113: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	67,  // 114: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	74,  // 115: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	74,  // 116: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	114, // 117: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	114, // 118: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	114, // 119: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	79,  // 120: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	79,  // 121: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	82,  // 122: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 123: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	114, // 124: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	82,  // 125: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	87,  // 126: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	114, // 127: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 128: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	114, // 129: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	137, // 130: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	90,  // 131: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	135, // 132: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	137, // 133: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 134: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	94,  // 135: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	120, // 136: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	118, // 137: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	106, // 138: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	114, // 139: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	114, // 140: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	24,  // 141: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	119, // 142: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	138, // 143: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 144: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 145: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 146: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 147: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	22,  // 148: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	29,  // 149: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	31,  // 150: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	33,  // 151: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	35,  // 152: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	37,  // 153: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	39,  // 154: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	42,  // 155: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	44,  // 156: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	46,  // 157: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	49,  // 158: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	51,  // 159: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	88,  // 160: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	91,  // 161: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	93,  // 162: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	96,  // 163: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	53,  // 164: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	56,  // 165: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	58,  // 166: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	61,  // 167: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	63,  // 168: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	65,  // 169: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	68,  // 170: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	70,  // 171: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	72,  // 172: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	75,  // 173: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	77,  // 174: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	80,  // 175: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	83,  // 176: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	85,  // 177: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	99,  // 178: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 179: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 180: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 181: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 182: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	23,  // 183: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	30,  // 184: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	32,  // 185: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	34,  // 186: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	36,  // 187: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	38,  // 188: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	41,  // 189: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	43,  // 190: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	45,  // 191: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	47,  // 192: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	50,  // 193: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	52,  // 194: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	89,  // 195: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	92,  // 196: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	95,  // 197: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	97,  // 198: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	54,  // 199: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	57,  // 200: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	59,  // 201: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	62,  // 202: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	64,  // 203: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	66,  // 204: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	69,  // 205: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	71,  // 206: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	73,  // 207: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	76,  // 208: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	78,  // 209: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	81,  // 210: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	84,  // 211: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	86,  // 212: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	100, // 213: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	179, // [179:214] is the sub-list for method output_type
+	144, // [144:179] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

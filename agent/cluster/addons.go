@@ -1,0 +1,98 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/k3s/workload"
+)
+
+// CheckCluster reports the faults of k3s's components and of the manifests, and the hostPaths with data. It reads only what is asked for.
+func (s *Steps) CheckCluster(ctx context.Context, req *agentv1.CheckClusterRequest) (*agentv1.CheckClusterResponse, error) {
+	sh, err := s.Guests.Open(ctx, req.GetThrough())
+	if err != nil {
+		return nil, err
+	}
+	defer sh.Close()
+
+	api := openAPIReader(ctx, sh)
+	resp := &agentv1.CheckClusterResponse{}
+	if len(req.GetComponents()) > 0 {
+		resp.Faults, err = checkComponents(ctx, api, req.GetComponents())
+	}
+	if within := req.GetManifestErrorsWithin(); err == nil && within != nil {
+		err = addManifestFaults(ctx, api, within.AsDuration(), resp)
+	}
+	if err == nil && req.GetHostPaths() {
+		resp.HostPaths, err = listHostPaths(ctx, api)
+	}
+	return resp, err
+}
+
+func checkComponents(ctx context.Context, api *apiReader, names []string) (faults []*homelabv1.AddOnFault, err error) {
+	c, err := readNodesAndPods(ctx, api, k3s.SystemPods)
+	if err != nil {
+		return nil, err
+	}
+	deployments, err := list[workload.Owner](ctx, api, k3s.SystemDeployments)
+	if err != nil {
+		return nil, err
+	}
+	jobs, err := list[workload.Job](ctx, api, k3s.SystemJobs)
+	if err != nil {
+		return nil, err
+	}
+
+	c.AddOwners(workload.Deployment, deployments)
+	for _, name := range names {
+		if fault := c.ComponentFault(name, jobs); fault != nil {
+			faults = append(faults, fault)
+		}
+	}
+	return faults, nil
+}
+
+// addManifestFaults adds the manifests that are pending or rejected. The log alone could be about an earlier version of a file.
+func addManifestFaults(ctx context.Context, api *apiReader, within time.Duration, resp *agentv1.CheckClusterResponse) error {
+	sums, err := api.sh.Run(ctx, k3s.ManifestSumsScript, nil)
+	if err != nil {
+		return err
+	}
+	addons, _ := list[k3s.Addon](ctx, api, k3s.Addons) // without the list, all manifests are pending
+	pending := k3s.PendingManifests(sums.Stdout, addons)
+	if len(pending) == 0 {
+		return nil
+	}
+
+	log, err := api.sh.Run(ctx, k3s.ManifestErrorsScript(within), nil)
+	if err != nil {
+		return err
+	}
+	for _, name := range pending {
+		if fault := k3s.FindRejection(log.Stdout, name); fault != nil {
+			resp.Faults = append(resp.Faults, fault)
+		} else {
+			resp.PendingManifests = append(resp.PendingManifests, name)
+		}
+	}
+	return nil
+}
+
+func listHostPaths(ctx context.Context, api *apiReader) ([]*homelabv1.HostPathData, error) {
+	c, err := readNodesAndPods(ctx, api, k3s.AllPods)
+	if err != nil {
+		return nil, err
+	}
+
+	for kind, collection := range map[string]k3s.Collection{workload.Deployment: k3s.AllDeployments, workload.StatefulSet: k3s.AllStatefulSets} {
+		owners, err := list[workload.Owner](ctx, api, collection)
+		if err != nil {
+			return nil, err
+		}
+		c.AddOwners(kind, owners)
+	}
+	return c.HostPaths(), nil
+}

@@ -1,0 +1,146 @@
+package fleet
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/store"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+const (
+	// checkTimeout bounds a check of a cluster, through all its servers.
+	checkTimeout = 15 * time.Second
+	// manifestErrorAge covers several of k3s's attempts.
+	manifestErrorAge = time.Minute
+)
+
+// clusterChecks caches the record of each Spec's cluster, with the times at which its parts were last asked for.
+type clusterChecks struct {
+	mu     sync.Mutex
+	bySpec map[store.SpecID]*trackedCheck
+}
+
+type trackedCheck struct {
+	records.ClusterCheck
+	addOnsAsked, hostPathsAsked time.Time
+}
+
+// changeCheck changes the check of a Spec, and stores its record if that has changed.
+func (f *Fleet) changeCheck(ctx context.Context, id store.SpecID, change func(*trackedCheck)) (records.ClusterCheck, error) {
+	f.checks.mu.Lock()
+	defer f.checks.mu.Unlock()
+
+	tracked := f.checks.bySpec[id]
+	if tracked == nil {
+		stored, err := f.Store.Cluster.Check(ctx, id)
+		if err != nil {
+			return stored, err
+		}
+		if f.checks.bySpec == nil {
+			f.checks.bySpec = map[store.SpecID]*trackedCheck{}
+		}
+		tracked = &trackedCheck{ClusterCheck: stored}
+		f.checks.bySpec[id] = tracked
+	}
+
+	before := tracked.ClusterCheck
+	change(tracked)
+	if tracked.Equal(before) {
+		return before, nil
+	}
+	return tracked.ClusterCheck, f.Store.Cluster.PutCheck(ctx, id, tracked.ClusterCheck)
+}
+
+func (f *Fleet) loadCheck(ctx context.Context, id store.SpecID) (records.ClusterCheck, error) {
+	return f.changeCheck(ctx, id, func(*trackedCheck) {})
+}
+
+// updateCheck is changeCheck for the record in a state. A failure to store it must not fail a status or a plan.
+func (f *Fleet) updateCheck(ctx context.Context, w *State, change func(*trackedCheck)) {
+	var err error
+	if w.check, err = f.changeCheck(ctx, w.SpecID(), change); err != nil {
+		f.Log.Warn("check of the cluster not stored", "error", err)
+	}
+}
+
+// CheckAddOns checks k3s's components and the Spec's manifests, unless that was done less than maxAge ago.
+func (f *Fleet) CheckAddOns(ctx context.Context, sp *spec.Spec, w *State, maxAge time.Duration) {
+	var elapsed time.Duration
+	f.updateCheck(ctx, w, func(c *trackedCheck) { elapsed = f.Now().Sub(c.addOnsAsked) })
+	if elapsed < maxAge {
+		return
+	}
+	servers := f.HealthyServers(sp, *w)
+	if len(servers) == 0 {
+		return
+	}
+
+	req := &agentv1.CheckClusterRequest{Components: sp.EnabledComponents()}
+	if len(sp.K3s.Manifests) > 0 {
+		req.ManifestErrorsWithin = durationpb.New(manifestErrorAge)
+	}
+	resp, err := f.CheckCluster(ctx, sp, servers, req)
+
+	f.updateCheck(ctx, w, func(c *trackedCheck) {
+		switch {
+		case err == nil:
+			c.ObserveFaults(resp.GetFaults(), resp.GetPendingManifests(), f.Now().Sub(c.addOnsAsked))
+		case rpc.IsUnknownCall(err):
+			c.Unknown = "the host agents are too old for that"
+		default:
+			c.Unknown = human.FirstLine(err.Error())
+		}
+		c.addOnsAsked = f.Now()
+	})
+}
+
+// ListHostPaths reads which hostPaths have data, unless that was done less than maxAge ago. It reports whether the list in w has changed.
+func (f *Fleet) ListHostPaths(ctx context.Context, sp *spec.Spec, w *State, maxAge time.Duration) bool {
+	before := w.check.HostPaths
+	var elapsed time.Duration
+	f.updateCheck(ctx, w, func(c *trackedCheck) { elapsed = f.Now().Sub(c.hostPathsAsked) })
+	if elapsed < maxAge {
+		return false
+	}
+	servers := f.HealthyServers(sp, *w)
+	if len(servers) == 0 {
+		return false
+	}
+
+	resp, err := f.CheckCluster(ctx, sp, servers, &agentv1.CheckClusterRequest{HostPaths: true})
+	f.updateCheck(ctx, w, func(c *trackedCheck) {
+		if err == nil { // otherwise, the last list stays
+			c.ObserveHostPaths(resp.GetHostPaths())
+		}
+		c.hostPathsAsked = f.Now()
+	})
+	return !slices.Equal(before, w.check.HostPaths)
+}
+
+// CheckCluster asks the first of the servers that answers.
+func (f *Fleet) CheckCluster(ctx context.Context, sp *spec.Spec, servers []Server, req *agentv1.CheckClusterRequest) (resp *agentv1.CheckClusterResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+
+	err = errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy")
+	for _, sv := range servers {
+		var client agentv1.AgentServiceClient
+		if client, req.Through, err = f.reachServer(sp, sv); err != nil {
+			continue
+		}
+		if resp, err = client.CheckCluster(ctx, req); err == nil {
+			break
+		}
+	}
+	return resp, err
+}

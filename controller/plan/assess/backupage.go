@@ -1,0 +1,97 @@
+package assess
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+const (
+	// irregularLimit is the age limit for backups without a clear interval. It allows for a monthly job.
+	irregularLimit = 35 * 24 * time.Hour
+	// silenceLimit is how much longer a storage that does not answer may have a backup that nobody has seen.
+	silenceLimit = 7 * 24 * time.Hour
+)
+
+// judgeBackupAge returns the age that counts for a volume, and whether repeated backups have stopped. A storage without a backup
+// since dismissed causes no warning.
+func judgeBackupAge(st *State, found archiveSearch, dismissed time.Time) (age *homelabv1.BackupAge, stopped bool) {
+	all := slices.Sorted(maps.Keys(found.series))
+	watched := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return !found.series[key].Times[0].After(dismissed) })
+
+	age, repeated := found.ageAmong(st, watched)
+	if repeated && (age.GetOverdue() || age.GetAt() == nil) {
+		return age, true
+	}
+	age, _ = found.ageAmong(st, all)
+	return age, false
+}
+
+// ageAmong judges the newest known backup on those of the storages that are on another machine, or else on all of them.
+func (found *archiveSearch) ageAmong(st *State, keys []string) (age *homelabv1.BackupAge, repeated bool) {
+	if elsewhere := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return found.series[key].SameHost }); len(elsewhere) > 0 {
+		keys = elsewhere
+	}
+	if len(keys) == 0 {
+		return nil, false
+	}
+
+	key := slices.MaxFunc(keys, func(a, b string) int { return found.newestKnown(a).Compare(found.newestKnown(b)) })
+	series := found.series[key]
+	repeated = slices.ContainsFunc(keys, func(key string) bool { return len(found.series[key].Times) > 1 })
+
+	provenUntil := st.Now.Add(-silenceLimit)
+	if _, listed := found.newest[key]; listed {
+		provenUntil = laterOf(provenUntil, st.Desired.Archives[key].Listed)
+	}
+
+	age = &homelabv1.BackupAge{Storage: series.Storage}
+	if at := found.newestKnown(key); !at.IsZero() {
+		age.At = timestamppb.New(at)
+		age.Overdue = provenUntil.Sub(at) > ageLimit(series.Times)
+	}
+	return age, repeated
+}
+
+// newestKnown returns the time of the newest backup that a storage may still have, or the zero time.
+func (found *archiveSearch) newestKnown(key string) time.Time {
+	if at, listed := found.newest[key]; listed {
+		return at
+	}
+	return found.series[key].Times[0]
+}
+
+// ageLimit returns the age at which the newest of the backups is overdue: after two more intervals, if the interval is clear.
+func ageLimit(times []time.Time) time.Duration {
+	const shortest = 30 * time.Minute
+	const slack = 36 * time.Hour
+	const weekend = 48*time.Hour + slack
+
+	if len(times) < 3 {
+		return irregularLimit
+	}
+
+	last := times[0].Sub(times[1])
+	before := times[1].Sub(times[2])
+	limit := 2*last + slack
+	if day := times[0].UTC().Weekday(); day == time.Friday || day == time.Saturday {
+		limit = max(limit, weekend)
+	}
+
+	regular := min(last, before) >= shortest && max(last, before) < 8*min(last, before)
+	if !regular || before > limit {
+		return irregularLimit
+	}
+	return limit
+}
+
+func laterOf(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}

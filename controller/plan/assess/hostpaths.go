@@ -1,0 +1,31 @@
+package assess
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/present/words"
+)
+
+// hostPathVolumes returns the folders in which pods keep data without a claim, as if they were persistent volumes.
+func (st *State) hostPathVolumes() (all []cluster.PersistentVolume) {
+	for _, h := range st.Desired.Check.HostPaths {
+		g := st.GuestOfNode(h.Node)
+		isCleared := g == nil || g.folderState(h.Path) == folderMissing || g.folderState(h.Path) == folderEmpty
+		if (h.Unused && isCleared) || st.Cluster.Binds(h.Path) || !k3s.CanCheckFolder(h.Path) {
+			continue
+		}
+		all = append(all, cluster.PersistentVolume{Volume: cluster.Volume{Name: h.VolumeName(), Path: h.Path}, Workload: h.Workload, Nodes: []string{h.Node}})
+	}
+	return all
+}
+
+// HostPathsOn names those of the folders that may have files on a disk of the guest, by their volume names.
+func (st *State) HostPathsOn(g *Guest, slot string) map[string]string {
+	all := map[string]string{}
+	for _, v := range st.hostPathVolumes() {
+		if g.mayHaveOn(slot, v) {
+			all[v.Name] = words.HostPath(v.Workload, v.Path)
+		}
+	}
+	return all
+}

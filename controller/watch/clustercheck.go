@@ -1,0 +1,50 @@
+package watch
+
+import (
+	"context"
+	"time"
+
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/sys/sleep"
+)
+
+// These are the intervals at which an idle fleet reads the inside of its clusters.
+const (
+	addOnsEvery    = time.Minute
+	hostPathsEvery = time.Hour
+)
+
+// watchClusters checks the clusters of the last views when that is due. It runs beside the other checks, so that it delays no repair.
+func (w *Watcher) watchClusters(ctx context.Context) error {
+	for sleep.For(ctx, w.ObserveEvery) {
+		if views := w.probed.Load(); views != nil && w.Latest().GetRun() == 0 {
+			w.checkClusters(ctx, *views, addOnsEvery, hostPathsEvery)
+		}
+	}
+	return nil
+}
+
+// checkClusters reports whether the hostPaths of a cluster have changed.
+func (w *Watcher) checkClusters(ctx context.Context, views []view, addOnsAge, hostPathsAge time.Duration) (changed bool) {
+	for _, v := range views {
+		if sp := v.spec.Complete; sp != nil && sp.K3s != nil {
+			w.fleet.CheckAddOns(ctx, sp, &v.state, addOnsAge)
+			changed = w.fleet.ListHostPaths(ctx, sp, &v.state, hostPathsAge) || changed
+		}
+	}
+	return changed
+}
+
+// FullStatus is a fresh Status that also reads what is otherwise read rarely: the inside of the clusters, and the backup storages.
+func (w *Watcher) FullStatus(ctx context.Context) (*controllerv1.StatusResponse, error) {
+	views, _, err := w.observeStatus(ctx, true, true)
+	if err == nil && w.checkClusters(ctx, views, 0, 0) {
+		_, err = w.Status(ctx, true, true) // the guests show the disks of the new folders
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	w.listArchives(ctx, 0, requestedListTimeout)
+	return w.Status(ctx, true, true)
+}
