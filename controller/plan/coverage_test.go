@@ -205,6 +205,7 @@ func TestRestoreOverAVMIsNotAdvisedAtAnyRisk(t *testing.T) {
 func TestRecreationNamesAHostPath(t *testing.T) {
 	s := newVolumeStory(t, volumeScene{})
 	s.want.Spec.Guests["worker"].Keep = 7 * day
+	s.seen.Hosts["pve1"].Observation.KeepsDisks = true
 	s.want.Check.HostPaths = []records.HostPath{{Workload: "apps/ha", Node: "worker", Path: "/opt/ha"}, {Workload: "apps/db", Node: "worker", Path: "/data/db"}}
 
 	p := s.plan()

@@ -326,7 +326,7 @@ func TestHookscriptRunsBeforeStart(t *testing.T) {
 	w.mustRun("qm", "create", "101", "--hookscript", "local:snippets/hook.sh")
 	w.wantExit(w.try("qm", "start", "101"), 255, "is not executable")
 
-	expect.NoError(t, "chmod", os.Chmod(w.path("/var/lib/vz/snippets/hook.sh"), 0o755))
+	expect.NoError(t, "chmod", os.Chmod(w.Path("/var/lib/vz/snippets/hook.sh"), 0o755))
 	w.wantContains(w.mustRun("qm", "start", "101"), "hook 101 pre-start\n", "hook 101 post-start\n")
 
 	w.mustRun("qm", "stop", "101")

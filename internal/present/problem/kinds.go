@@ -535,7 +535,7 @@ var Kinds = []KindInfo{
 		Fix:     "keep a copy of the named file on another machine",
 	},
 	{
-		Kind: DataDiskFull, Check: CheckVolumes, Severity: Warning, Delay: longDelay,
+		Kind: DataDiskFull, Check: CheckGuests, Severity: Warning, Delay: longDelay,
 		Meaning: "A mounted data disk has less than 10 % and less than 50 GiB free",
 		Fix:     "delete files, or increase the disk's `size` in `dataDisks`",
 	},
