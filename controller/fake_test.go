@@ -534,7 +534,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 			return nil, events, err
 		}
 		result.Learned.CaHash = f.joinToken()[3:][:len(caOfToken)]
-	case homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_CHECK:
+	case homelabv1.Action_ACTION_VERIFY, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_UPDATE:
 	default:
 		return nil, nil, errdefs.Errorf(errdefs.ErrUnsupported, "%s", s.GetAction())
 	}

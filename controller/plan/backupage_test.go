@@ -61,6 +61,7 @@ func (s *backupStory) listAt(at time.Time, archives []*homelabv1.Archive, answer
 
 func TestBackupWarningComesOnlyAfterTheJobHasStopped(t *testing.T) {
 	weekdays := onDays(time.Monday, time.Tuesday, time.Wednesday, time.Thursday, time.Friday)
+	officeHours := func(at time.Time) bool { return weekdays(at) && at.Hour() >= 7 && at.Hour() <= 18 }
 	for name, c := range map[string]struct {
 		job    backupJob
 		sleeps bool // the NAS answers only right after a backup
@@ -71,7 +72,7 @@ func TestBackupWarningComesOnlyAfterTheJobHasStopped(t *testing.T) {
 		"nightly, keep-last=2, keep-monthly=1":                 {job: backupJob{every: day, last: 2, monthly: 1}, day: 4},
 		"nightly, keep-daily=7, keep-weekly=4, keep-monthly=6": {job: backupJob{every: day, daily: 7, weekly: 4, monthly: 6}, day: 4},
 		"weekdays, keep-last=3":                                {job: backupJob{every: day, on: weekdays, last: 3}, day: 4},
-		"hourly on weekdays, keep-last=3":                      {job: backupJob{every: time.Hour, on: weekdays, last: 3}, day: 2},
+		"in office hours, keep-last=3":                         {job: backupJob{every: time.Hour, on: officeHours, last: 3}, day: 1},
 		"weekends, keep-last=3":                                {job: backupJob{every: day, on: onDays(time.Saturday, time.Sunday), last: 3}, day: 35},
 		"weekly, keep-weekly=4":                                {job: backupJob{every: day, on: onDays(time.Sunday), weekly: 4}, day: 16},
 		"monthly, two so far":                                  {job: backupJob{every: day, on: func(at time.Time) bool { return at.Day() == 1 }, monthly: 6}, day: 35},

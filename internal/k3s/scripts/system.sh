@@ -7,13 +7,13 @@ print_mounts() {
 
 	printf '%s\n' "$devices" | while read -r device _; do
 		# The later mounts of a device are bind mounts.
-		printf '%s\n' "$mounted" | grep "^$device " | head -n 1 | while read -r _ folder type; do
+		printf '%s\n' "$mounted" | grep -E "^($device|$1) " | head -n 1 | while read -r source folder type; do
 			case $folder in /var/lib/kubelet/pods/* | /var/lib/kubelet/plugins/*) continue ;; esac
 			traits=
 			case $type in ext[234] | xfs | btrfs) [ "$device" != "${devices%% *}" ] || traits=supported ;; esac
 			! grep -qE "^[^#]*[[:space:]]$folder/?[[:space:]]" /etc/fstab || traits="$traits fstab"
 			printf 'mount %s %s %s\n' "$slot" "$folder" "$traits"
-			print_usage "$device" "$folder" "$type"
+			print_usage "$source" "$folder" "$type"
 		done
 	done
 }
