@@ -13,6 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/cluster"
 	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/evidence"
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
@@ -43,6 +44,7 @@ type Service struct {
 	guests     *guest.Finder
 	cluster    *cluster.Steps
 	updater    *osupdate.Updater
+	evidence   *evidence.Collector
 	handlers   map[homelabv1.Action]step.Handler
 	trust      *trust // nil in tests
 	neighbours neighbours
@@ -78,6 +80,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	}
 	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
+	s.evidence = &evidence.Collector{Host: s.host, Guests: s.guests}
 	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
 	s.cluster = &cluster.Steps{
 		Fleet: fleet, Host: s.host, Guests: s.guests, Inspector: &cluster.Inspector{Guests: s.guests, Packages: s.updater.GuestPackages, Now: s.now}, Files: s.images.Store,

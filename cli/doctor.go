@@ -35,7 +35,7 @@ type checkDoc struct {
 }
 
 func doctorCommand(env *command.Env) *cobra.Command {
-	var reportFile string
+	var reportFile, bundleFile string
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Run all checks, and suggest a fix for each problem", Args: cobra.NoArgs,
 		Long: `doctor checks the controller, the hosts, their clocks and storages, the guests, the
@@ -51,17 +51,26 @@ stores all copies of the snapshots and backups.
 
 --report also writes one Markdown file for a bug report: versions, types of storage and
 network, the problems and the last failed run. The file contains no secrets, and is not
-uploaded. It is written even if no controller responds.`,
-		Example: "  hlctl doctor\n  hlctl doctor --report report.md\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
+uploaded. It is written even if no controller responds.
+
+--bundle writes a support bundle instead: that report, your Specs without their secrets,
+the latest runs with their evidence, and the logs of homelab's daemons. It contains
+names, addresses and the logs of other programs, so read it before you share it.`,
+		Example: "  hlctl doctor\n  hlctl doctor --bundle bundle.tar.gz\n  hlctl doctor -o json | jq '.[] | select(.ok | not)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cmd.Flags().Changed("report") {
 				return runDoctorWithReport(cmd.Context(), env, reportFile)
+			}
+			if cmd.Flags().Changed("bundle") {
+				return runDoctorWithBundle(cmd.Context(), env, bundleFile)
 			}
 			return runDoctor(cmd.Context(), env)
 		},
 	}
 
 	cmd.Flags().StringVar(&reportFile, "report", "", "also write a report to this `FILE`, to attach to a bug report")
+	cmd.Flags().StringVar(&bundleFile, "bundle", "", "also write a support bundle with logs to this `FILE`, a .tar.gz")
+	cmd.MarkFlagsMutuallyExclusive("report", "bundle")
 	return cmd
 }
 
@@ -87,6 +96,20 @@ func runDoctorWithReport(ctx context.Context, env *command.Env, file string) err
 		return result
 	}
 	return cmp.Or(report.Write(ctx, env, file, nil), result)
+}
+
+// runDoctorWithBundle writes the bundle whatever the checks find.
+func runDoctorWithBundle(ctx context.Context, env *command.Env, file string) error {
+	if err := report.CheckBundlePath(file); err != nil {
+		return err
+	}
+	result := runDoctor(ctx, env)
+	if err := report.WriteBundle(ctx, env, file, nil); err != nil {
+		return err
+	}
+
+	fmt.Fprintln(env.ErrOut, env.Wrap("Wrote the support bundle to "+file+". "+report.BundleCaution, 0))
+	return result
 }
 
 func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List, error) {

@@ -72,5 +72,5 @@ func (t *eventLog) printEvent(e *homelabv1.Event) {
 		text += "  " + show.ShortDuration(took)
 	}
 	start := fmt.Sprintf("%s  %-9s  %-8s  ", terminal.Time(e.GetTime()).Local().Format("15:04:05"), word, name)
-	t.term.Println(show.LogLine(t.term, e, start, text))
+	t.term.Println(show.LogLine(t.term, e, start, text) + show.EvidenceText(e.GetEvidence()))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,8 @@ It uses the image, the storages, the network and the k3s version from -f FILE, o
 from the Spec that was applied last, or else from homelab.yaml in this folder. It does
 not use your manifests, devices, cloud-init or virtual IP.
 
-After an interruption, the next selftest removes the leftovers.
+After a failure, selftest writes a support bundle into this folder. On a terminal and
+without --yes, it offers to keep the guests. The next selftest removes the leftovers.
 
 Exit codes: 0 all checks passed, 1 none passed, 3 some failed or were skipped.`,
 		Example: "  hlctl selftest\n  hlctl selftest pve3 --report report.md\n  hlctl selftest --to v1.36",
@@ -99,6 +101,12 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 		return err
 	}
 
+	var bundle string
+	t.OnFailure = func(rows []selftest.Row) bool {
+		bundle = writeSelftestBundle(ctx, env, rows)
+		return !o.yes && (confirmer{env.Printer, applyOptions{}}).askYesNo(reserved, "Keep the test guests, to examine them?", "") == nil
+	}
+
 	rows := t.Run(reserved)
 	screen.clearLine()
 	if reserved.Err() != nil {
@@ -110,7 +118,32 @@ func runSelftest(ctx context.Context, env *command.Env, hosts []string, o selfte
 	}
 
 	release()
-	return concludeSelftest(ctx, env, rows, o.report)
+	if failed := selftest.FirstFailure(rows); failed != nil && failed.Check == selftest.CleanUp {
+		bundle = writeSelftestBundle(ctx, env, rows)
+	}
+	return concludeSelftest(ctx, env, rows, o.report, bundle)
+}
+
+// writeSelftestBundle returns the name of the new file, or "" after it has shown a failure.
+func writeSelftestBundle(ctx context.Context, env *command.Env, rows []selftest.Row) string {
+	file := "selftest-" + env.Now().Format("20060102-150405") + ".tar.gz"
+	if report.CheckBundlePath(file) != nil {
+		file = filepath.Join(os.TempDir(), file)
+	}
+
+	fmt.Fprintln(env.ErrOut, "Writing a support bundle...")
+	if err := report.WriteBundle(ctx, env, file, reportRows(rows)); err != nil {
+		fmt.Fprintln(env.ErrOut, "warning:", err)
+		return ""
+	}
+	return file
+}
+
+func reportRows(rows []selftest.Row) (all []report.Row) {
+	for _, r := range rows {
+		all = append(all, report.Row{Name: r.Title(), State: string(r.State), Took: r.Took, Text: r.Text})
+	}
+	return all
 }
 
 // selftestModel finds the user's Spec. A fleet without one is tested with the defaults.
@@ -131,7 +164,7 @@ func selftestModel(ctx context.Context, env *command.Env, c *client.Controller, 
 	if err != nil {
 		return selftest.Model{}, err
 	}
-	return selftest.Model{Spec: f.spec, Written: f.spec, From: f.name}, nil
+	return selftest.Model{Spec: f.spec, Written: f.spec, From: f.name, IsFile: true}, nil
 }
 
 func storedModel(ctx context.Context, c *client.Controller) (m selftest.Model, err error) {
@@ -181,17 +214,20 @@ func leftoversText(left selftest.Leftovers) string {
 }
 
 // concludeSelftest prints the result, writes the report, and returns the exit code.
-func concludeSelftest(ctx context.Context, env *command.Env, rows []selftest.Row, file string) error {
+func concludeSelftest(ctx context.Context, env *command.Env, rows []selftest.Row, file, bundle string) error {
 	doc := selftestJSON(rows)
+	doc.Bundle = bundle
 	err := env.Print(doc, func() {
 		env.Printf("\n%d passed, %d failed, %d skipped.\n", doc.Passed, doc.Failed, doc.Skipped)
 	})
 	if err == nil && file != "" {
-		var all []report.Row
-		for _, r := range rows {
-			all = append(all, report.Row{Name: r.Title(), State: string(r.State), Took: r.Took, Text: r.Text})
-		}
-		err = report.Write(ctx, env, file, all)
+		err = report.Write(ctx, env, file, reportRows(rows))
+	}
+	if bundle != "" {
+		fmt.Fprintln(env.ErrOut, env.Wrap("For a bug report, the support bundle is in "+bundle+". "+report.BundleCaution, 0))
+	}
+	if doc.Failed > 0 {
+		fmt.Fprintln(env.ErrOut, env.Wrap(selftest.Outlook(rows), 0))
 	}
 
 	tested := slices.ContainsFunc(rows, func(r selftest.Row) bool { return r.State == selftest.Passed && r.Check != selftest.CleanUp })

@@ -19,6 +19,7 @@ type selftestDoc struct {
 	Passed  int              `json:"passed"`
 	Failed  int              `json:"failed"`
 	Skipped int              `json:"skipped"`
+	Bundle  string           `json:"bundle,omitempty"` // the file, after a failure
 }
 
 type selftestRowDoc struct {

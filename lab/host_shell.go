@@ -67,6 +67,7 @@ func openHostShell(path string) (*shell.Shell, error) {
 	s.Add(h.apt.Tools())
 	s.Add(map[string]shell.Tool{
 		"uname": h.uname, "dkms": h.dkms, "corosync-quorumtool": h.quorumtool, "systemctl": h.systemctl, "systemd-run": h.systemdRun,
+		"journalctl": h.journalctl, "pveversion": h.pveversion,
 	})
 	return s, h.placeTools(s.Tools())
 }
@@ -211,4 +212,29 @@ func (h hostShell) systemctl(_ context.Context, c *shell.Call) int {
 
 	c.Printf("%s\n", state)
 	return code
+}
+
+// journalctl prints the whole log of one of homelab's daemons. The controllers of a lab count as running on every host.
+func (h hostShell) journalctl(_ context.Context, c *shell.Call) int {
+	pattern, known := map[string]string{"hl-agent": "agent-" + h.node.Config().Name, "hl-controller": "controller-*"}[c.Argv[len(c.Argv)-1]]
+	if !known {
+		return c.Refuse("this unit")
+	}
+
+	files, _ := filepath.Glob(filepath.Join(h.node.Config().LabDir, "log", pattern+".log"))
+	for _, file := range files {
+		text, _ := os.ReadFile(file)
+		c.Printf("%s", text)
+	}
+	return 0
+}
+
+// pveversion runs the lab's program of that name.
+func (h hostShell) pveversion(ctx context.Context, c *shell.Call) int {
+	text, err := exec.CommandContext(ctx, h.node.Path("usr/bin/pveversion"), c.Argv[1:]...).CombinedOutput()
+	c.Printf("%s", text)
+	if err != nil {
+		return 1
+	}
+	return 0
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/text/redact"
 )
 
 // installer puts the files of k3s into a guest and runs the install script, for a join or an update.
@@ -136,18 +137,22 @@ func (i *installer) runScript(ctx context.Context, start k3s.Start) (k3s.Failure
 		return k3s.Failure{}, nil
 	}
 
-	why := k3s.ClassifyFailure(in.Output+"\n"+in.Journal, i.failureContext())
+	why := k3s.ClassifyFailure(redact.Tail(in.Output)+"\n"+in.Journal, i.failureContext())
+	return why, step.WithOutput(i.explainFailure(in, why, timeout), &homelabv1.Evidence{Title: "output of the install script", Text: in.Output})
+}
+
+func (i *installer) explainFailure(in k3s.InstallResult, why k3s.Failure, timeout time.Duration) error {
 	switch {
 	case in.TimedOut:
-		return why, step.Timeoutf("k3s was not ready within %s: %s", timeout.Round(time.Second), why)
+		return step.Timeoutf("k3s was not ready within %s: %s", timeout.Round(time.Second), why)
 	case in.Exit < 0:
-		return why, errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", in.Reason, why)
+		return errdefs.Errorf(errdefs.ErrUnavailable, "%s: %s", in.Reason, why)
 	}
 	kind := errdefs.ErrUnavailable
 	if why.Kind.Permanent() {
 		kind = errdefs.ErrRefused // keeps the controller from retrying
 	}
-	return why, errdefs.Errorf(kind, "the install script exited with code %d, and the unit %s is %s: %s", in.Exit, i.role.Unit(), in.Unit, why)
+	return errdefs.Errorf(kind, "the install script exited with code %d, and the unit %s is %s: %s", in.Exit, i.role.Unit(), in.Unit, why)
 }
 
 // runWithProgress runs the install script. Meanwhile it reports the stages of the join, and promotes

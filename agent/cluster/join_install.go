@@ -145,7 +145,7 @@ func (j *joiner) abortJoin(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	ctx, cancel := beginRollback(ctx)
 	defer cancel()
 
 	voter, known := j.isVoter(ctx)

@@ -84,7 +84,7 @@ func unitFact(r k3s.Reading[string], n k3s.Needs, want *homelabv1.GuestWant) *ho
 
 	if damaged {
 		f.Reason += ": etcd cannot read its files"
-	} else if why, ok := k3s.ClassifyJournal(n.Log, k3s.FailureContext{Guest: want.GetIdentity().GetGuest(), Node: want.GetNodeName()}); ok {
+	} else if why, ok := k3s.ClassifyJournal(n.Log, k3s.FailureContext{Guest: want.GetIdentity().GetGuest(), Node: want.GetNodeName(), JoinsNothing: true}); ok {
 		f.Reason += ": " + why.Reason
 	}
 	if log := guest.Tail([]byte(n.Log), logLines); log != "" {

@@ -65,6 +65,12 @@ func needsRollback(ctx context.Context, cause error) bool {
 	return !errdefs.IsUnknown(cause) && !errors.Is(ctx.Err(), context.Canceled)
 }
 
+// beginRollback has the step's evidence collected, and returns a context that outlives the step's deadline.
+func beginRollback(ctx context.Context) (context.Context, context.CancelFunc) {
+	step.AnnounceRollback(ctx)
+	return context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+}
+
 func (s *session) close() {
 	if s.sh != nil {
 		_ = s.sh.Close()

@@ -160,7 +160,7 @@ func (t *takeover) rollBack(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	ctx, cancel := beginRollback(ctx)
 	defer cancel()
 
 	t.progress("rolling back to the old unit")

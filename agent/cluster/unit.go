@@ -19,10 +19,12 @@ type k3sUnit struct {
 	role k3s.Role // "" in the soak of a guest that is not a node
 	// agentToken is the token that a server requires from workers; zero if the request has none.
 	agentToken k3s.Secret
+	// isFirstServer is true for a server that joins no other.
+	isFirstServer bool
 }
 
 func (s *Steps) newUnit(req *agentv1.RunRequest, e step.Emit, phase string) *k3sUnit {
-	return &k3sUnit{s.newSession(req, e, phase), roleOf(req.GetK3S()), k3s.NewSecret(string(req.GetAgentToken()))}
+	return &k3sUnit{s.newSession(req, e, phase), roleOf(req.GetK3S()), k3s.NewSecret(string(req.GetAgentToken())), req.GetK3S().GetClusterInit()}
 }
 
 // roleOf returns the wanted k3s role, or "" if there is none.
@@ -75,7 +77,7 @@ func (u *k3sUnit) exitError(ctx context.Context) error {
 }
 
 func (u *k3sUnit) failureContext() k3s.FailureContext {
-	return k3s.FailureContext{Guest: u.guestName(), Node: u.want.GetNodeName()}
+	return k3s.FailureContext{Guest: u.guestName(), Node: u.want.GetNodeName(), JoinsNothing: u.isFirstServer}
 }
 
 // cannotReachEtcd reports whether the guest is a server whose etcd cannot be asked, because only its guest agent answers.

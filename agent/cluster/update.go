@@ -292,7 +292,7 @@ func (u *k3sUpdate) rollBack(ctx context.Context, cause error) error {
 	if !needsRollback(ctx, cause) {
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout)
+	ctx, cancel := beginRollback(ctx)
 	defer cancel()
 
 	u.progress("rolling back k3s")

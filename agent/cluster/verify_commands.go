@@ -48,7 +48,7 @@ func (s *Steps) awaitCommands(ctx context.Context, req *agentv1.RunRequest, in *
 			first, output, _ := strings.Cut(err.Error(), "\n")
 			if time.Since(began) >= timeout {
 				text := fmt.Sprintf("%s, still after %s (timeouts.verify)\n%s", first, human.Span(timeout), output)
-				return false, "", errdefs.Errorf(errdefs.ErrRefused, "%s", strings.TrimSpace(text))
+				return false, "", step.WithOutput(errdefs.Errorf(errdefs.ErrRefused, "%s", strings.TrimSpace(text)), step.OutputOf(err))
 			}
 
 			if !waits {
@@ -90,7 +90,8 @@ func (s *Steps) runCommands(ctx context.Context, key string, in *homelabv1.Guest
 			if said := cmp.Or(guest.Tail(res.Stderr, 3), guest.Tail(res.Stdout, 3)); said != "" {
 				text += "\n  " + said
 			}
-			return errdefs.Errorf(errdefs.ErrRefused, "%s", text)
+			output := &homelabv1.Evidence{Title: "output of the command", Text: string(res.Stdout) + string(res.Stderr), Private: true}
+			return step.WithOutput(errdefs.Errorf(errdefs.ErrRefused, "%s", text), output)
 		}
 	}
 	return nil

@@ -1,19 +1,22 @@
 package guest
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 
+	"github.com/homeiac/homelab/agent/step"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec"
 	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/text/redact"
 )
 
 // Execer runs a command in a guest through its guest agent. Drivers implement it.
@@ -193,17 +196,19 @@ func (s *Shell) RunCommand(ctx context.Context, argv []string, stdin io.Reader, 
 	return s.conn.Exec(ctx, line, stdin, stdout, stderr)
 }
 
-// Check returns an error with the last lines of output if the script failed.
+// Check returns an error if the script failed. It quotes the line that ended the program, or else the last lines.
 func (r Result) Check(what string) error {
 	if r.Exit == 0 {
 		return nil
 	}
-	text := r.Stderr
-	if len(bytes.TrimSpace(text)) == 0 {
-		text = r.Stdout
+	output := &homelabv1.Evidence{Title: "output of " + what, Text: redact.Tail(string(r.Stderr))}
+	if strings.TrimSpace(output.GetText()) == "" {
+		output.Text = redact.Tail(string(r.Stdout))
+		output.Private = true // the script may have printed a file
 	}
 
-	err := fmt.Errorf("%s: exit %d: %s", what, r.Exit, Tail(text, 3))
+	quote := cmp.Or(k3s.EndingLine(output.GetText()), Tail([]byte(output.GetText()), 3))
+	err := step.WithOutput(fmt.Errorf("%s: exit %d: %s", what, r.Exit, quote), output)
 	if r.Exit == timeoutExit {
 		return errdefs.Unknownf("%w", err)
 	}

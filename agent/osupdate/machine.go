@@ -45,6 +45,11 @@ func (u *Updater) hostMachine() *machine {
 	}
 }
 
+// RunOnHost returns the output of a script on the host.
+func (u *Updater) RunOnHost(ctx context.Context, timeout time.Duration, script string) ([]byte, error) {
+	return u.hostMachine().run(ctx, timeout, script)
+}
+
 func (u *Updater) guestMachine(want *homelabv1.GuestWant) *machine {
 	id := want.GetIdentity()
 	return &machine{

@@ -9,18 +9,31 @@ import (
 	"path/filepath"
 )
 
+// fileKind is a kind of file that this package writes.
+type fileKind struct{ name, example, signature string }
+
+var (
+	reportFile = fileKind{"report", "report.md", signature}
+	bundleFile = fileKind{"bundle", "bundle.tar.gz", bundleSignature}
+)
+
 // CheckPath returns an error unless a report can be written to the file without a loss. The file must be new, empty,
 // or an earlier report. CheckPath changes nothing.
-func CheckPath(file string) error {
+func CheckPath(file string) error { return reportFile.checkPath(file) }
+
+// CheckBundlePath is CheckPath for a support bundle.
+func CheckBundlePath(file string) error { return bundleFile.checkPath(file) }
+
+func (k fileKind) checkPath(file string) error {
 	if file == "" {
-		return errors.New("--report needs the name of a file, such as report.md")
+		return fmt.Errorf("--%s needs the name of a file, such as %s", k.name, k.example)
 	}
 
 	target := file
 	_, err := os.Lstat(file)
 	if err == nil {
 		if target, err = filepath.EvalSymlinks(file); err == nil {
-			err = checkReplaceable(target)
+			err = k.checkReplaceable(target)
 		}
 	} else if errors.Is(err, fs.ErrNotExist) {
 		err = nil
@@ -30,13 +43,13 @@ func CheckPath(file string) error {
 		err = checkFolder(filepath.Dir(target))
 	}
 	if err != nil {
-		return unwritableError(file, err)
+		return k.unwritableError(file, err)
 	}
 	return nil
 }
 
 // checkReplaceable returns why an existing file must stay.
-func checkReplaceable(file string) error {
+func (k fileKind) checkReplaceable(file string) error {
 	info, err := os.Stat(file)
 	if err != nil {
 		return err
@@ -50,9 +63,9 @@ func checkReplaceable(file string) error {
 		return err
 	}
 	defer f.Close()
-	start, err := io.ReadAll(io.LimitReader(f, int64(len(signature))))
-	if err == nil && len(start) > 0 && string(start) != signature {
-		return errors.New("the file exists, and is not an earlier report")
+	start, err := io.ReadAll(io.LimitReader(f, int64(len(k.signature))))
+	if err == nil && len(start) > 0 && string(start) != k.signature {
+		return errors.New("the file exists, and is not an earlier " + k.name)
 	}
 	return err
 }
@@ -67,10 +80,10 @@ func checkFolder(dir string) error {
 }
 
 // unwritableError names the user's file in place of a temporary one.
-func unwritableError(file string, err error) error {
+func (k fileKind) unwritableError(file string, err error) error {
 	var inPath *fs.PathError
 	if errors.As(err, &inPath) {
 		err = inPath.Err
 	}
-	return fmt.Errorf("cannot write the report to %s: %w; choose another file", file, err)
+	return fmt.Errorf("cannot write the %s to %s: %w; choose another file", k.name, file, err)
 }

@@ -3,6 +3,8 @@
 //
 // The file has only the fields of the type content. No Spec and no configuration is read for it. Messages can quote
 // both, so a message gets in only through a vocabulary.
+//
+// The package also writes the support bundle, which adds logs to that report, and which a person must read before sharing it.
 package report
 
 import (
@@ -31,7 +33,7 @@ func Write(ctx context.Context, env *command.Env, file string, rows []Row) error
 		return err
 	}
 	if err := durable.Rewrite(file, []byte(text)); err != nil {
-		return unwritableError(file, err)
+		return reportFile.unwritableError(file, err)
 	}
 	fmt.Fprintf(env.ErrOut, "Wrote the report to %s. Nothing was uploaded.\n", file)
 	return nil

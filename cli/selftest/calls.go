@@ -1,11 +1,8 @@
 package selftest
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -232,29 +229,7 @@ func (t *Test) status(ctx context.Context) (*controllerv1.StatusResponse, error)
 
 // execAsRoot runs a command in a guest as hlctl exec does, and returns its output.
 func (t *Test) execAsRoot(ctx context.Context, guest string, stdin []byte, argv ...string) ([]byte, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := t.Controller.Exec(withTestSpec(ctx), &controllerv1.ExecRequest{Guest: guest, Argv: argv, Stdin: stdin})
-	if err != nil {
-		return nil, err
-	}
-
-	var stdout, stderr bytes.Buffer
-	for {
-		part, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return stdout.Bytes(), nil
-		}
-		if err != nil {
-			return nil, err
-		}
-
-		stdout.Write(part.GetStdout())
-		stderr.Write(part.GetStderr())
-		if part.GetExit() != 0 {
-			return stdout.Bytes(), fmt.Errorf("%s: %s", guest, cmp.Or(strings.TrimSpace(stderr.String()), fmt.Sprint("exit code ", part.GetExit())))
-		}
-	}
+	return t.Controller.ReadOutput(withTestSpec(ctx), guest, stdin, argv...)
 }
 
 // kubectl runs kubectl on a server. sudo's PATH often lacks the folder of k3s.

@@ -74,6 +74,9 @@ func (t *Test) snapshots(ctx context.Context) ([]*homelabv1.Snapshot, error) {
 // RemoveLeftovers destroys what is left of a test. Without its Spec, the marks on the VMs say which guests it had.
 func (t *Test) RemoveLeftovers(ctx context.Context, left Leftovers) error {
 	q := request{op: &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL}}
+	if t.layout != nil && t.Model.IsFile {
+		q.op.Images = []string{t.layout.Image}
+	}
 	if !left.stored {
 		d := t.Model.baseSpec(slices.Collect(maps.Values(left.hosts)))
 		d.Guests = map[string]guestDoc{}

@@ -25,12 +25,22 @@ const (
 	repairTimeout    = 10 * time.Minute
 )
 
-var firstServer = guestName("server", 1)
+var (
+	firstServer = guestName("server", 1)
+	firstWorker = guestName("agent", 1)
+)
 
 // checkCluster runs the rows that need k3s. The upgrade comes early, so that the later rows test the version that matters.
 // After a failure, the rows continue only if the cluster needs no repair.
 func (t *Test) checkCluster(ctx context.Context) {
 	blocked := t.layout.Skips[Create]
+	if failed := FirstFailure(t.rows); failed != nil && blocked == "" {
+		blocked = "would fail in the same way on " + failed.Host
+		if len(t.layout.Hosts) > 1 {
+			blocked += ": to test only the other hosts, name them"
+		}
+	}
+
 	for _, c := range []struct {
 		check Check
 		do    checkFunc
@@ -169,13 +179,16 @@ func (t *Test) testNewNode(ctx context.Context) (string, error) {
 
 // testStuckVM powers a worker off without telling homelab.
 func (t *Test) testStuckVM(ctx context.Context) (string, error) {
-	name := guestName("agent", 1)
-	began := t.Now()
+	name := firstWorker
 	s, err := t.statusIfReady(ctx)
 	if err != nil {
 		return "", err
 	}
 	old := guestIn(s.GetGuests(), name).GetGeneration()
+	if err := t.writeToClaim(ctx); err != nil {
+		return "", err
+	}
+	began := t.Now()
 
 	t.Progress.ShowStep("power off " + name + " from inside")
 	_, _ = t.execAsRoot(ctx, name, nil, "poweroff") // poweroff may break the connection
@@ -196,14 +209,22 @@ func (t *Test) testStuckVM(ctx context.Context) (string, error) {
 	if guestIn(s.GetGuests(), name).GetGeneration() == old {
 		return "", failedError(showRunFix(t.lastRun), "%s is running again, but was not recreated", name)
 	}
-	return "the stopped VM was detected, recreated and rejoined", t.checkDuration(began, repairTimeout)
+	if err := t.checkDuration(began, repairTimeout); err != nil {
+		return "", err
+	}
+	return t.checkClaim(ctx, "the stopped VM was detected, recreated and rejoined")
 }
 
 func (t *Test) testPodNetwork(ctx context.Context) (string, error) {
 	t.Progress.ShowStep("start a pod on each node")
-	result := podnet.Check(ctx, func(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
-		return t.kubectl(ctx, firstServer, stdin, args...)
-	}, slices.Sorted(maps.Keys(t.current.Guests)))
+	return rowResult(podnet.Check(ctx, t.kubectlOnFirstServer, slices.Sorted(maps.Keys(t.current.Guests))))
+}
+
+func (t *Test) kubectlOnFirstServer(ctx context.Context, stdin []byte, args ...string) ([]byte, error) {
+	return t.kubectl(ctx, firstServer, stdin, args...)
+}
+
+func rowResult(result podnet.Result) (string, error) {
 	switch result.Verdict {
 	case podnet.Passed:
 		return result.Text, nil

@@ -36,7 +36,12 @@ func (t *Test) checkDisks(ctx context.Context) {
 			case err != nil && !created.touched[guest]:
 				return "", err
 			}
-			return "test files on " + h.StoragesText() + " survived a recreation and an undo", t.checkMarkersSurvive(ctx, guest)
+
+			internet, err := t.describeInternet(ctx, guest)
+			if err != nil {
+				return "", err
+			}
+			return "test files on " + h.StoragesText() + " survived a recreation and an undo; " + internet, t.checkMarkersSurvive(ctx, guest)
 		})
 	}
 }
@@ -50,7 +55,7 @@ func (t *Test) checkMarkersSurvive(ctx context.Context, guest string) error {
 	}
 	all := append([]string{systemFolder}, data...)
 	for _, folder := range all {
-		if _, err := t.execAsRoot(ctx, guest, []byte(marker), "sh", "-c", `cat > "$1" && sync`, "sh", folder+"/"+markerFile); err != nil {
+		if err := t.writeMarker(ctx, guest, folder, marker); err != nil {
 			return err
 		}
 	}
@@ -68,8 +73,8 @@ func (t *Test) checkMarkersSurvive(ctx context.Context, guest string) error {
 		}
 
 		for _, folder := range all {
-			text, err := t.execAsRoot(ctx, guest, nil, "sh", "-c", `if [ -e "$1" ]; then cat "$1"; fi`, "sh", folder+"/"+markerFile)
-			switch has := strings.TrimSpace(string(text)) == marker; {
+			text, err := t.readMarker(ctx, guest, folder)
+			switch has := text == marker; {
 			case err != nil:
 				return err
 			case has && !slices.Contains(change.marked, folder):
@@ -80,6 +85,17 @@ func (t *Test) checkMarkersSurvive(ctx context.Context, guest string) error {
 		}
 	}
 	return nil
+}
+
+func (t *Test) writeMarker(ctx context.Context, guest, folder, marker string) error {
+	_, err := t.execAsRoot(ctx, guest, []byte(marker), "sh", "-c", `mkdir -p "$1" && cat > "$1/$2" && sync`, "sh", folder, markerFile)
+	return err
+}
+
+// readMarker returns "" if the folder has no marker.
+func (t *Test) readMarker(ctx context.Context, guest, folder string) (string, error) {
+	text, err := t.execAsRoot(ctx, guest, nil, "sh", "-c", `if [ -e "$1" ]; then cat "$1"; fi`, "sh", folder+"/"+markerFile)
+	return strings.TrimSpace(string(text)), err
 }
 
 // removeDiskGuests makes room for the cluster. Unlike the cleaning up, it leaves the image on the hosts.
@@ -99,4 +115,4 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 }
 
 // reportBugFix is the next step after a fault in homelab itself.
-var reportBugFix = remediation.Selftest.To("for a bug report", "--report", "report.md")
+var reportBugFix = remediation.Manual("report this as a bug, and attach the support bundle")

@@ -53,8 +53,10 @@ func (t *Test) testRestore(ctx context.Context) (string, error) {
 	case slices.Contains(has, after):
 		return "", failedError(reportBugFix, "an object from after the snapshot is still there")
 	}
-	_, err := t.statusIfReady(ctx)
-	return "an object from before the snapshot was restored, and a later object is gone", err
+	if _, err := t.statusIfReady(ctx); err != nil {
+		return "", err
+	}
+	return t.checkClaim(ctx, "an object from before the snapshot was restored, and a later object is gone")
 }
 
 // testReplaceServer recreates the first of three servers, while a client writes through the second.

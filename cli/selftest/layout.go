@@ -228,10 +228,10 @@ func (t *Test) clusterSpec(version string, servers, workers []string) document {
 	d.Guests = map[string]guestDoc{}
 	d.K3s = t.Model.k3sSection(version)
 	for i, host := range servers {
-		d.Guests[guestName("server", i+1)] = nodeGuest(spec.RoleServer, host)
+		d.Guests[guestName("server", i+1)] = t.Model.nodeGuest(spec.RoleServer, host)
 	}
 	for i, host := range workers {
-		d.Guests[guestName("agent", i+1)] = nodeGuest(spec.RoleAgent, host)
+		d.Guests[guestName("agent", i+1)] = t.Model.nodeGuest(spec.RoleAgent, host)
 	}
 	return d
 }
@@ -270,10 +270,11 @@ func (t *Test) placeServers(ctx context.Context, servers, workers []string) ([]s
 	for i := range servers {
 		servers[i] = guestIn(resp.GetGuests(), guestName("server", i+1)).GetHost()
 	}
+	disks := t.Model.systemDiskSize() + int64(len(d.Guests[firstServer].DataDisks))*dataDisk
 	for _, h := range t.layout.Hosts {
 		s := countOccurrences(servers, h.Name)
 		a := countOccurrences(workers, h.Name)
-		h.raiseNeeds(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*t.Model.systemDiskSize())
+		h.raiseNeeds(s+a, int64(s)*serverMemory+int64(a)*otherMemory, int64(s+a)*disks)
 	}
 	return servers, nil
 }

@@ -3,6 +3,7 @@ package selftest
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -93,11 +94,34 @@ func (r Row) withResult(seen string, err error) Row {
 		r.Fixes = slices.DeleteFunc(finding.fixes, func(w remediation.Fix) bool { return !w.Exists() })
 	default:
 		r.State = Failed
-		r.Text = err.Error()
+		r.Text = adviceForVM.ReplaceAllString(remediation.TextOf(err).WithoutFixes(), "")
 		r.Fixes = []remediation.Fix{seeDoctor}
 	}
 	return r
 }
 
 // headline returns a message without its log and its advice, which name guests that the test deletes.
-func headline(text remediation.Text) string { return human.FirstLine(text.WithoutFixes()) }
+func headline(text remediation.Text) string {
+	return adviceForVM.ReplaceAllString(human.FirstLine(text.WithoutFixes()), "")
+}
+
+// adviceForVM matches the commands of Proxmox that agents put into their messages as plain text.
+var adviceForVM = regexp.MustCompile(`; [^;:]*: qm \w+ \d+[^;]*| \((to [^():]*: )?qm \w+ \d+[^)]*\)`)
+
+// FirstFailure returns the first row that has failed, or nil.
+func FirstFailure(rows []Row) *Row {
+	if i := slices.IndexFunc(rows, func(r Row) bool { return r.State == Failed }); i >= 0 {
+		return &rows[i]
+	}
+	return nil
+}
+
+// Outlook says whether hlctl apply is worth trying after rows of which one has failed.
+func Outlook(rows []Row) string {
+	for _, r := range rows {
+		if r.State == Failed && slices.Contains([]Check{Disks, Create, NewNode, PodNetwork}, r.Check) {
+			return fmt.Sprintf("hlctl apply is not worth trying yet, because your own guests need what has failed in %q.", r.Title())
+		}
+	}
+	return fmt.Sprintf("hlctl apply is still worth trying, because a new cluster does not need what has failed in %q. Do not rely on that part yet.", FirstFailure(rows).Title())
+}

@@ -11,6 +11,8 @@ import (
 	"github.com/homeiac/homelab/cli/client"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // Progress shows the rows of a test while it runs.
@@ -29,11 +31,14 @@ type Test struct {
 	SSHKeys    []string
 	Progress   Progress
 	Now        func() time.Time
+	// OnFailure may be nil. It is called before the cleanup if a row has failed, and reports whether the guests stay.
+	OnFailure func([]Row) (keep bool)
 
-	layout  *Layout
-	current document // the version of the Spec that was applied last
-	lastRun int64
-	rows    []Row
+	layout      *Layout
+	current     document // the version of the Spec that was applied last
+	lastRun     int64
+	claimMarker string // the content of the file in the test's claim; empty if there is none
+	rows        []Row
 }
 
 // Reserve reserves the fleet's one selftest. The returned context is cancelled when the reservation is lost or released.
@@ -62,7 +67,16 @@ func (t *Test) Reserve(ctx context.Context) (reserved context.Context, release f
 func (t *Test) Run(ctx context.Context) []Row {
 	t.checkDisks(ctx)
 	t.checkCluster(ctx)
-	t.runRow(ctx, Row{Check: CleanUp}, t.cleanUp)
+
+	keep := ctx.Err() == nil && FirstFailure(t.rows) != nil && t.OnFailure != nil && t.OnFailure(t.rows)
+	t.runRow(ctx, Row{Check: CleanUp}, func(ctx context.Context) (string, error) {
+		if keep {
+			return "", &findingError{Skipped, "the guests are kept", []remediation.Fix{
+				remediation.Guests.To("to see them", "--spec", spec.SelftestName), remediation.Selftest.To("to remove them"),
+			}}
+		}
+		return t.cleanUp(ctx)
+	})
 	return t.rows
 }
 

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -35,6 +36,8 @@ type Model struct {
 	Spec, Written *spec.Spec
 	// From says where it is from, for people.
 	From string
+	// IsFile is true for a file, whose image no stored Spec may know yet.
+	IsFile bool
 }
 
 // modelGuest returns the guest whose settings the test copies: a server, or any guest, or the defaults.
@@ -46,6 +49,12 @@ func (m Model) modelGuest() *spec.Guest {
 		}
 	}
 	return like
+}
+
+func (m Model) nodesHaveDataDisks() bool {
+	return slices.ContainsFunc(m.Spec.GuestNames(), func(name string) bool {
+		return m.Spec.Guests[name].IsK3sNode() && len(m.Spec.Guests[name].DataDisks) > 0
+	})
 }
 
 // networkName returns the name of the test's network, or "" if the controller chooses it.
@@ -235,8 +244,11 @@ func (m Model) diskGuest(host string) guestDoc {
 }
 
 // nodeGuest returns a guest of the cluster. The controller places it if host is empty.
-func nodeGuest(role spec.Role, host string) guestDoc {
+func (m Model) nodeGuest(role spec.Role, host string) guestDoc {
 	g := guestDoc{Host: host, CPUs: 1, Memory: spec.FormatSize(otherMemory), Keep: "0", K3s: &nodeDoc{role}}
+	if m.nodesHaveDataDisks() {
+		g.DataDisks = []dataDiskDoc{{"disks", spec.FormatSize(dataDisk), k3s.StorageDir}}
+	}
 	if role == spec.RoleServer {
 		g.CPUs = spec.DefaultCPUs
 		g.Memory = spec.FormatSize(serverMemory)

@@ -46,7 +46,13 @@ type eventDoc struct {
 	Seconds *float64 `json:"seconds"`
 	Timeout *float64 `json:"limitSeconds"`
 	// Impacts are those of the plan, in the event that starts its run.
-	Impacts []ImpactDoc `json:"impacts,omitempty"`
+	Impacts  []ImpactDoc   `json:"impacts,omitempty"`
+	Evidence []evidenceDoc `json:"evidence,omitempty"`
+}
+
+type evidenceDoc struct {
+	Title string `json:"title"`
+	Text  string `json:"text"`
 }
 
 type callDoc struct {
@@ -70,6 +76,9 @@ func eventJSON(e *homelabv1.Event) eventDoc {
 	if e.GetLimit() != nil {
 		s := Seconds(e.GetLimit())
 		doc.Timeout = &s
+	}
+	for _, part := range e.GetEvidence() {
+		doc.Evidence = append(doc.Evidence, evidenceDoc{part.GetTitle(), part.GetText()})
 	}
 	if c := e.GetCall(); c != nil {
 		doc.Call = &callDoc{c.GetProgram(), terminal.EmptyIfNil(c.GetArgs()), c.GetExit(), Seconds(c.GetTook()), c.GetMutating(), c.GetError()}

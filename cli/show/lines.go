@@ -250,3 +250,11 @@ func CallLine(c *homelabv1.Call) string {
 	}
 	return b.String()
 }
+
+// EvidenceText returns the lines that follow a failed step in the log of a run, each after a line break.
+func EvidenceText(all []*homelabv1.Evidence) (text string) {
+	for _, e := range all {
+		text += "\n    " + strings.ReplaceAll(e.GetTitle()+":\n"+e.GetText(), "\n", "\n    | ")
+	}
+	return text
+}

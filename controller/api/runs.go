@@ -66,6 +66,9 @@ func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 // sendRun sends the events of a run, and then its record.
 func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream controllerv1.ControllerService_FollowRunServer) (*controllerv1.RunRecord, error) {
 	record, err := s.Fleet.Store.Events.Follow(ctx, run, follow, func(e *homelabv1.Event) error {
+		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
+			e.Evidence, _ = s.Fleet.Store.Events.Evidence(ctx, e) // the event is useful without it
+		}
 		return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: e}})
 	})
 	if err != nil {

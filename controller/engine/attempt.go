@@ -133,6 +133,9 @@ func (r *run) attemptStep(s *homelabv1.Step, span tracing.Span, repeats bool) (r
 }
 
 func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {
+	req.CollectsEvidence = true
+	req.RecordsConsole = r.req.IsSelftest()
+
 	client, err := r.fleet.Agents.Client(s.GetHost(), r.fleet.AddressOf(s.GetHost()))
 	if err != nil {
 		return nil, err
@@ -150,6 +153,11 @@ func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.Run
 // forwardEvent adds an agent's event to the journal. It drops the start and the end of a step: runStep reports
 // them, because only the controller knows whether a step is retried.
 func (r *run) forwardEvent(e *homelabv1.Event) {
+	if len(e.GetEvidence()) > 0 {
+		r.journal.holdEvidence(e, r.req.Spec)
+		return
+	}
+
 	r.dispatch.Fetches.RecordEvent(e)
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED, homelabv1.EventKind_EVENT_KIND_STEP_DONE, homelabv1.EventKind_EVENT_KIND_STEP_FAILED:

@@ -28,15 +28,18 @@ type journal struct {
 	spec    string                 // the Spec that suggested fixes name, or empty; it does not change once steps run
 	send    func(*homelabv1.Event) // must not block
 	toStore *queue.Queue[*homelabv1.Event]
-	written int64 // only storeEvents uses it
+	// Only storeEvents uses these.
+	written        int64
+	storedEvidence int
 
 	mu       sync.Mutex
 	queued   int64
 	mutating int32
+	evidence map[string][]*homelabv1.Evidence // of the last attempt, by step
 }
 
 func newJournal(f *fleet.Fleet, run int64, by string, send func(*homelabv1.Event)) *journal {
-	j := &journal{fleet: f, run: run, by: by, send: send}
+	j := &journal{fleet: f, run: run, by: by, send: send, evidence: map[string][]*homelabv1.Evidence{}}
 	j.toStore = queue.Start(j.storeEvents)
 	return j
 }
@@ -65,6 +68,12 @@ func (j *journal) add(e *homelabv1.Event) {
 
 // storeEvents stores a batch of events, and adds them to the event logs of their guests.
 func (j *journal) storeEvents(events []*homelabv1.Event) {
+	for _, e := range events {
+		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
+			j.storeEvidence(e)
+		}
+	}
+
 	if err := j.fleet.Store.Events.Append(context.Background(), j.run, j.written, j.by, events); err != nil {
 		j.fleet.Log.Warn("events not stored", "run", j.run, "events", len(events), "error", err)
 	}

@@ -41,6 +41,7 @@ type run struct {
 	times    stepTimes
 
 	dispatch    *dispatch.Dispatcher
+	journal     *journal
 	progress    *progress
 	poller      *poller
 	specs       *specRecords

@@ -48,7 +48,7 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 	r := &run{
 		fleet: f, life: sr.life, lock: sr.lock, req: sr.req, timing: timing, metrics: sr.metrics, span: sr.span,
 		number: sr.recorder.record.GetRun(), specName: sr.recorder.journal.spec, repairs: p.GetNext().GetRepairs(), fence: fence, stopped: ctx.Done(),
-		progress: sr.progress, poller: poller, specs: sr.specs, maintenance: sr.maintenance, window: sr.window,
+		journal: sr.recorder.journal, progress: sr.progress, poller: poller, specs: sr.specs, maintenance: sr.maintenance, window: sr.window,
 	}
 	r.dispatch = dispatch.New(dispatch.Config{
 		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: fence,

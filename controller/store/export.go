@@ -14,9 +14,10 @@ const maxTxnBytes = 1 << 20
 
 // isExportedKey reports whether a key belongs into a backup. A lock ends with its process. Sessions and enrolment tokens
 // must not become valid again after they were revoked or used. A goal may have ended long ago, and a workload be back.
+// Evidence is too large.
 func isExportedKey(key string) bool {
 	isLock := key == lockKey || key == selftestKey
-	passing := isGoalKey(key) || isWorkloadsKey(key)
+	passing := isGoalKey(key) || isWorkloadsKey(key) || strings.HasPrefix(key, evidencePrefix)
 	return !isLock && !passing && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
 }
 
@@ -59,7 +60,7 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 	var ops []clientv3.Op
 	for _, v := range present {
 		_, stays := records[v.key]
-		if replaced := !stays && isExportedKey(v.key) && v.key != "epoch"; replaced || isGoalKey(v.key) {
+		if replaced := !stays && isExportedKey(v.key) && v.key != "epoch"; replaced || isGoalKey(v.key) || strings.HasPrefix(v.key, evidencePrefix) {
 			ops = append(ops, s.db.delete(v.key))
 		}
 	}

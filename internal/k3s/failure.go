@@ -1,7 +1,9 @@
 package k3s
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -25,6 +27,7 @@ const (
 	FailureConfig        FailureKind = "config"         // the settings are invalid, or differ from the other servers'
 	FailurePeers         FailureKind = "peers"          // the other servers' etcd does not answer
 	FailureUnreachable   FailureKind = "unreachable"    // the server does not answer
+	FailureSlow          FailureKind = "slow"           // a controller could not renew its lease in time
 	FailureClock         FailureKind = "clock"          // a certificate is expired or not yet valid
 	FailureDownload      FailureKind = "download"       // the binary could not be downloaded
 	FailureChecksum      FailureKind = "checksum"       // the binary has the wrong checksum
@@ -44,6 +47,8 @@ type FailureContext struct {
 	Guest  string // the joining guest's name in the Spec
 	Node   string // that guest's Node name
 	Server string // a guest that is a healthy server
+	// JoinsNothing is true if the node is not joining through another server now.
+	JoinsNothing bool
 }
 
 // A Failure explains to the user why an install or join failed.
@@ -179,6 +184,10 @@ var failureRules = []failureRule{
 		texts: []string{"only https:// urls are supported for k3s_url", "defaulted k3s exec command to 'agent'", "invalid characters for system name"},
 		kind:  FailureSetup, reason: "the install script rejected its arguments", next: nextLogs,
 	},
+	{
+		texts: []string{"leaderelection lost", "leader election lost"}, kind: FailureSlow,
+		reason: "k3s lost its leader election, which usually means a slow disk or an overloaded host", next: nextLogs,
+	},
 	// etcd prints this at every shutdown, not only after its member was removed.
 	{
 		texts: []string{"etcdserver: server stopped"}, kind: FailureUnhealthy, reason: "etcd stopped on this server",
@@ -191,9 +200,8 @@ var failureRules = []failureRule{
 }
 
 // ClassifyFailure diagnoses a failed join from the install script's output and the unit's journal. systemd
-// keeps restarting k3s, so ClassifyFailure uses the latest start that gives a reason, and the last
-// matching line in it. If no rule matches, the result is FailureOther with the last line that looks
-// like an error.
+// keeps restarting k3s, so ClassifyFailure uses the latest start that gives a reason.
+// Without any, the result is FailureOther with the last line that looks like an error.
 func ClassifyFailure(text string, w FailureContext) Failure {
 	all := splitByStart(text)
 	for _, sure := range []bool{true, false} {
@@ -220,7 +228,7 @@ func ClassifyFailure(text string, w FailureContext) Failure {
 func ClassifyJournal(journal string, w FailureContext) (f Failure, ok bool) {
 	all := splitByStart(journal)
 	if f, ok = matchFailure(all[len(all)-1], w, true); ok {
-		return f, ok
+		return f, f.Kind != FailureOther
 	}
 	return matchFailure(all[len(all)-1], w, false)
 }
@@ -246,17 +254,46 @@ func splitByStart(text string) [][]string {
 	return all
 }
 
-// matchFailure matches the lines of one start against the rules, most specific first. If sure is set, it
-// ignores non-fatal connection errors, which appear at every start.
+// ending matches the lines with which k3s, one of its parts or its install script gives up. k3s goes on logging after them.
+var ending = regexp.MustCompile(`level=(fatal|panic)|"level":"(fatal|panic)"|Shutdown request received|^panic: |^F\d{4} |^\[ERROR\]|` +
+	`failed to parse kubelet flag|raft log corrupted|leader ?election lost|has been (permanently )?removed from the cluster`)
+
+func endingLines(lines []string) []string {
+	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !ending.MatchString(line) || isConsequence(line) })
+}
+
+// EndingLine returns the line of an output with which the program gave up, or "".
+func EndingLine(output string) string {
+	return shortenAndMask(cmp.Or(endingLines(strings.Split(output, "\n"))...))
+}
+
+// matchFailure explains one start. If a line has ended it, no other line decides. Otherwise, sure ignores the errors that also
+// appear in a start that succeeds.
 func matchFailure(lines []string, w FailureContext, sure bool) (Failure, bool) {
+	ends := endingLines(lines)
+	if len(ends) == 0 {
+		return matchRules(lines, w, func(kind FailureKind) bool { return !sure || (kind != FailureUnreachable && kind != FailureUnhealthy) })
+	}
+
+	f, ok := matchRules(ends, w, func(FailureKind) bool { return true })
+	if !ok {
+		return Failure{Kind: FailureOther, Reason: "k3s did not start", Line: shortenAndMask(ends[0]), Next: w.fillArgs(nextLogs)}, true
+	}
+	if f.Kind == FailureConfig { // an earlier line names the setting
+		return matchRules(lines, w, func(kind FailureKind) bool { return kind == FailureConfig })
+	}
+	return f, true
+}
+
+// matchRules matches lines against the rules of some kinds, most specific first.
+func matchRules(lines []string, w FailureContext, counts func(FailureKind) bool) (Failure, bool) {
 	for _, r := range failureRules {
+		if !counts(r.kind) || (r.kind == FailureUnreachable && w.JoinsNothing) {
+			continue
+		}
+
 		for _, line := range slices.Backward(lines) {
 			lower := strings.ToLower(line)
-			endsK3s := strings.Contains(lower, "level=fatal") || strings.Contains(lower, "shutdown request received")
-			if sure && r.kind == FailureUnreachable && !endsK3s {
-				continue
-			}
-
 			// Ignore this line: a joining server logs it while its own etcd starts (k3s v1.36.3).
 			if strings.Contains(lower, "failed to check local etcd status") {
 				continue
@@ -273,12 +310,16 @@ func matchFailure(lines []string, w FailureContext, sure bool) (Failure, bool) {
 // consequences are errors that a program logs while it exits. The real cause is in an earlier line.
 var consequences = []string{"use of closed network connection", "context canceled", "failed with result", "see \"systemctl status"}
 
+func isConsequence(line string) bool {
+	return slices.ContainsFunc(consequences, func(text string) bool { return strings.Contains(strings.ToLower(line), text) })
+}
+
 // lastError returns the last line that looks like an error and is not only a consequence.
 func lastError(lines []string) string {
 	for _, line := range slices.Backward(lines) {
 		lower := strings.ToLower(line)
 		in := func(t string) bool { return strings.Contains(lower, t) }
-		if slices.ContainsFunc([]string{"[error]", "fatal", "error"}, in) && !slices.ContainsFunc(consequences, in) {
+		if slices.ContainsFunc([]string{"[error]", "fatal", "error"}, in) && !isConsequence(line) {
 			return shortenAndMask(line)
 		}
 	}

@@ -26,7 +26,7 @@ const (
 	LargeFile = "large"
 )
 
-// testPod takes the name, the Node, the image, the label and the command. Without a grace period, its deletion does
+// testPod takes the name, the Node, the image, the label, the command and the volume. Without a grace period, its deletion does
 // not wait for a kubelet. The deadline ends a pod that nobody deletes.
 const testPod = `apiVersion: v1
 kind: Pod
@@ -39,7 +39,7 @@ spec:
   activeDeadlineSeconds: 3600
   automountServiceAccountToken: false
   securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
-  volumes: [{name: www, emptyDir: {}}]
+  volumes: [{name: www, %[6]s}]
   containers:
   - name: main
     image: %[3]q
@@ -52,8 +52,29 @@ spec:
 
 // CreateTestPod starts a test pod on a Node. The pod passes the Pod Security Standard "restricted".
 func CreateTestPod(name, node, image string) (stdin []byte, args []string) {
+	return createPod(name, node, image, "emptyDir: {}")
+}
+
+// CreateClaimPod starts a test pod that uses the test claim.
+func CreateClaimPod(node, image string) (stdin []byte, args []string) {
+	return createPod(testPodApp+"-claim", node, image, "persistentVolumeClaim: {claimName: "+testPodApp+"}")
+}
+
+// testClaim takes the name and the Node. Test pods bypass the scheduler, which would set the annotation.
+const testClaim = `apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: %q, namespace: default, annotations: {volume.kubernetes.io/selected-node: %q}}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+`
+
+// CreateTestClaim creates a claim of the default storage class, with its volume on a Node.
+func CreateTestClaim(node string) (stdin []byte, args []string) {
+	return fmt.Appendf(nil, testClaim, testPodApp, node), []string{"create", "-f", "-"}
+}
+
+func createPod(name, node, image, volume string) (stdin []byte, args []string) {
 	serve := fmt.Sprintf("echo >%s; head -c 65536 /dev/zero >%s; exec httpd -f -p %d", SmallFile, LargeFile, testPodPort)
-	return fmt.Appendf(nil, testPod, name, node, image, testPodApp, serve), []string{"create", "-f", "-"}
+	return fmt.Appendf(nil, testPod, name, node, image, testPodApp, serve, volume), []string{"create", "-f", "-"}
 }
 
 // ListTestPods prints the test pods, for ParsePods.

@@ -28,16 +28,16 @@ type nic struct {
 
 // command is a parsed kvm command line. Options that the simulation does not need, such as hardware details, are skipped.
 type command struct {
-	root       string // the host's root folder
-	vmid       int
-	name, uuid string
-	pidFile    string // on the host
-	qmp, qga   string // sockets on the host, "" without
-	memory     int64  // bytes
-	cpus       int
-	paused     bool // -S
-	drives     []drive
-	nics       []nic
+	root             string // the host's root folder
+	vmid             int
+	name, uuid       string
+	pidFile          string // on the host
+	qmp, qga, serial string // sockets on the host, "" without
+	memory           int64  // bytes
+	cpus             int
+	paused           bool // -S
+	drives           []drive
+	nics             []nic
 }
 
 // parseProps splits "type=tap,id=net0"; the first word without "=" is under "".
@@ -169,6 +169,7 @@ func parseKVMCommand(argv []string) (*command, error) {
 
 	c.qmp = chardevs[monitor]
 	c.qga = chardevs[agent]
+	c.serial = chardevs["serial0"]
 	if c.vmid == 0 || c.pidFile == "" {
 		return nil, errors.New("-id and -pidfile are needed")
 	}

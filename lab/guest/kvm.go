@@ -74,6 +74,15 @@ func runVM(ctx context.Context, c *command, program string) error {
 		g.Go(func() error { return v.relayGuestAgent(ctx, l) })
 	}
 
+	if c.serial != "" {
+		l, err := listenUnix(filepath.Join(c.root, c.serial))
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		go v.serial.serve(l, disk != nil)
+	}
+
 	if c.paused {
 		v.status = "paused"
 	} else if err := v.powerOn(); err != nil {

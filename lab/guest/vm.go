@@ -32,6 +32,7 @@ const (
 
 // vm is the machine around the guest.
 type vm struct {
+	serial  serialPort
 	c       *command
 	program string
 	disk    *bootDisk // nil: no guest OS
@@ -224,7 +225,8 @@ func (v *vm) powerOn() error {
 	cmd.Args = []string{v.program, guestOSArg, fmt.Sprint(v.c.vmid)}
 	// A lab has more guests than the machine has cores, and they mostly wait.
 	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=tlsmlkem=0"}
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	cmd.Stdout, cmd.Stderr = &v.serial, os.Stderr
+	cmd.WaitDelay = time.Second
 	cmd.ExtraFiles = []*os.File{cfile, afile}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 

@@ -6,13 +6,28 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // Each secret is the marker, followed by its own name. It has only small letters, like an ordinary word.
 const secretMarker = "zebra"
+
+// readBundle returns the content of all files in a support bundle in the lab's folder.
+func (l *lab) readBundle(name string) string {
+	l.t.Helper()
+	info, err := os.Stat(l.path(name))
+	expect.NoError(l.t, "Stat", err)
+	expect.Equal(l.t, "mode of the bundle", info.Mode(), 0o600)
+
+	text, err := exec.Command("tar", "-xOf", l.path(name)).Output()
+	expect.NoError(l.t, "tar", err)
+	return string(text)
+}
 
 func TestReportContainsNoSecret(t *testing.T) {
 	runInParallel(t)
@@ -47,6 +62,9 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 		k3s["manifests"] = []string{file("secret.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: zebramanifest}}\n")}
 		k3s["registries"] = file("registries.yaml", "configs: {example.org: {auth: {username: me, password: zebraregistry}}}\n")
 		at(k3s, "config")["kube-apiserver-arg"] = []string{"oidc-client-secret=zebraconfig"}
+		at(k3s, "servers", "config")["etcd-s3-secret-key"] = "zebraservers"
+		at(k3s, "agents", "config")["kubelet-arg"] = []string{"provider-id=zebraagents"}
+		at(d, "guests", "k3s-1", "k3s", "config")["etcd-s3-access-key"] = "zebranode"
 		d["backups"] = doc{
 			"folder": l.path("files", "zebrafolder"),
 			"s3":     doc{"url": refuser.URL + "/zebrabucket/homelab", "credentials": file("s3.env", "AWS_ACCESS_KEY_ID=zebrakeyid\nAWS_SECRET_ACCESS_KEY=zebrakey\n")},
@@ -68,6 +86,13 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 			t.Fatal(err)
 		}
 		_, password, _ := strings.Cut(strings.TrimSpace(string(token)), "::server:")
+		l.hlctl("doctor", "--bundle", l.path("bundle.tar.gz"))
+		bundle := l.readBundle("bundle.tar.gz")
+		expect.Contains(t, bundle, "qemu-server", "msg=call", "coredns-", "state of the guest", "apiVersion: homelab/v1")
+		for line := range strings.Lines(bundle) {
+			expect.Absent(t, line, secretMarker, password, "PRIVATE KEY")
+		}
+
 		report := l.read("report.md")
 		for _, secret := range []string{secretMarker, password, "://", "127.", l.dir, "BEGIN", "ssh-ed25519", "echo", "<b>"} {
 			if strings.Contains(report, secret) {
@@ -95,4 +120,8 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 	}))
 	l.mustSay(l.hlctl("pause", "zebrapause"), 0)
 	check([]string{"zebrapath", "zebramirror", "zebrapause"}, "| paused |", "| refused | k3s-2 |", "the server returned 403 Forbidden")
+
+	l.fault("controller-kill", "controller-1")
+	l.mustSay(l.hlctl("doctor", "--bundle", l.path("bundle.tar.gz")), 1, "read it before you share it")
+	expect.Contains(t, l.readBundle("bundle.tar.gz"), "hlctl reached no controller")
 }

@@ -38,6 +38,7 @@ func (l *lab) selftest(ended func(row, state string) bool, args ...string) (exit
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "hlctl"), append([]string{"--config", l.config, "selftest", "--yes"}, args...)...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stderr = &stderr
+	cmd.Dir = l.dir // for the bundle
 
 	pipe, err := cmd.StdoutPipe()
 	expect.NoError(l.t, "StdoutPipe", err)
@@ -101,12 +102,13 @@ func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 		at(d, "hosts", "pve1")["reserve"] = doc{"memory": "12GiB"}
 		at(d, "defaults")["cloudInit"] = doc{"runcmd": []string{"false"}}
 		at(d, "guests", "k3s-1")["pci"] = []string{"0000:99:00.0"}
+		at(d, "guests", "k3s-1")["dataDisks"] = []doc{{"size": "32G", "mount": "/var/lib/rancher/k3s/storage"}}
 		at(d, "k3s")["endpoint"] = doc{"vip": l.net + ".1"}
 	})
 
 	before := l.listResources("pve1")
 	report := filepath.Join(t.TempDir(), "report.md")
-	l.mustSay(l.hlctl("selftest", "-f", spec), 1, "pve1 3 4 GiB 24 GiB on local", "v1.34.3+k3s1, then v1.35.0+k3s1", "confirm with --yes")
+	l.mustSay(l.hlctl("selftest", "-f", spec), 1, "pve1 3 4 GiB 27 GiB on local", "v1.34.3+k3s1, then v1.35.0+k3s1", "confirm with --yes")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "pve9"), 1, "there is no host pve9")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "--to", "v1.34"), 1, "is not newer than your v1.35.0+k3s1")
 	l.mustSay(l.hlctl("selftest", "-f", spec, "--to", "v1.36"), 1, "v1.35.0+k3s1, then v1.36.")
@@ -121,6 +123,10 @@ func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 			t.Errorf("row = %+v, want only replace-server skipped, because its guests do not fit", row)
 		}
 	}
+	expect.Contains(t, fmt.Sprint(got.Rows), "rejoined; a file in a claim survived", "is gone; a file in a claim survived", "guests resolve public names; the QEMU guest agent is installed")
+	images, _ := filepath.Glob(l.host("pve1", "root/var/lib/vz/template/homelab/*"))
+	expect.Equal(t, "the image of the file's Spec is left", len(images) > 0, true)
+
 	text, err := os.ReadFile(report)
 	expect.Equal(t, "passed rows", got.Passed, 9)
 	expect.Equal(t, "skipped rows", got.Skipped, 1)
@@ -171,12 +177,16 @@ func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 				case c.fault != nil && len(states) == i:
 					cause()
 				}
-				return len(states) <= i || len(states) == len(selftestRows)
+				return i == 0 || len(states) <= i || len(states) == len(selftestRows)
 			}, "-f", l.withShortTimeouts(l.spec, l.fromTheInternet))
 
 			want := append(slices.Repeat([]string{"passed"}, i), "failed")
 			if len(states) <= i || !slices.Equal(states[:i+1], want) || !strings.Contains(inOneLine(output), c.says) {
 				t.Errorf("states = %v, want %v and %q in the output", states, want, c.says)
+			}
+			if i == 0 {
+				expect.Contains(t, inOneLine(output), "would fail in the same way", "not worth trying yet")
+				expect.Contains(t, l.readBundle(regexp.MustCompile(`selftest-\S+gz`).FindString(output)), "output of qm disk move", "configuration of VM")
 			}
 			t.Log(output)
 		})

@@ -65,7 +65,7 @@ func underWrites(change func(*cluster)) func(*cluster) {
 }
 
 func (c *cluster) runSelftest() {
-	c.hlctl(3, "selftest --yes", "9 passed, 0 failed, 1 skipped", "your k3s.source has only one version")
+	c.hlctl(3, "selftest --yes", "9 passed, 0 failed, 1 skipped", "your k3s.source has only one version", "rejoined; a file in a claim survived", "is gone; a file in a claim survived")
 }
 
 // runWithoutFailure runs hlctl. No request for the URLs may fail, and a field of nodeInfo must change on exactly the given Nodes.

@@ -5,6 +5,7 @@
 package podnet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -44,12 +45,29 @@ func Check(ctx context.Context, kubectl Kubectl, nodes []string) Result {
 	if len(nodes) < 2 {
 		return Result{Verdict: Skipped, Text: "requires two nodes"}
 	}
-	dns, stop := kubectl.awaitPods(ctx, "CoreDNS", k3s.ListDNSPods(), 1)
+	return kubectl.withTestPods(ctx, func(image, dnsNode string) Result { return kubectl.startPodsAndProbe(ctx, nodes, image, dnsNode) })
+}
+
+// CheckClaim starts a pod that writes into the test claim, and deletes that pod again.
+func CheckClaim(ctx context.Context, kubectl Kubectl, node string) Result {
+	return kubectl.withTestPods(ctx, func(image, _ string) Result {
+		manifest, args := k3s.CreateClaimPod(node, image)
+		if _, err := kubectl.run(ctx, manifest, args); err != nil {
+			return *kubectlFailureResult("create a pod on "+node, err)
+		}
+		_, stop := kubectl.awaitPods(ctx, "the pod with a claim", k3s.ListTestPods(), 1)
+		return *cmp.Or(stop, &Result{Verdict: Passed})
+	})
+}
+
+// withTestPods calls test once the cluster can run test pods, and deletes those afterwards.
+func (k Kubectl) withTestPods(ctx context.Context, test func(image, dnsNode string) Result) Result {
+	dns, stop := k.awaitPods(ctx, "CoreDNS", k3s.ListDNSPods(), 1)
 	if stop != nil {
 		return *stop
 	}
 
-	helper, err := kubectl.run(ctx, nil, k3s.GetHelperPod())
+	helper, err := k.run(ctx, nil, k3s.GetHelperPod())
 	if err != nil {
 		return *kubectlFailureResult("look for k3s's busybox", err)
 	}
@@ -58,8 +76,8 @@ func Check(ctx context.Context, kubectl Kubectl, nodes []string) Result {
 		return Result{Verdict: Skipped, Text: "cannot determine k3s's busybox image, because the cluster has no local-storage"}
 	}
 
-	result := kubectl.startPodsAndProbe(ctx, nodes, image, dns[0].Node)
-	if _, err := kubectl.run(context.WithoutCancel(ctx), nil, k3s.DeleteTestPods()); err != nil && result.Verdict == Passed {
+	result := test(image, dns[0].Node)
+	if _, err := k.run(context.WithoutCancel(ctx), nil, k3s.DeleteTestPods()); err != nil && result.Verdict == Passed {
 		return *kubectlFailureResult("delete the test pods", err)
 	}
 	return result

@@ -208,6 +208,9 @@ func (t *teardown) removeTheRest() {
 	needed := imagesOfGuests(t.planner, t.gone)
 	needed.why = "no longer used by any guest"
 	needed.goesWith = t.removes
+	for _, name := range t.Desired.Operation.Images {
+		needed.names[name] = true
+	}
 	if len(t.Desired.Others) > 0 {
 		needed.only = t.ownImages()
 	}

@@ -240,7 +240,10 @@ type Event struct {
 	// The fixes that the text describes. Empty from older programs.
 	WaysOut []*WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	// How many steps the run has; for EVENT_KIND_RUN_STARTED. 0 from older controllers.
-	Steps         int32 `protobuf:"varint,620,opt,name=steps,proto3" json:"steps,omitempty"`
+	Steps int32 `protobuf:"varint,620,opt,name=steps,proto3" json:"steps,omitempty"`
+	// What explains a failure. A driver sets it with a failed call, and an agent with EVENT_KIND_STEP_FAILED. A controller
+	// sends it only in FollowRun, and only to admins.
+	Evidence      []*Evidence `protobuf:"bytes,930,rep,name=evidence,proto3" json:"evidence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +395,13 @@ func (x *Event) GetSteps() int32 {
 		return x.Steps
 	}
 	return 0
+}
+
+func (x *Event) GetEvidence() []*Evidence {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
 }
 
 // Summary counts the results of a run.
@@ -548,6 +558,70 @@ func (x *Summary) GetReplicated() []*WorkloadState {
 	return nil
 }
 
+// Evidence is a text that a failed step has kept, such as the end of a log.
+type Evidence struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What it is (journal of k3s).
+	Title string `protobuf:"bytes,1,opt,name=title,proto3" json:"title,omitempty"`
+	// The text, with known secrets masked.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// Whether it can contain the user's own files or the output of the user's commands. No support bundle has it then.
+	Private       bool `protobuf:"varint,3,opt,name=private,proto3" json:"private,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Evidence) Reset() {
+	*x = Evidence{}
+	mi := &file_homelab_v1_event_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Evidence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Evidence) ProtoMessage() {}
+
+func (x *Evidence) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_event_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
+func (*Evidence) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_event_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Evidence) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *Evidence) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Evidence) GetPrivate() bool {
+	if x != nil {
+		return x.Private
+	}
+	return false
+}
+
 var File_homelab_v1_event_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_event_proto_rawDesc = "" +
@@ -560,7 +634,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\x04exit\x18\x03 \x01(\x05R\x04exit\x12-\n" +
 	"\x04took\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\x1a\n" +
 	"\bmutating\x18\x05 \x01(\bR\bmutating\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"\xb4\x04\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\xe7\x04\n" +
 	"\x05Event\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x03R\x03run\x12)\n" +
@@ -581,7 +655,8 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"only_waits\x18\x0e \x01(\bR\tonlyWaits\x125\n" +
 	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12.\n" +
 	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\x12\x15\n" +
-	"\x05steps\x18\xec\x04 \x01(\x05R\x05steps\"\xd8\x03\n" +
+	"\x05steps\x18\xec\x04 \x01(\x05R\x05steps\x121\n" +
+	"\bevidence\x18\xa2\a \x03(\v2\x14.homelab.v1.EvidenceR\bevidence\"\xd8\x03\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -600,7 +675,11 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\toverrides\x18\x84\x02 \x03(\v2\x14.homelab.v1.OverrideR\toverrides\x12:\n" +
 	"\n" +
 	"replicated\x18\xc4\x04 \x03(\v2\x19.homelab.v1.WorkloadStateR\n" +
-	"replicated*\xad\x02\n" +
+	"replicated\"N\n" +
+	"\bEvidence\x12\x14\n" +
+	"\x05title\x18\x01 \x01(\tR\x05title\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x18\n" +
+	"\aprivate\x18\x03 \x01(\bR\aprivate*\xad\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16EVENT_KIND_RUN_STARTED\x10\x01\x12\x18\n" +
@@ -628,35 +707,37 @@ func file_homelab_v1_event_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_event_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_homelab_v1_event_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_homelab_v1_event_proto_goTypes = []any{
 	(EventKind)(0),                // 0: homelab.v1.EventKind
 	(*Call)(nil),                  // 1: homelab.v1.Call
 	(*Event)(nil),                 // 2: homelab.v1.Event
 	(*Summary)(nil),               // 3: homelab.v1.Summary
-	(*durationpb.Duration)(nil),   // 4: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
-	(*WayOut)(nil),                // 6: homelab.v1.WayOut
-	(*Override)(nil),              // 7: homelab.v1.Override
-	(*WorkloadState)(nil),         // 8: homelab.v1.WorkloadState
+	(*Evidence)(nil),              // 4: homelab.v1.Evidence
+	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*WayOut)(nil),                // 7: homelab.v1.WayOut
+	(*Override)(nil),              // 8: homelab.v1.Override
+	(*WorkloadState)(nil),         // 9: homelab.v1.WorkloadState
 }
 var file_homelab_v1_event_proto_depIdxs = []int32{
-	4,  // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
-	5,  // 1: homelab.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,  // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
+	6,  // 1: homelab.v1.Event.time:type_name -> google.protobuf.Timestamp
 	0,  // 2: homelab.v1.Event.kind:type_name -> homelab.v1.EventKind
 	1,  // 3: homelab.v1.Event.call:type_name -> homelab.v1.Call
-	4,  // 4: homelab.v1.Event.took:type_name -> google.protobuf.Duration
-	4,  // 5: homelab.v1.Event.limit:type_name -> google.protobuf.Duration
-	4,  // 6: homelab.v1.Event.expected:type_name -> google.protobuf.Duration
-	6,  // 7: homelab.v1.Event.ways_out:type_name -> homelab.v1.WayOut
-	4,  // 8: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
-	7,  // 9: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
-	8,  // 10: homelab.v1.Summary.replicated:type_name -> homelab.v1.WorkloadState
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 4: homelab.v1.Event.took:type_name -> google.protobuf.Duration
+	5,  // 5: homelab.v1.Event.limit:type_name -> google.protobuf.Duration
+	5,  // 6: homelab.v1.Event.expected:type_name -> google.protobuf.Duration
+	7,  // 7: homelab.v1.Event.ways_out:type_name -> homelab.v1.WayOut
+	4,  // 8: homelab.v1.Event.evidence:type_name -> homelab.v1.Evidence
+	5,  // 9: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
+	8,  // 10: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
+	9,  // 11: homelab.v1.Summary.replicated:type_name -> homelab.v1.WorkloadState
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_event_proto_init() }
@@ -672,7 +753,7 @@ func file_homelab_v1_event_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_event_proto_rawDesc), len(file_homelab_v1_event_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   3,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

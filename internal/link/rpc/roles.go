@@ -48,6 +48,9 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_Pause_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_Resume_FullMethodName:        adminChanges,
 
+	controllerv1.ControllerService_DescribeHost_FullMethodName: adminReads,
+	agentv1.AgentService_DescribeHost_FullMethodName:           controllerReads,
+
 	controllerv1.ControllerService_HoldSelftest_FullMethodName:    adminChanges,
 	controllerv1.ControllerService_DeleteSnapshots_FullMethodName: adminChanges,
 	agentv1.AgentService_DeleteSnapshot_FullMethodName:            controllerChanges,

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/verifytext"
@@ -56,15 +57,23 @@ func viewerLine(text string) string {
 
 // messageForViewer applies viewerLine to a copy, because the server may still use the message.
 func messageForViewer(m proto.Message) proto.Message {
+	if part, ok := m.(*controllerv1.FollowRunResponse); ok && part.GetEvent() != nil {
+		return &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: EventForViewer(part.GetEvent())}}
+	}
+
 	m = proto.Clone(m)
 	rewriteTexts(m.ProtoReflect(), func(s string) bool { return viewerLine(s) == s }, viewerLine)
-	if part, ok := m.(*controllerv1.FollowRunResponse); ok {
-		call := part.GetEvent().GetCall()
-		if args := call.GetArgs(); len(args) == 2 && args[0] == "verify" {
-			args[1] = redact.Hidden
-		}
-	}
 	return m
+}
+
+// EventForViewer returns what a viewer gets of an event: the first lines, without evidence and without a verify command.
+func EventForViewer(e *homelabv1.Event) *homelabv1.Event {
+	e, _ = messageForViewer(e).(*homelabv1.Event)
+	e.Evidence = nil
+	if args := e.GetCall().GetArgs(); len(args) == 2 && args[0] == "verify" {
+		args[1] = redact.Hidden
+	}
+	return e
 }
 
 // errorForViewer applies viewerLine to an error's text, and keeps its kind and the fixes in that line.

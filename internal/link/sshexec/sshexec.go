@@ -172,17 +172,29 @@ func keepalive(ctx context.Context, client *ssh.Client, onUnreachable func(time.
 	}
 }
 
-// Output keeps the beginning of a stream and drops the rest.
+// Output keeps the beginning of a stream and drops the rest. Without a Limit, the stream's end replaces the last part of what
+// is kept, because a program that fails says why at its end.
 type Output struct {
 	Limit int // bytes; 0 means 4 MiB
 	buf   bytes.Buffer
+	end   []byte // of what was dropped
 }
 
+const endBytes = 256 << 10
+
 func (o *Output) Write(p []byte) (int, error) {
-	room := cmp.Or(o.Limit, outputLimit) - o.buf.Len()
-	o.buf.Write(p[:min(len(p), room)])
+	kept := min(len(p), cmp.Or(o.Limit, outputLimit)-o.buf.Len())
+	o.buf.Write(p[:kept])
+	if o.Limit == 0 {
+		o.end = append(o.end, p[kept:]...)
+		o.end = o.end[max(0, len(o.end)-endBytes):]
+	}
 	return len(p), nil
 }
 
 // Bytes returns the output that was kept.
-func (o *Output) Bytes() []byte { return o.buf.Bytes() }
+func (o *Output) Bytes() []byte {
+	kept := o.buf.Bytes()
+	copy(kept[len(kept)-len(o.end):], o.end)
+	return kept
+}

@@ -68,6 +68,7 @@ func runDaemon(ctx context.Context, c *shell.Call, o *system.OS, role string, ar
 	case p.cfg.isEnabled("cluster-reset"):
 		if err := p.clusterReset(ctx); err != nil {
 			p.logf("error", "Shutdown request received: %v", err)
+			p.logShutdown()
 		}
 		return 0 // also after an error, as in k3s
 	case role == "server":
@@ -81,8 +82,18 @@ func runDaemon(ctx context.Context, c *shell.Call, o *system.OS, role string, ar
 	}
 	if err != nil {
 		p.logf("fatal", "%v", err)
+		if role == "server" {
+			p.logShutdown()
+		}
 	}
 	return 1
+}
+
+// logShutdown logs what etcd does after the error that ends k3s.
+func (p *process) logShutdown() {
+	for _, text := range []string{"closing etcd server", "stopping serving peer traffic", "stopped serving peer traffic", "closed etcd server"} {
+		fmt.Fprintf(p.out, "{\"level\":\"info\",\"msg\":%q}\n", text)
+	}
 }
 
 // localProcess returns the process for a command that reads this server's files.

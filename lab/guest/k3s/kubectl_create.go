@@ -48,6 +48,9 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	if err != nil {
 		return err
 	}
+	if node := o.Meta.Annotations["volume.kubernetes.io/selected-node"]; o.Kind == "PersistentVolumeClaim" && node != "" {
+		return k.provisionVolume(ctx, o.Meta, node)
+	}
 	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service", "NetworkPolicy"}, o.Kind) {
 		return errUnsupported
 	}
@@ -70,4 +73,16 @@ func (k *kube) createRaw(ctx context.Context) error {
 	answer, err := k.call(ctx, http.MethodPost, k.raw, body)
 	k.c.Printf("%s", answer)
 	return err
+}
+
+// provisionVolume creates the volume of a claim as the local-path provisioner does, but not its folder.
+func (k *kube) provisionVolume(ctx context.Context, claim meta, node string) error {
+	const provisioned = `{kind: PersistentVolume, metadata: {name: %[1]s}, spec: {claimRef: {namespace: %[2]s, name: %[3]s}, local: {path: %[5]s/storage/%[1]s_%[2]s_%[3]s},
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%[4]s]}]}]}}}}`
+
+	var doc map[string]any
+	if err := yaml.Unmarshal(fmt.Appendf(nil, provisioned, "pvc-"+randomHex(4), cmp.Or(claim.Namespace, k.namespace), claim.Name, node, dataDir), &doc); err != nil {
+		return err
+	}
+	return k.createObject(ctx, doc)
 }

@@ -139,6 +139,11 @@ func (o *OS) getent(_ context.Context, c *shell.Call) int {
 			return 0
 		}
 	}
+
+	if now, _ := ReadSettings(o.m.LabDir); c.Argv[1] == "hosts" && c.Argv[2] == "registry-1.docker.io" && !now.MirrorDown {
+		c.Printf("192.0.2.1       %s\n", c.Argv[2])
+		return 0
+	}
 	return 2
 }
 

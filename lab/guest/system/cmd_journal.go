@@ -56,6 +56,7 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 	format := "short"
 	host := o.Hostname()
 	thisBoot := false
+	ofKernel := false
 	quiet := false
 	reverse := false
 	follow := false
@@ -93,6 +94,9 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 			format = a[9:]
 		case a == "-b" || a == "--boot" || a == "-b0":
 			thisBoot = true
+		case a == "-k":
+			ofKernel = true
+			thisBoot = true
 		case a == "-q" || a == "--quiet":
 			quiet = true
 		case a == "-r" || a == "--reverse":
@@ -128,7 +132,8 @@ func (o *OS) journalctl(ctx context.Context, c *shell.Call) int {
 			return matches
 		})
 		ofBoot := !thisBoot || e.Boot == o.journal.boot
-		return ofUnit && ofBoot && !e.Time.Before(since)
+		ofSource := !ofKernel || e.Ident == "kernel"
+		return ofUnit && ofBoot && ofSource && !e.Time.Before(since)
 	}
 	es, added, end, err := o.journal.follow(keep)
 	if err != nil {

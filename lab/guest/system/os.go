@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,8 +85,11 @@ func (o *OS) FS() *tree.View { return o.tree.AsRoot() }
 // Tree returns the whole tree.
 func (o *OS) Tree() *tree.Tree { return o.tree }
 
-// Console logs a kernel message.
-func (o *OS) Console(text string) { o.journal.add("", "kernel", 0, text) }
+// Console logs a kernel message, and prints it on the serial port.
+func (o *OS) Console(text string) {
+	o.journal.add("", "kernel", 0, text)
+	fmt.Fprintln(os.Stdout, text)
+}
 
 // Run boots the guest and returns when it has shut down, or when ctx is cancelled, which is a power cut. The OS cannot run again.
 func (o *OS) Run(ctx context.Context) (Reason, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/text/redact"
 )
 
 // phaseOf returns the progress phase for a call.
@@ -48,6 +49,7 @@ func reportCall(call args.Call, out Output, err error, report func(*homelabv1.Ev
 	}
 	if err != nil {
 		e.Call.Error = err.Error()
+		e.Evidence = []*homelabv1.Evidence{{Title: "output of " + call.Command(), Text: redact.Log(redact.Tail(out.Stdout + out.Stderr))}}
 	}
 	report(e)
 }

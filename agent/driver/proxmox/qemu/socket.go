@@ -10,11 +10,10 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/homeiac/homelab/internal/sys/unixsock"
 )
 
 // socketTimeout is the timeout of one exchange with QEMU or the guest agent.
@@ -26,35 +25,16 @@ const repeatTimeout = 40 * time.Millisecond
 // lateAnswerTimeout is how long a connection stays open to drain a late answer from QEMU.
 const lateAnswerTimeout = 5 * time.Second
 
-// maxSocketPath is the longest socket path that dial uses directly. The kernel's limit is 107
-// characters.
-const maxSocketPath = 100
-
 // maxConversationBytes is the maximum number of bytes read in one exchange. The guest controls its agent, and
 // must not be able to exhaust the host's memory.
 const maxConversationBytes = 1 << 20
-
-// dial connects to a Unix socket. If the path is too long, it connects through a file descriptor of
-// the socket's folder.
-func dial(ctx context.Context, path string) (net.Conn, error) {
-	var d net.Dialer
-	if len(path) > maxSocketPath {
-		dir, err := unix.Open(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return nil, err
-		}
-		defer unix.Close(dir)
-		path = fmt.Sprintf("/proc/self/fd/%d/%s", dir, filepath.Base(path))
-	}
-	return d.DialContext(ctx, "unix", path)
-}
 
 // withConversation runs one exchange over a socket, with the timeout socketTimeout. It closes the connection as
 // early as possible, because Proxmox's sockets accept one client at a time.
 func withConversation(ctx context.Context, path string, what func(*conversation) error) error {
 	ctx, cancel := context.WithTimeout(ctx, socketTimeout)
 	defer cancel()
-	conn, err := dial(ctx, path)
+	conn, err := unixsock.Dial(ctx, path)
 	if err != nil {
 		return plainError(err)
 	}

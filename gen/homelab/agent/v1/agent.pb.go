@@ -624,9 +624,13 @@ type RunRequest struct {
 	// The virtual IP, if the guest holds it and another server should take it over before the step.
 	HandOverVip string `protobuf:"bytes,581,opt,name=hand_over_vip,json=handOverVip,proto3" json:"hand_over_vip,omitempty"`
 	// Whether this run has sent the step before. If that attempt has succeeded, the agent returns its result.
-	Repeats       bool `protobuf:"varint,760,opt,name=repeats,proto3" json:"repeats,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Repeats bool `protobuf:"varint,760,opt,name=repeats,proto3" json:"repeats,omitempty"`
+	// Whether the agent sends evidence if the step fails.
+	CollectsEvidence bool `protobuf:"varint,930,opt,name=collects_evidence,json=collectsEvidence,proto3" json:"collects_evidence,omitempty"`
+	// Whether a start also reads the VM's serial console, until the end of the boot.
+	RecordsConsole bool `protobuf:"varint,931,opt,name=records_console,json=recordsConsole,proto3" json:"records_console,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RunRequest) Reset() {
@@ -963,6 +967,20 @@ func (x *RunRequest) GetHandOverVip() string {
 func (x *RunRequest) GetRepeats() bool {
 	if x != nil {
 		return x.Repeats
+	}
+	return false
+}
+
+func (x *RunRequest) GetCollectsEvidence() bool {
+	if x != nil {
+		return x.CollectsEvidence
+	}
+	return false
+}
+
+func (x *RunRequest) GetRecordsConsole() bool {
+	if x != nil {
+		return x.RecordsConsole
 	}
 	return false
 }
@@ -3697,6 +3715,89 @@ func (x *CheckClusterResponse) GetHostPaths() []*v1.HostPathData {
 	return nil
 }
 
+// DescribeHostRequest has no options.
+type DescribeHostRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeHostRequest) Reset() {
+	*x = DescribeHostRequest{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeHostRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeHostRequest) ProtoMessage() {}
+
+func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
+func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+}
+
+// DescribeHostResponse has a host's part of a support bundle.
+type DescribeHostResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The texts. Each title is a word.
+	Parts         []*v1.Evidence `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeHostResponse) Reset() {
+	*x = DescribeHostResponse{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeHostResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeHostResponse) ProtoMessage() {}
+
+func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
+func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
@@ -3734,7 +3835,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xc3\x0e\n" +
+	"\x0fPrepareResponse\"\x9b\x0f\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -3788,7 +3889,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x10workload_timeout\x18\x87\x02 \x01(\v2\x19.google.protobuf.DurationR\x0fworkloadTimeout\x12$\n" +
 	"\rpending_nodes\x18\xc4\x04 \x03(\tR\fpendingNodes\x12#\n" +
 	"\rhand_over_vip\x18\xc5\x04 \x01(\tR\vhandOverVip\x12\x19\n" +
-	"\arepeats\x18\xf8\x05 \x01(\bR\arepeats\"9\n" +
+	"\arepeats\x18\xf8\x05 \x01(\bR\arepeats\x12,\n" +
+	"\x11collects_evidence\x18\xa2\a \x01(\bR\x10collectsEvidence\x12(\n" +
+	"\x0frecords_console\x18\xa3\a \x01(\bR\x0erecordsConsole\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
@@ -3965,13 +4068,16 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x06faults\x18\x01 \x03(\v2\x16.homelab.v1.AddOnFaultR\x06faults\x12+\n" +
 	"\x11pending_manifests\x18\x02 \x03(\tR\x10pendingManifests\x127\n" +
 	"\n" +
-	"host_paths\x18\x03 \x03(\v2\x18.homelab.v1.HostPathDataR\thostPaths*\xbe\x01\n" +
+	"host_paths\x18\x03 \x03(\v2\x18.homelab.v1.HostPathDataR\thostPaths\"\x15\n" +
+	"\x13DescribeHostRequest\"B\n" +
+	"\x14DescribeHostResponse\x12*\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts*\xbe\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
-	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\x8d\x10\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xec\x10\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -3982,6 +4088,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\aInspect\x12 .homelab.agent.v1.InspectRequest\x1a!.homelab.agent.v1.InspectResponse\x12`\n" +
 	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12]\n" +
 	"\fCheckCluster\x12%.homelab.agent.v1.CheckClusterRequest\x1a&.homelab.agent.v1.CheckClusterResponse\x12]\n" +
+	"\fDescribeHost\x12%.homelab.agent.v1.DescribeHostRequest\x1a&.homelab.agent.v1.DescribeHostResponse\x12]\n" +
 	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12N\n" +
 	"\aOrphans\x12 .homelab.agent.v1.OrphansRequest\x1a!.homelab.agent.v1.OrphansResponse\x12`\n" +
 	"\rListSnapshots\x12&.homelab.agent.v1.ListSnapshotsRequest\x1a'.homelab.agent.v1.ListSnapshotsResponse\x12\\\n" +
@@ -4011,7 +4118,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
@@ -4066,171 +4173,177 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ListArchivesResponse)(nil),   // 50: homelab.agent.v1.ListArchivesResponse
 	(*CheckClusterRequest)(nil),    // 51: homelab.agent.v1.CheckClusterRequest
 	(*CheckClusterResponse)(nil),   // 52: homelab.agent.v1.CheckClusterResponse
-	nil,                            // 53: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 54: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                            // 55: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 56: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 57: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 58: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 59: homelab.v1.Fence
-	(*v1.Step)(nil),                // 60: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 61: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 62: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 63: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 64: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 65: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 66: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 67: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 68: homelab.v1.Snapshot
-	(*v1.Workload)(nil),            // 69: homelab.v1.Workload
-	(*v1.Outage)(nil),              // 70: homelab.v1.Outage
-	(*v1.Volume)(nil),              // 71: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 72: homelab.v1.ImageCopy
-	(*v1.Override)(nil),            // 73: homelab.v1.Override
-	(*v1.Event)(nil),               // 74: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 75: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 76: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),             // 77: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                // 78: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 79: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 80: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 81: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 82: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 83: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 84: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 85: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),         // 86: homelab.v1.PodFindings
-	(*v1.Archive)(nil),             // 87: homelab.v1.Archive
-	(*v1.AddOnFault)(nil),          // 88: homelab.v1.AddOnFault
-	(*v1.HostPathData)(nil),        // 89: homelab.v1.HostPathData
-	(*v1.Packages)(nil),            // 90: homelab.v1.Packages
+	(*DescribeHostRequest)(nil),    // 53: homelab.agent.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),   // 54: homelab.agent.v1.DescribeHostResponse
+	nil,                            // 55: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                            // 56: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                            // 57: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),           // 58: homelab.v1.GuestWant
+	(*v1.Observation)(nil),         // 59: homelab.v1.Observation
+	(*v1.HostInspection)(nil),      // 60: homelab.v1.HostInspection
+	(*v1.Fence)(nil),               // 61: homelab.v1.Fence
+	(*v1.Step)(nil),                // 62: homelab.v1.Step
+	(*v1.ImageSource)(nil),         // 63: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),             // 64: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),           // 65: homelab.v1.MemberRef
+	(*v1.Identity)(nil),            // 66: homelab.v1.Identity
+	(*v1.Disk)(nil),                // 67: homelab.v1.Disk
+	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
+	(*v1.Destination)(nil),         // 69: homelab.v1.Destination
+	(*v1.Snapshot)(nil),            // 70: homelab.v1.Snapshot
+	(*v1.Workload)(nil),            // 71: homelab.v1.Workload
+	(*v1.Outage)(nil),              // 72: homelab.v1.Outage
+	(*v1.Volume)(nil),              // 73: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),           // 74: homelab.v1.ImageCopy
+	(*v1.Override)(nil),            // 75: homelab.v1.Override
+	(*v1.Event)(nil),               // 76: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),  // 77: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),           // 78: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),             // 79: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                // 80: homelab.v1.Fact
+	(*v1.Orphan)(nil),              // 81: homelab.v1.Orphan
+	(*v11.Trust)(nil),              // 82: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),  // 83: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),          // 84: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),         // 85: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),              // 86: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),       // 87: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),         // 88: homelab.v1.PodFindings
+	(*v1.Archive)(nil),             // 89: homelab.v1.Archive
+	(*v1.AddOnFault)(nil),          // 90: homelab.v1.AddOnFault
+	(*v1.HostPathData)(nil),        // 91: homelab.v1.HostPathData
+	(*v1.Evidence)(nil),            // 92: homelab.v1.Evidence
+	(*v1.Packages)(nil),            // 93: homelab.v1.Packages
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	56, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	58, // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,  // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	57, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	56, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	53, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	58, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	54, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
-	59, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	60, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	56, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	61, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	62, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	56, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	63, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	64, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	65, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	66, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	59, // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	58, // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	55, // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	60, // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	56, // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	61, // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	62, // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	58, // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	63, // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	64, // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	58, // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	65, // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	66, // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	67, // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	68, // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,  // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10, // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	64, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	67, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	64, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	68, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	66, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	66, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	69, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	70, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	66, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	71, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	68, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	65, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	72, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	73, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	66, // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	69, // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	66, // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	70, // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	68, // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	68, // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	71, // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	72, // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	68, // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	73, // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	70, // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	67, // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	74, // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	75, // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
 	11, // 33: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	74, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	76, // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	12, // 35: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	56, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	56, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	58, // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	58, // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,  // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	75, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	76, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	77, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
-	56, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	63, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	78, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	79, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	78, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	61, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	68, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	80, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	55, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	81, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	68, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	82, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	83, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	83, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	82, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	83, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	77, // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	78, // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	79, // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	58, // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	65, // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	80, // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	81, // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	80, // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	63, // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	70, // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	82, // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	57, // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	83, // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	70, // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	84, // 53: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	85, // 54: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	85, // 55: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	84, // 56: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	85, // 57: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
 	44, // 58: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	80, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	56, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	70, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	69, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	84, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	85, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	86, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
-	87, // 66: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	58, // 67: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
-	56, // 68: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
-	66, // 69: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
-	88, // 70: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
-	89, // 71: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
-	90, // 72: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	77, // 73: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,  // 74: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,  // 75: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,  // 76: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14, // 77: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16, // 78: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18, // 79: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,  // 80: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	47, // 81: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	51, // 82: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
-	49, // 83: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	20, // 84: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26, // 85: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32, // 86: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34, // 87: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28, // 88: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	36, // 89: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	38, // 90: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	40, // 91: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22, // 92: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24, // 93: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	42, // 94: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	45, // 95: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30, // 96: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,  // 97: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13, // 98: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,  // 99: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15, // 100: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17, // 101: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19, // 102: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,  // 103: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	48, // 104: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	52, // 105: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	50, // 106: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	21, // 107: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27, // 108: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33, // 109: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35, // 110: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29, // 111: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	37, // 112: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	39, // 113: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	41, // 114: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23, // 115: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25, // 116: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	43, // 117: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	46, // 118: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31, // 119: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	97, // [97:120] is the sub-list for method output_type
-	74, // [74:97] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	82, // 59: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	58, // 60: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	72, // 61: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	71, // 62: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	86, // 63: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	87, // 64: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	88, // 65: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	89, // 66: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	60, // 67: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
+	58, // 68: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
+	68, // 69: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
+	90, // 70: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
+	91, // 71: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
+	92, // 72: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	93, // 73: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	79, // 74: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,  // 75: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,  // 76: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,  // 77: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14, // 78: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16, // 79: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18, // 80: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,  // 81: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	47, // 82: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	51, // 83: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
+	53, // 84: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
+	49, // 85: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	20, // 86: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26, // 87: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32, // 88: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34, // 89: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28, // 90: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	36, // 91: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	38, // 92: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	40, // 93: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22, // 94: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24, // 95: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	42, // 96: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	45, // 97: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30, // 98: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,  // 99: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13, // 100: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,  // 101: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15, // 102: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17, // 103: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19, // 104: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,  // 105: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	48, // 106: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	52, // 107: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	54, // 108: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	50, // 109: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	21, // 110: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27, // 111: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33, // 112: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35, // 113: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29, // 114: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	37, // 115: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	39, // 116: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	41, // 117: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23, // 118: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25, // 119: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	43, // 120: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	46, // 121: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31, // 122: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	99, // [99:123] is the sub-list for method output_type
+	75, // [75:99] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -4253,7 +4366,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   55,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,6 +30,7 @@ const (
 	AgentService_Inspect_FullMethodName        = "/homelab.agent.v1.AgentService/Inspect"
 	AgentService_ReadWorkloads_FullMethodName  = "/homelab.agent.v1.AgentService/ReadWorkloads"
 	AgentService_CheckCluster_FullMethodName   = "/homelab.agent.v1.AgentService/CheckCluster"
+	AgentService_DescribeHost_FullMethodName   = "/homelab.agent.v1.AgentService/DescribeHost"
 	AgentService_ListArchives_FullMethodName   = "/homelab.agent.v1.AgentService/ListArchives"
 	AgentService_Orphans_FullMethodName        = "/homelab.agent.v1.AgentService/Orphans"
 	AgentService_ListSnapshots_FullMethodName  = "/homelab.agent.v1.AgentService/ListSnapshots"
@@ -75,6 +76,8 @@ type AgentServiceClient interface {
 	ReadWorkloads(ctx context.Context, in *ReadWorkloadsRequest, opts ...grpc.CallOption) (*ReadWorkloadsResponse, error)
 	// CheckCluster reads through a server whether k3s's components work and the manifests are accepted, and where pods keep data.
 	CheckCluster(ctx context.Context, in *CheckClusterRequest, opts ...grpc.CallOption) (*CheckClusterResponse, error)
+	// DescribeHost returns the host's versions, and the recent logs of homelab's daemons there.
+	DescribeHost(ctx context.Context, in *DescribeHostRequest, opts ...grpc.CallOption) (*DescribeHostResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
@@ -219,6 +222,16 @@ func (c *agentServiceClient) CheckCluster(ctx context.Context, in *CheckClusterR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckClusterResponse)
 	err := c.cc.Invoke(ctx, AgentService_CheckCluster_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) DescribeHost(ctx context.Context, in *DescribeHostRequest, opts ...grpc.CallOption) (*DescribeHostResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeHostResponse)
+	err := c.cc.Invoke(ctx, AgentService_DescribeHost_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -418,6 +431,8 @@ type AgentServiceServer interface {
 	ReadWorkloads(context.Context, *ReadWorkloadsRequest) (*ReadWorkloadsResponse, error)
 	// CheckCluster reads through a server whether k3s's components work and the manifests are accepted, and where pods keep data.
 	CheckCluster(context.Context, *CheckClusterRequest) (*CheckClusterResponse, error)
+	// DescribeHost returns the host's versions, and the recent logs of homelab's daemons there.
+	DescribeHost(context.Context, *DescribeHostRequest) (*DescribeHostResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
@@ -486,6 +501,9 @@ func (UnimplementedAgentServiceServer) ReadWorkloads(context.Context, *ReadWorkl
 }
 func (UnimplementedAgentServiceServer) CheckCluster(context.Context, *CheckClusterRequest) (*CheckClusterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckCluster not implemented")
+}
+func (UnimplementedAgentServiceServer) DescribeHost(context.Context, *DescribeHostRequest) (*DescribeHostResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeHost not implemented")
 }
 func (UnimplementedAgentServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
@@ -694,6 +712,24 @@ func _AgentService_CheckCluster_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).CheckCluster(ctx, req.(*CheckClusterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_DescribeHost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeHostRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).DescribeHost(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_DescribeHost_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).DescribeHost(ctx, req.(*DescribeHostRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -948,6 +984,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckCluster",
 			Handler:    _AgentService_CheckCluster_Handler,
+		},
+		{
+			MethodName: "DescribeHost",
+			Handler:    _AgentService_DescribeHost_Handler,
 		},
 		{
 			MethodName: "ListArchives",

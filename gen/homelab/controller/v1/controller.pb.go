@@ -376,7 +376,7 @@ type Operation struct {
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	// The VMID of the VM to adopt; 0 is the guest's VMID in the Spec. For free: the VM to destroy.
 	Vmid int32 `protobuf:"varint,4,opt,name=vmid,proto3" json:"vmid,omitempty"`
-	// The images; for fetch-images. Empty is all images of the Spec.
+	// The images; for fetch-images. Empty is all images of the Spec. With OPERATION_KIND_DESTROY_ALL: the images that stay.
 	Images []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
 	// Whether to resolve the images' names again; for fetch-images.
 	Newest bool `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`
@@ -7802,6 +7802,98 @@ func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
 	return nil
 }
 
+// DescribeHostRequest names a host.
+type DescribeHostRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The host.
+	Host          string `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeHostRequest) Reset() {
+	*x = DescribeHostRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeHostRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeHostRequest) ProtoMessage() {}
+
+func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
+func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *DescribeHostRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+// DescribeHostResponse has a host's part of a support bundle.
+type DescribeHostResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The texts. Each title is a word.
+	Parts         []*v1.Evidence `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DescribeHostResponse) Reset() {
+	*x = DescribeHostResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DescribeHostResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DescribeHostResponse) ProtoMessage() {}
+
+func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
+func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
+	if x != nil {
+		return x.Parts
+	}
+	return nil
+}
+
 var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
@@ -8391,7 +8483,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x03k3s\x18\x01 \x03(\v22.homelab.controller.v1.InspectK3sResponse.K3sEntryR\x03k3s\x1aK\n" +
 	"\bK3sEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
-	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01*\x98\x06\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\")\n" +
+	"\x13DescribeHostRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\"B\n" +
+	"\x14DescribeHostResponse\x12*\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts*\x98\x06\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -8440,7 +8536,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xde\x1a\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xc7\x1b\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -8448,7 +8544,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06Status\x12$.homelab.controller.v1.StatusRequest\x1a%.homelab.controller.v1.StatusResponse\x12i\n" +
 	"\fHoldSelftest\x12*.homelab.controller.v1.HoldSelftestRequest\x1a+.homelab.controller.v1.HoldSelftestResponse0\x01\x12[\n" +
 	"\bListRuns\x12&.homelab.controller.v1.ListRunsRequest\x1a'.homelab.controller.v1.ListRunsResponse\x12`\n" +
-	"\tFollowRun\x12'.homelab.controller.v1.FollowRunRequest\x1a(.homelab.controller.v1.FollowRunResponse0\x01\x12Q\n" +
+	"\tFollowRun\x12'.homelab.controller.v1.FollowRunRequest\x1a(.homelab.controller.v1.FollowRunResponse0\x01\x12g\n" +
+	"\fDescribeHost\x12*.homelab.controller.v1.DescribeHostRequest\x1a+.homelab.controller.v1.DescribeHostResponse\x12Q\n" +
 	"\x04Exec\x12\".homelab.controller.v1.ExecRequest\x1a#.homelab.controller.v1.ExecResponse0\x01\x12a\n" +
 	"\n" +
 	"Kubeconfig\x12(.homelab.controller.v1.KubeconfigRequest\x1a).homelab.controller.v1.KubeconfigResponse\x12X\n" +
@@ -8494,7 +8591,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -8597,265 +8694,271 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*MissingVolume)(nil),             // 98: homelab.controller.v1.MissingVolume
 	(*InspectK3SRequest)(nil),         // 99: homelab.controller.v1.InspectK3sRequest
 	(*InspectK3SResponse)(nil),        // 100: homelab.controller.v1.InspectK3sResponse
-	nil,                               // 101: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 102: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 103: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 104: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 105: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 106: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*v1.Plan)(nil),                   // 107: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 108: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 109: homelab.v1.Event
-	(*v1.Summary)(nil),                // 110: homelab.v1.Summary
-	(v1.Power)(0),                     // 111: homelab.v1.Power
-	(v1.Role)(0),                      // 112: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 113: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 114: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 115: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 116: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 117: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 118: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 119: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 120: homelab.v1.Note
-	(*v1.VolumeStatus)(nil),           // 121: homelab.v1.VolumeStatus
-	(*v1.Fact)(nil),                   // 122: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 123: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 124: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 125: homelab.v1.Datastore
-	(*v1.AddOnFault)(nil),             // 126: homelab.v1.AddOnFault
-	(*v1.EtcdMember)(nil),             // 127: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 128: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 129: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 130: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 131: homelab.v1.ImageType
-	(v1.Verification)(0),              // 132: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 133: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 134: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 135: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 136: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 137: homelab.v1.BackupFile
-	(*v1.K3SLook)(nil),                // 138: homelab.v1.K3sLook
+	(*DescribeHostRequest)(nil),       // 101: homelab.controller.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),      // 102: homelab.controller.v1.DescribeHostResponse
+	nil,                               // 103: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 104: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 105: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 106: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 107: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 108: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 109: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 110: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 111: homelab.v1.Event
+	(*v1.Summary)(nil),                // 112: homelab.v1.Summary
+	(v1.Power)(0),                     // 113: homelab.v1.Power
+	(v1.Role)(0),                      // 114: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 115: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 116: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 117: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 118: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 119: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 120: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 121: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 122: homelab.v1.Note
+	(*v1.VolumeStatus)(nil),           // 123: homelab.v1.VolumeStatus
+	(*v1.Fact)(nil),                   // 124: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 125: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 126: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 127: homelab.v1.Datastore
+	(*v1.AddOnFault)(nil),             // 128: homelab.v1.AddOnFault
+	(*v1.EtcdMember)(nil),             // 129: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 130: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 131: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 132: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 133: homelab.v1.ImageType
+	(v1.Verification)(0),              // 134: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 135: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 136: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 137: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 138: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 139: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 140: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 141: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	107, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	108, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	109, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	110, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	109, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	107, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	110, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	107, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	111, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	111, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	109, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	112, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	109, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	113, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	112, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	113, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	114, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	114, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	115, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	114, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	115, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	116, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	116, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	117, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	116, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	117, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	117, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	118, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	119, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	120, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	121, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	120, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
-	117, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
-	120, // 27: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
-	122, // 28: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	123, // 29: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	122, // 30: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	118, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	119, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	119, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	120, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	121, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	122, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	123, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	122, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	119, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	122, // 27: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
+	124, // 28: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	125, // 29: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	124, // 30: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	17,  // 31: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	16,  // 32: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	114, // 33: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	124, // 34: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	122, // 35: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	116, // 33: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	126, // 34: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	124, // 35: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	15,  // 36: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
 	98,  // 37: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	125, // 38: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	127, // 38: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
 	14,  // 39: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	121, // 40: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	114, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	120, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	120, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	126, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	120, // 45: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	120, // 46: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	117, // 47: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	127, // 48: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	108, // 49: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	123, // 40: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	116, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	122, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	122, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	128, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	122, // 45: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	122, // 46: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	119, // 47: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	129, // 48: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	110, // 49: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 50: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	13,  // 51: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	114, // 52: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	116, // 52: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	27,  // 53: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	74,  // 54: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	128, // 55: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	130, // 55: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	11,  // 56: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	101, // 57: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	102, // 58: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	103, // 57: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	104, // 58: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
 	90,  // 59: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
 	25,  // 60: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
 	19,  // 61: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	103, // 62: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	105, // 62: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
 	21,  // 63: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	104, // 64: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	106, // 64: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
 	20,  // 65: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	120, // 66: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	114, // 67: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	117, // 68: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	122, // 66: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	116, // 67: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	119, // 68: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	26,  // 69: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	129, // 70: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	131, // 70: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
 	26,  // 71: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	130, // 72: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	114, // 73: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	117, // 74: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	131, // 75: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	132, // 76: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	114, // 77: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	114, // 78: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	110, // 79: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	132, // 72: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	116, // 73: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	119, // 74: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	133, // 75: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	134, // 76: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	116, // 77: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	116, // 78: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	112, // 79: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
 	28,  // 80: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	109, // 81: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	111, // 81: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
 	28,  // 82: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	114, // 83: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	116, // 83: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
 	40,  // 84: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
 	11,  // 85: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
 	26,  // 86: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	133, // 87: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	120, // 88: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	135, // 87: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	122, // 88: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
 	48,  // 89: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	128, // 90: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	134, // 91: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	135, // 92: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	120, // 93: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	105, // 94: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	135, // 95: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	135, // 96: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	120, // 97: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	114, // 98: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	130, // 90: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	136, // 91: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	137, // 92: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	122, // 93: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	107, // 94: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	137, // 95: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	137, // 96: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	122, // 97: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	116, // 98: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
 	55,  // 99: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	114, // 100: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	114, // 101: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	116, // 100: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	116, // 101: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
 	67,  // 102: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	60,  // 103: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	136, // 104: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	138, // 104: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
 	60,  // 105: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	114, // 106: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	114, // 107: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	114, // 108: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	116, // 106: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	116, // 107: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	116, // 108: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
 	60,  // 109: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
 	67,  // 110: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	114, // 111: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	114, // 112: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	114, // 113: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	116, // 111: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	116, // 112: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	116, // 113: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
 	67,  // 114: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	74,  // 115: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
 	74,  // 116: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	114, // 117: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	114, // 118: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	114, // 119: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	116, // 117: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	116, // 118: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	116, // 119: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
 	79,  // 120: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	79,  // 121: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	82,  // 122: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	2,   // 123: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	114, // 124: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	116, // 124: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
 	82,  // 125: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	87,  // 126: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	114, // 127: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	116, // 127: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
 	3,   // 128: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	114, // 129: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	137, // 130: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	116, // 129: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	139, // 130: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
 	90,  // 131: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	135, // 132: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	137, // 133: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	137, // 132: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	139, // 133: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
 	3,   // 134: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
 	94,  // 135: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	120, // 136: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	118, // 137: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	106, // 138: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	114, // 139: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	114, // 140: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	24,  // 141: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	119, // 142: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	138, // 143: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 144: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 145: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 146: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 147: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	22,  // 148: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	29,  // 149: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	31,  // 150: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	33,  // 151: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	35,  // 152: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	37,  // 153: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	39,  // 154: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	42,  // 155: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	44,  // 156: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	46,  // 157: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	49,  // 158: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	51,  // 159: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	88,  // 160: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	91,  // 161: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	93,  // 162: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	96,  // 163: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	53,  // 164: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	56,  // 165: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	58,  // 166: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	61,  // 167: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	63,  // 168: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	65,  // 169: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	68,  // 170: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	70,  // 171: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	72,  // 172: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	75,  // 173: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	77,  // 174: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	80,  // 175: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	83,  // 176: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	85,  // 177: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	99,  // 178: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 179: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 180: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 181: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 182: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	23,  // 183: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	30,  // 184: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	32,  // 185: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	34,  // 186: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	36,  // 187: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	38,  // 188: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	41,  // 189: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	43,  // 190: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	45,  // 191: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	47,  // 192: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	50,  // 193: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	52,  // 194: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	89,  // 195: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	92,  // 196: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	95,  // 197: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	97,  // 198: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	54,  // 199: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	57,  // 200: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	59,  // 201: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	62,  // 202: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	64,  // 203: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	66,  // 204: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	69,  // 205: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	71,  // 206: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	73,  // 207: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	76,  // 208: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	78,  // 209: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	81,  // 210: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	84,  // 211: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	86,  // 212: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	100, // 213: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	179, // [179:214] is the sub-list for method output_type
-	144, // [144:179] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	122, // 136: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	120, // 137: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 138: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	140, // 139: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	116, // 140: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	116, // 141: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	24,  // 142: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	121, // 143: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	141, // 144: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 145: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 146: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 147: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 148: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	22,  // 149: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	29,  // 150: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	31,  // 151: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	101, // 152: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	33,  // 153: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	35,  // 154: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	37,  // 155: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	39,  // 156: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	42,  // 157: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	44,  // 158: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	46,  // 159: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	49,  // 160: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	51,  // 161: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	88,  // 162: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	91,  // 163: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	93,  // 164: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	96,  // 165: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	53,  // 166: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	56,  // 167: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	58,  // 168: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	61,  // 169: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	63,  // 170: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	65,  // 171: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	68,  // 172: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	70,  // 173: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	72,  // 174: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	75,  // 175: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	77,  // 176: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	80,  // 177: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	83,  // 178: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	85,  // 179: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	99,  // 180: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 181: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 182: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 183: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 184: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	23,  // 185: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	30,  // 186: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	32,  // 187: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	102, // 188: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	34,  // 189: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	36,  // 190: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	38,  // 191: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	41,  // 192: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	43,  // 193: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	45,  // 194: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	47,  // 195: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	50,  // 196: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	52,  // 197: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	89,  // 198: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	92,  // 199: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	95,  // 200: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	97,  // 201: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	54,  // 202: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	57,  // 203: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	59,  // 204: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	62,  // 205: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	64,  // 206: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	66,  // 207: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	69,  // 208: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	71,  // 209: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	73,  // 210: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	76,  // 211: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	78,  // 212: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	81,  // 213: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	84,  // 214: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	86,  // 215: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	100, // 216: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	181, // [181:217] is the sub-list for method output_type
+	145, // [145:181] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -8885,7 +8988,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   103,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

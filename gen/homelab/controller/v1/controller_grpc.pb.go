@@ -28,6 +28,7 @@ const (
 	ControllerService_HoldSelftest_FullMethodName      = "/homelab.controller.v1.ControllerService/HoldSelftest"
 	ControllerService_ListRuns_FullMethodName          = "/homelab.controller.v1.ControllerService/ListRuns"
 	ControllerService_FollowRun_FullMethodName         = "/homelab.controller.v1.ControllerService/FollowRun"
+	ControllerService_DescribeHost_FullMethodName      = "/homelab.controller.v1.ControllerService/DescribeHost"
 	ControllerService_Exec_FullMethodName              = "/homelab.controller.v1.ControllerService/Exec"
 	ControllerService_Kubeconfig_FullMethodName        = "/homelab.controller.v1.ControllerService/Kubeconfig"
 	ControllerService_Version_FullMethodName           = "/homelab.controller.v1.ControllerService/Version"
@@ -85,6 +86,8 @@ type ControllerServiceClient interface {
 	ListRuns(ctx context.Context, in *ListRunsRequest, opts ...grpc.CallOption) (*ListRunsResponse, error)
 	// FollowRun returns the events of a run from the first one on, until the run ends.
 	FollowRun(ctx context.Context, in *FollowRunRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FollowRunResponse], error)
+	// DescribeHost returns a host's versions, and the recent logs of homelab's daemons there.
+	DescribeHost(ctx context.Context, in *DescribeHostRequest, opts ...grpc.CallOption) (*DescribeHostResponse, error)
 	// Exec runs a command in a guest.
 	Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error)
 	// Kubeconfig returns the cluster's admin kubeconfig. The response is secret.
@@ -256,6 +259,16 @@ func (c *controllerServiceClient) FollowRun(ctx context.Context, in *FollowRunRe
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_FollowRunClient = grpc.ServerStreamingClient[FollowRunResponse]
+
+func (c *controllerServiceClient) DescribeHost(ctx context.Context, in *DescribeHostRequest, opts ...grpc.CallOption) (*DescribeHostResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeHostResponse)
+	err := c.cc.Invoke(ctx, ControllerService_DescribeHost_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
 
 func (c *controllerServiceClient) Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -582,6 +595,8 @@ type ControllerServiceServer interface {
 	ListRuns(context.Context, *ListRunsRequest) (*ListRunsResponse, error)
 	// FollowRun returns the events of a run from the first one on, until the run ends.
 	FollowRun(*FollowRunRequest, grpc.ServerStreamingServer[FollowRunResponse]) error
+	// DescribeHost returns a host's versions, and the recent logs of homelab's daemons there.
+	DescribeHost(context.Context, *DescribeHostRequest) (*DescribeHostResponse, error)
 	// Exec runs a command in a guest.
 	Exec(*ExecRequest, grpc.ServerStreamingServer[ExecResponse]) error
 	// Kubeconfig returns the cluster's admin kubeconfig. The response is secret.
@@ -677,6 +692,9 @@ func (UnimplementedControllerServiceServer) ListRuns(context.Context, *ListRunsR
 }
 func (UnimplementedControllerServiceServer) FollowRun(*FollowRunRequest, grpc.ServerStreamingServer[FollowRunResponse]) error {
 	return status.Error(codes.Unimplemented, "method FollowRun not implemented")
+}
+func (UnimplementedControllerServiceServer) DescribeHost(context.Context, *DescribeHostRequest) (*DescribeHostResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeHost not implemented")
 }
 func (UnimplementedControllerServiceServer) Exec(*ExecRequest, grpc.ServerStreamingServer[ExecResponse]) error {
 	return status.Error(codes.Unimplemented, "method Exec not implemented")
@@ -887,6 +905,24 @@ func _ControllerService_FollowRun_Handler(srv interface{}, stream grpc.ServerStr
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_FollowRunServer = grpc.ServerStreamingServer[FollowRunResponse]
+
+func _ControllerService_DescribeHost_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeHostRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).DescribeHost(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_DescribeHost_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).DescribeHost(ctx, req.(*DescribeHostRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _ControllerService_Exec_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ExecRequest)
@@ -1400,6 +1436,10 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRuns",
 			Handler:    _ControllerService_ListRuns_Handler,
+		},
+		{
+			MethodName: "DescribeHost",
+			Handler:    _ControllerService_DescribeHost_Handler,
 		},
 		{
 			MethodName: "Kubeconfig",
