@@ -33,7 +33,7 @@ func ReduceMemory() {
 // unmapTimer is nil unless ReduceMemory is in effect.
 var unmapTimer *time.Timer
 
-// unmapWhenIdle releases the pages that an observation has touched, unless another observation follows at once.
+// unmapWhenIdle releases the pages that a periodic call has touched, unless another call follows at once.
 func unmapWhenIdle() {
 	if unmapTimer != nil {
 		unmapTimer.Reset(300 * time.Millisecond)

@@ -189,6 +189,8 @@ func (s *Service) CheckCluster(ctx context.Context, req *agentv1.CheckClusterReq
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
+
+	defer unmapWhenIdle()
 	return s.cluster.CheckCluster(ctx, req)
 }
 

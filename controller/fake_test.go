@@ -34,7 +34,8 @@ type fakeFleet struct {
 	snapshots int         // how many were taken
 	prepared  chan string // gets the host of each call of Prepare
 	*fleettest.Fleet
-	fail func(*homelabv1.Step) error // why an agent cannot carry a step out; may be nil
+	fail     func(*homelabv1.Step) error // why an agent cannot carry a step out; may be nil
+	evidence []*homelabv1.Evidence       // of each step that fails
 	// waitsForever reports whether a step only waits, and never ends; may be nil.
 	waitsForever func(*homelabv1.Step) bool
 
@@ -453,7 +454,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	a.requests[s.GetId()] = req
 	if f.fail != nil {
 		if err := f.fail(s); err != nil {
-			return nil, nil, err
+			return nil, []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Step: s.GetId(), Evidence: f.evidence}}, err
 		}
 	}
 

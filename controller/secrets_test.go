@@ -23,6 +23,9 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/web"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/redact"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 const secretMarker = "zebra"
@@ -181,6 +184,7 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 	f.offerKernel("k3s-1")
 	f.withLock(func() {
 		f.reportsHardware = true
+		f.evidence = []*homelabv1.Evidence{{Title: "journal", Text: "zebra-journal quotes zebra-env and zebra-registry"}}
 		f.fail = func(s *homelabv1.Step) error {
 			if s.GetAction() != homelabv1.Action_ACTION_VERIFY {
 				return nil
@@ -193,10 +197,21 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 	if said := c.describeLastRun(t); !strings.Contains(said, "login zebra-verify") {
 		t.Fatalf("an admin is not told the command: %s", said)
 	}
+	expect.Contains(t, c.answersTo(t, c.client)["FollowRun"], "zebra-journal quotes "+redact.Hidden+" and "+redact.Hidden)
 	c.mustShowNoSecret(t)
 
 	for _, why := range []string{"login zebra-old: exit 1", "login zebra-old, still after 2 min (timeouts.verify)", "login zebra-block &&"} {
 		c.storeAsEarlierReleases(t, why)
 		c.mustShowNoSecret(t)
 	}
+}
+
+func TestShareableSpecHasNoSecret(t *testing.T) {
+	t.Parallel()
+	sp, faults := spec.ParseStored("homelab.yaml", specWithSecrets())
+	expect.Equal(t, "faults", len(faults), 0)
+
+	text, _ := sp.Shareable()
+	expect.Absent(t, string(text), secretMarker)
+	expect.Contains(t, string(text), "version: v1.35.0+k3s1", "role: server", "kubelet-arg")
 }

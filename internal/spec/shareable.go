@@ -38,7 +38,7 @@ func wholePath(patterns ...string) *regexp.Regexp {
 
 // Shareable returns the Spec with only the values of an allow-list of keys, and the hidden values that must be masked in a log too.
 func (s *Spec) Shareable() (text []byte, secrets []string) {
-	if s.root == nil {
+	if s == nil || s.root == nil {
 		return nil, nil
 	}
 
