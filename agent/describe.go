@@ -13,11 +13,14 @@ import (
 // hostDescriptions has the script for each part of DescribeHost.
 var hostDescriptions = map[string]string{
 	"versions":      "uname -r; pveversion -v",
+	"hardware":      "uptime; free -m; lscpu; journalctl -q --no-pager -k -p warning -n 100",
+	"network":       "ip address; ip route; cat /etc/resolv.conf",
+	"storage":       "timeout 3 lvs -o +vg_free; timeout 3 zpool list",
 	"hl-agent":      "journalctl -q --no-pager -o cat -n 1500 -u hl-agent",
 	"hl-controller": "journalctl -q --no-pager -o cat -n 1500 -u hl-controller",
 }
 
-// DescribeHost returns the host's versions, and the recent logs of homelab's daemons.
+// DescribeHost returns the host's versions and state, and the recent logs of homelab's daemons.
 func (s *Service) DescribeHost(ctx context.Context, _ *agentv1.DescribeHostRequest) (*agentv1.DescribeHostResponse, error) {
 	const timeout = 15 * time.Second
 

@@ -13,7 +13,9 @@ state)
 	uptime
 	free -m
 	df -Pk /
+	ip address
 	ip route
+	cat /etc/resolv.conf
 	journalctl -q --no-pager --no-hostname -k -n 40
 	;;
 esac 2>&1

@@ -35,8 +35,8 @@ const (
 )
 
 const (
-	guestVersions = `uname -r; grep PRETTY_NAME /etc/os-release; cloud-init --version; PATH=$PATH:/usr/local/bin; k3s --version; true`
-	clusterState  = `PATH=$PATH:/usr/local/bin; k3s kubectl get nodes -o wide; k3s kubectl get pods --namespace=kube-system`
+	guestVersions = `uname -r; grep PRETTY_NAME /etc/os-release; cloud-init --version; PATH=$PATH:/usr/local/bin; k3s --version; ip link; true`
+	clusterState  = `PATH=$PATH:/usr/local/bin; k3s kubectl get nodes -o wide 2>&1; k3s kubectl get pods --namespace=kube-system 2>&1; true`
 )
 
 // addFleet adds all that needs a controller.

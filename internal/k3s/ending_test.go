@@ -22,3 +22,13 @@ func TestTheLineThatEndedK3sDecides(t *testing.T) {
 		expect.Equal(t, "EndingLine", EndingLine(before+line+after), line)
 	}
 }
+
+func TestAnUnknownFailureQuotesTheProgram(t *testing.T) {
+	for line, after := range map[string]string{
+		"tar: bin/containerd: Cannot write: Structure needs cleaning":                  "\nShutting down",
+		"E0102 manager.go:294] Registration failed: inotify_init: too many open files": "\nShutting down",
+		"Illegal instruction": "",
+	} {
+		expect.Equal(t, "quoted line", ClassifyFailure(line+after+"\n-- No entries --\n", FailureContext{}).Line, line)
+	}
+}

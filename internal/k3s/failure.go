@@ -219,7 +219,9 @@ func ClassifyFailure(text string, w FailureContext) Failure {
 			return f
 		}
 	}
-	f.Line = shortenAndMask(lastNonBlankLine(strings.Split(text, "\n")))
+
+	const emptyJournal = "-- No entries --"
+	f.Line = shortenAndMask(lastNonBlankLine(strings.Split(strings.ReplaceAll(text, emptyJournal, ""), "\n")))
 	return f
 }
 
@@ -319,7 +321,7 @@ func lastError(lines []string) string {
 	for _, line := range slices.Backward(lines) {
 		lower := strings.ToLower(line)
 		in := func(t string) bool { return strings.Contains(lower, t) }
-		if slices.ContainsFunc([]string{"[error]", "fatal", "error"}, in) && !isConsequence(line) {
+		if slices.ContainsFunc([]string{"fatal", "error", "failed: ", ": cannot "}, in) && !isConsequence(line) {
 			return shortenAndMask(line)
 		}
 	}

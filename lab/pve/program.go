@@ -28,6 +28,10 @@ type program struct {
 
 // pveversion implements the program of that name.
 func (r *program) pveversion(args []string) error {
+	if slices.Equal(args, []string{"-v"}) { // only two of its packages
+		r.Printf("pve-manager: %[1]s (running version: %[1]s/%s)\npve-qemu-kvm: 10.0.2-4\n", r.Config().PVEVersion, repoID)
+		return nil
+	}
 	if len(args) > 0 {
 		return fail.NotSimulated("pveversion %s", strings.Join(args, " "))
 	}

@@ -88,7 +88,7 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 		_, password, _ := strings.Cut(strings.TrimSpace(string(token)), "::server:")
 		l.hlctl("doctor", "--bundle", l.path("bundle.tar.gz"))
 		bundle := l.readBundle("bundle.tar.gz")
-		expect.Contains(t, bundle, "qemu-server", "msg=call", "coredns-", "state of the guest", "apiVersion: homelab/v1")
+		expect.Contains(t, bundle, "pve-qemu-kvm", "msg=call", "coredns-", "state of the guest", "apiVersion: homelab/v1")
 		for line := range strings.Lines(bundle) {
 			expect.Absent(t, line, secretMarker, password, "PRIVATE KEY")
 		}
