@@ -89,6 +89,7 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.Nic.options":      device,
 
 	"homelab.agent.v1.LookRequest.folders": folder,
+	"homelab.v1.GuestWant.mounts":          folder,
 	// A script gets these as quoted arguments, and only tests them.
 	"homelab.agent.v1.LookRequest.volume_folders": line,
 

@@ -27,6 +27,7 @@ type UserData struct {
 	K3s            bool      // prepare the kernel for k3s
 	Proxy          k3s.Proxy // for the packages of the first boot
 	AwaitsAgent    bool      // see BootNeedsAgent
+	MountScript    string    // runs first in bootcmd; may be empty
 	// Custom is the user's own cloud-init configuration, or nil. See package cloudinit.
 	Custom *cloudinit.Config
 }
@@ -42,6 +43,7 @@ type cloudConfig struct {
 	SSHPwauth        bool        `yaml:"ssh_pwauth"`
 	SSHDeletekeys    bool        `yaml:"ssh_deletekeys"`
 	SSHKeys          sshKeys     `yaml:"ssh_keys"`
+	Bootcmd          [][]string  `yaml:"bootcmd,omitempty"`
 	WriteFiles       []cloudFile `yaml:"write_files,omitempty"`
 	Runcmd           [][]string  `yaml:"runcmd"`
 }
@@ -107,6 +109,9 @@ func (u UserData) Render() ([]byte, error) {
 		Runcmd:        [][]string{u.agentCommand()},
 	}
 
+	if u.MountScript != "" {
+		c.Bootcmd = [][]string{{"sh", "-c", u.MountScript}}
+	}
 	if u.K3s {
 		c.WriteFiles = append(c.WriteFiles,
 			cloudFile{Path: cloudinit.ModulesFile, Permissions: "0644", Content: k3sModules},

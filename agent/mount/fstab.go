@@ -9,9 +9,12 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
-// bootOptions let the guest boot without the disk, start its services after the mount, and grow the file system with
-// its disk.
-const bootOptions = "nofail,x-systemd.before=local-fs.target,x-systemd.growfs," + diskslot.MountMark
+const (
+	// orderOptions let the guest boot without the disk, and start its services after the mount.
+	orderOptions = "nofail,x-systemd.before=local-fs.target"
+	// bootOptions also grow the file system with its disk, and mark the line as the agent's.
+	bootOptions = orderOptions + ",x-systemd.growfs," + diskslot.MountMark
+)
 
 // entry is one line of /etc/fstab. A comment has only its text.
 type entry struct {

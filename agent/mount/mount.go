@@ -59,7 +59,7 @@ type Storage struct {
 // Result says what Apply did.
 type Result struct {
 	Done, Warnings []string // in words
-	// Reused are the slots whose existing file systems were mounted.
+	// Reused are the slots whose existing file systems are mounted.
 	Reused []string
 }
 
@@ -261,6 +261,7 @@ func (j *job) unmountFolders(ctx context.Context) error {
 func (j *job) mountDisk(ctx context.Context, d disk, options string) (disk, error) {
 	if j.deviceAt(d.folder) == d.device && !d.isEmpty() {
 		j.reportDone("%s is mounted at %s", d.slot, d.folder)
+		j.result.Reused = append(j.result.Reused, d.slot)
 		return d, nil
 	}
 

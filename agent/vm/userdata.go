@@ -13,6 +13,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
+	"github.com/homeiac/homelab/agent/mount"
 	"github.com/homeiac/homelab/agent/step"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -134,6 +135,7 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 	text, err := guest.UserData{
 		Hostname: k3s.Hostname(want.GetNodeName()), User: want.GetUser(), HostKey: key, K3s: want.GetK3S(), Custom: custom, Proxy: want.GetProxy(),
 		AuthorizedKeys: append(slices.Clone(want.GetAuthorizedKeys()), s.guests.Keys.AgentLine()), AwaitsAgent: guest.BootNeedsAgent(want),
+		MountScript: mount.EarlyScript(want.GetMounts(), custom),
 	}.Render()
 	if err != nil {
 		return snippet{}, err

@@ -116,5 +116,6 @@ func (c *creator) fillWant(s *homelabv1.Step, rec records.Guest, want *homelabv1
 		delete(h.Options, change.Protection)
 	}
 	want.OwnNetworkData = rec.OwnNetworkData
+	want.Mounts = c.run.sp.Guests[s.GetGuest()].Mounts()
 	return c.images.fillGuest(s, rec, want)
 }

@@ -57,7 +57,7 @@ defaults:                        # for every guest
   onboot: true
   # cloudInit is for new guests, in cloud-init's own format, or the name of a file (./common.yaml).
   # A guest's key replaces the same key here, and a key without a value removes it. users,
-  # ssh_authorized_keys, ssh_import_id, write_files and runcmd are added to homelab's own entries.
+  # ssh_authorized_keys, ssh_import_id, write_files, bootcmd and runcmd are added to homelab's own.
   # "default" is the user above. Keys that could lock the agent out (hostname, ssh_keys...) or format
   # a data disk again are refused. The message says what to write instead.
   # cloudInit:

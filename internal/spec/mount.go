@@ -74,7 +74,7 @@ func whyCloudInitClashes(disk DataDisk, userData *cloudinit.Config) string {
 	}
 	for _, file := range userData.Files() {
 		if diskslot.Overlap(file, disk.Mount) {
-			return fmt.Sprintf("cloudInit writes %s before the disk is mounted: choose another folder for the file", file)
+			return fmt.Sprintf("cloudInit writes %s, and would overwrite it on the disk at each recreation: choose another folder for the file", file)
 		}
 	}
 	return ""
@@ -82,3 +82,16 @@ func whyCloudInitClashes(disk DataDisk, userData *cloudinit.Config) string {
 
 // MayMountAt reports whether the key mount accepts a folder, in a guest with that user.
 func MayMountAt(folder, user string) bool { return whyBadFolder(folder, user) == "" }
+
+// Mounts returns the folders of the guest's data disks, by slot; nil if there are none.
+func (g *Guest) Mounts() (all map[string]string) {
+	for _, d := range g.DataDisks {
+		if d.Mount != "" && all == nil {
+			all = map[string]string{}
+		}
+		if d.Mount != "" {
+			all[d.Slot] = d.Mount
+		}
+	}
+	return all
+}

@@ -16,7 +16,10 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	l := newSteadyLab(t, options{hosts: 2})
 	const guest = "k3s-2"
 	with := func(disks ...doc) string {
-		return l.withShortTimeouts(l.spec, func(d doc) { at(d, "guests", guest)["dataDisks"] = disks })
+		return l.withShortTimeouts(l.spec, func(d doc) {
+			at(d, "guests", guest)["dataDisks"] = disks
+			at(d, "guests", guest)["cloudInit"] = doc{"bootcmd": []string{"touch /run/booted"}, "runcmd": []string{"echo run >>/var/lib/longhorn/log"}}
+		})
 	}
 	longhorn := doc{"slot": "scsi1", "size": "1GiB", "mount": "/var/lib/longhorn"}
 	photos := doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
@@ -33,6 +36,7 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	for _, command := range []string{"guests recreate k3s-2 --destroy k3s-2", "guests undo k3s-2"} {
 		l.mustDo(0, strings.Fields(command)...)
 		l.mustAnswer(guest, "cat /var/lib/longhorn/data /srv/photos/1", "replica\nfamily")
+		l.mustAnswer(guest, "cat /run/booted /var/lib/longhorn/log", "run\nrun")
 		l.mustChangeNothing(spec)
 	}
 

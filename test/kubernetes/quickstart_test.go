@@ -31,6 +31,7 @@ func TestQuickStart(t *testing.T) {
 		{"reboot", underWrites((*cluster).rebootOnlyHost)},
 		{"restore", underWrites((*cluster).restoreDeletedIngress)},
 		{"faults", (*cluster).crashDNSAndFillDisk},
+		{"plain-vm", (*cluster).recreatePlainVM},
 	}
 
 	for _, stage := range stages {
@@ -183,4 +184,22 @@ func (c *cluster) mustRunOnWorker() {
 	if nodes != onlyWorker+" "+onlyWorker {
 		c.t.Errorf("hello and unprobed run on %q; want both on %s", nodes, onlyWorker)
 	}
+}
+
+// recreatePlainVM adds a guest whose cloudInit writes to its data disk, and recreates it.
+func (c *cluster) recreatePlainVM() {
+	const guests = `
+guests:
+  docker:
+    memory: 1G
+    cloudInit: {bootcmd: [echo boot >>/var/lib/docker/log], runcmd: [echo run >>/var/lib/docker/log]}
+    dataDisks: [{size: 1G, mount: /var/lib/docker}]
+`
+	c.writeFile("homelab.yaml", strings.Replace(c.must("cat", "homelab.yaml"), "\nguests:\n", guests, 1))
+	c.hlctl(0, apply)
+	c.hlctl(0, "guests recreate docker --yes --destroy docker")
+
+	c.hlctl(0, "exec docker -- paste -sd, /var/lib/docker/log", "boot,run,boot,run")
+	c.hlctl(0, "exec docker -- cloud-init status", "done")
+	c.hlctl(0, apply, "nothing to do")
 }

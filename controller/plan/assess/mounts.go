@@ -16,17 +16,7 @@ import (
 type Mounts map[string]string
 
 // WantedMounts returns the mounts in the Spec; nil if there are none.
-func (ds Disks) WantedMounts() (all Mounts) {
-	for _, d := range ds.g.Want.DataDisks {
-		if d.Mount != "" && all == nil {
-			all = Mounts{}
-		}
-		if d.Mount != "" {
-			all[d.Slot] = d.Mount
-		}
-	}
-	return all
-}
+func (ds Disks) WantedMounts() Mounts { return ds.g.Want.Mounts() }
 
 // Mounts returns what the guest mounts at its boot: as it was seen, else as it was recorded. The owner's mounts in an
 // adopted guest count if the Spec has them too.
@@ -119,7 +109,7 @@ func (g *Guest) MountsOn(k *RetainedDisk) (mounts Mounts, known bool) {
 }
 
 // LastWorkedWith reports whether no other system has used the guest's data disks since a disk was retained. Its boot is
-// then like a restart.
+// then like a restart. A first boot that has failed does not count as a use.
 func (st *State) LastWorkedWith(g *Guest, k *RetainedDisk) bool {
 	r := g.Record
 	switch {

@@ -1161,6 +1161,9 @@ type GuestWant struct {
 	OwnNetworkData bool `protobuf:"varint,160,opt,name=own_network_data,json=ownNetworkData,proto3" json:"own_network_data,omitempty"`
 	// How long a verify command that fails is tried again. Unset is one attempt.
 	VerifyTimeout *durationpb.Duration `protobuf:"bytes,220,opt,name=verify_timeout,json=verifyTimeout,proto3" json:"verify_timeout,omitempty"`
+	// The folders of the data disks, by slot, which the first boot mounts before cloud_init takes effect. Only in the step that creates
+	// the VM. An older agent ignores them, and mounts the disks after that boot.
+	Mounts        map[string]string `protobuf:"bytes,221,rep,name=mounts,proto3" json:"mounts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1394,6 +1397,13 @@ func (x *GuestWant) GetOwnNetworkData() bool {
 func (x *GuestWant) GetVerifyTimeout() *durationpb.Duration {
 	if x != nil {
 		return x.VerifyTimeout
+	}
+	return nil
+}
+
+func (x *GuestWant) GetMounts() map[string]string {
+	if x != nil {
+		return x.Mounts
 	}
 	return nil
 }
@@ -3429,7 +3439,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amirrors\x18\x06 \x03(\tR\amirrors\x12)\n" +
 	"\x04type\x18\a \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\x12<\n" +
 	"\fverification\x18\b \x01(\x0e2\x18.homelab.v1.VerificationR\fverification\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\xa0\t\n" +
+	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\x97\n" +
+	"\n" +
 	"\tGuestWant\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12-\n" +
@@ -3464,7 +3475,11 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\n" +
 	"takes_back\x18> \x01(\bR\ttakesBack\x12)\n" +
 	"\x10own_network_data\x18\xa0\x01 \x01(\bR\x0eownNetworkData\x12A\n" +
-	"\x0everify_timeout\x18\xdc\x01 \x01(\v2\x19.google.protobuf.DurationR\rverifyTimeout\"\x8c\x01\n" +
+	"\x0everify_timeout\x18\xdc\x01 \x01(\v2\x19.google.protobuf.DurationR\rverifyTimeout\x12:\n" +
+	"\x06mounts\x18\xdd\x01 \x03(\v2!.homelab.v1.GuestWant.MountsEntryR\x06mounts\x1a9\n" +
+	"\vMountsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +
@@ -3716,7 +3731,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -3751,19 +3766,20 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	nil,                           // 30: homelab.v1.Nic.OptionsEntry
 	nil,                           // 31: homelab.v1.Hardware.OptionsEntry
 	nil,                           // 32: homelab.v1.Hardware.AgentOptionsEntry
-	nil,                           // 33: homelab.v1.Destination.StoragesEntry
-	nil,                           // 34: homelab.v1.GuestLook.MovingFoldersEntry
-	nil,                           // 35: homelab.v1.VolumeFolders.DisksEntry
-	nil,                           // 36: homelab.v1.GuestSystem.SshKeysEntry
-	(*durationpb.Duration)(nil),   // 37: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 39: homelab.v1.Fact
-	(*Packages)(nil),              // 40: homelab.v1.Packages
-	(*NodesView)(nil),             // 41: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 42: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 43: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 44: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 45: homelab.v1.Datastore
+	nil,                           // 33: homelab.v1.GuestWant.MountsEntry
+	nil,                           // 34: homelab.v1.Destination.StoragesEntry
+	nil,                           // 35: homelab.v1.GuestLook.MovingFoldersEntry
+	nil,                           // 36: homelab.v1.VolumeFolders.DisksEntry
+	nil,                           // 37: homelab.v1.GuestSystem.SshKeysEntry
+	(*durationpb.Duration)(nil),   // 38: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 40: homelab.v1.Fact
+	(*Packages)(nil),              // 41: homelab.v1.Packages
+	(*NodesView)(nil),             // 42: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 43: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 44: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 45: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 46: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
 	29, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
@@ -3781,67 +3797,68 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	6,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	10, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	11, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	37, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	37, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	37, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	38, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	38, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	38, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	6,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	11, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	37, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	38, // 22: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
-	14, // 23: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
-	7,  // 24: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	33, // 25: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
-	5,  // 26: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
-	14, // 27: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	39, // 28: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	39, // 29: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
-	7,  // 30: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	39, // 31: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	38, // 32: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
-	13, // 33: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
-	10, // 34: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	17, // 35: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
-	18, // 36: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
-	20, // 37: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
-	10, // 38: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
-	6,  // 39: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	38, // 40: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	39, // 41: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	39, // 42: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	39, // 43: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	39, // 44: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	23, // 45: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	37, // 46: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	22, // 47: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	34, // 48: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	40, // 49: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	25, // 50: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	39, // 51: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	39, // 52: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	39, // 53: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	39, // 54: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	39, // 55: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	41, // 56: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	42, // 57: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	39, // 58: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	43, // 59: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	39, // 60: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	24, // 61: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	44, // 62: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	45, // 63: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	27, // 64: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
-	37, // 65: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	35, // 66: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
-	38, // 67: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
-	28, // 68: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
-	36, // 69: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
-	26, // 70: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	38, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	33, // 22: homelab.v1.GuestWant.mounts:type_name -> homelab.v1.GuestWant.MountsEntry
+	39, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	14, // 24: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
+	7,  // 25: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
+	34, // 26: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	5,  // 27: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
+	14, // 28: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
+	40, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	40, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	7,  // 31: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
+	40, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	39, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	13, // 34: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
+	10, // 35: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
+	17, // 36: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
+	18, // 37: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
+	20, // 38: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
+	10, // 39: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
+	6,  // 40: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	39, // 41: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	40, // 42: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	40, // 43: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	40, // 44: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	40, // 45: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	23, // 46: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	38, // 47: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	22, // 48: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	35, // 49: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	41, // 50: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	25, // 51: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	40, // 52: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	40, // 53: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	40, // 54: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	40, // 55: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	40, // 56: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	42, // 57: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	43, // 58: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	40, // 59: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	44, // 60: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	40, // 61: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	24, // 62: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	45, // 63: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	46, // 64: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	27, // 65: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
+	38, // 66: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	36, // 67: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	39, // 68: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	28, // 69: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
+	37, // 70: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
+	26, // 71: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3858,7 +3875,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -7,7 +7,7 @@
 //
 //   - A guest's configuration overrides the one in defaults. A top-level key of the guest replaces
 //     the same key in defaults, and a key without a value removes it.
-//   - users, ssh_authorized_keys, ssh_import_id, write_files and runcmd are appended to homelab's
+//   - users, ssh_authorized_keys, ssh_import_id, write_files, bootcmd and runcmd are appended to homelab's
 //     entries. In users, "default" means the login user. Any other key replaces homelab's value.
 //   - A setting that repeats homelab's own is dropped.
 //   - A setting that locks the agent out of the guest is refused, with the reason and an

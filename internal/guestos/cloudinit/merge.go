@@ -32,7 +32,7 @@ func (c *Config) Merge(own *yaml.Node, login string) {
 			// cloud-init would give these to the distribution's default user, which our guests
 			// lack.
 			appendToList(user, key.Value, yamlnode.Items(v)...)
-		case "write_files":
+		case "write_files", "bootcmd":
 			appendToList(own, key.Value, yamlnode.Items(v)...)
 		case "runcmd":
 			own := yamlnode.Get(own, key.Value)

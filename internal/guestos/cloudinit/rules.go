@@ -198,6 +198,11 @@ func (c *Config) Mounts() iter.Seq2[string, string] {
 	}
 }
 
+// MayFormatDisks reports whether the configuration may create a file system of its own choice on a disk.
+func (c *Config) MayFormatDisks() bool {
+	return c.Has("fs_setup") || c.Has("disk_setup") || strings.Contains(c.text, "mkfs")
+}
+
 // flattenUsers gives each name in users an entry of its own. cloud-init also takes names with commas
 // between them, and inner lists.
 func flattenUsers(root *yaml.Node) {
