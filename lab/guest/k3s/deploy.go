@@ -98,7 +98,7 @@ func (o object) validate() error {
 
 	for key, value := range d.Spec.Selector.Labels {
 		if labels := d.Spec.Template.Meta.Labels; labels[key] != value {
-			return fmt.Errorf("Deployment.apps %q is invalid: spec.template.metadata.labels: Invalid value: %#v: `selector` does not match template `labels`", o.Meta.Name, labels)
+			return fmt.Errorf("Deployment.apps %q is invalid: spec.template.metadata.labels: Invalid value: %#v: `selector` does not match template `labels`", o.Meta.Name, labels) //nolint:staticcheck // the text of Kubernetes
 		}
 	}
 	return nil
