@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 func stepsOfAction(p *homelabv1.Plan, a homelabv1.Action) []*homelabv1.Step {
@@ -60,6 +61,10 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 		rec.MachineID = ""
 		want.Guests[name] = rec
 		seen.Hosts[rec.Host].Probes[name].Booted = plantest.No("cloud-init failed: error")
+
+		// That boot has mounted a disk whose key mount is gone since.
+		w.Spec.Guests[name].DataDisks = []spec.DataDisk{{Slot: "scsi1", Storage: "disks", Size: spec.GiB}}
+		seen.Hosts[rec.Host].Probes[name].K3S.System = &homelabv1.GuestSystem{Mounts: []*homelabv1.DiskMount{{Slot: "scsi1", Path: "/srv/a", Supported: true}}}
 	}
 
 	unasked := plan.Make(want, seen, w.Now)

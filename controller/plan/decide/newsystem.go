@@ -18,10 +18,10 @@ import (
 // A recreation builds the system from the Spec. These rules compare that system with the one that runs.
 
 // checkMountsReturn refuses a recreation after which a data disk in use would not be mounted. Its applications would then start
-// without their data.
+// without their data. A guest that never worked has only the mounts of its first boot, which the agent has not marked yet.
 func checkMountsReturn(p *planner, g *assess.Guest) blocker.Reason {
 	op := p.Desired.Operation
-	if g.Record.Recreating || op.Is(assess.OpRestore) || p.AwaitsRestore(g) {
+	if g.Record.Recreating || g.NeverJoined() || op.Is(assess.OpRestore) || p.AwaitsRestore(g) {
 		return blocker.Reason{}
 	}
 
