@@ -104,7 +104,7 @@ var (
 	// urlPath matches what follows the host of a URL. Signed links and webhooks have their secret there.
 	urlPath = regexp.MustCompile(`(://[^\s/"?]+)[/?][^\s"]+`)
 	// usersOwn matches where a line begins to quote a manifest, a chart's values, user-data or the reason for a pause.
-	usersOwn = regexp.MustCompile(`(?i)(failed to process|ApplyManifestFailed|Applying manifest|HelmChart|cloud-init (failed|continued)|changes are paused|msg=paused|what="?pause).*`)
+	usersOwn = regexp.MustCompile(`(?i)(failed to process|ApplyManifestFailed|Applying manifest|HelmChart|cloud-init (failed|continued)|changes are paused|msg=paused|method=pause).*`)
 )
 
 func maskForSharing(text string, secrets []string) string {

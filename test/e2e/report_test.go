@@ -62,9 +62,9 @@ metrics: {listen: "`+l.net+`.201:8411", tokenFile: `+file("metrics", strings.Rep
 		k3s["manifests"] = []string{file("secret.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {a: zebramanifest}}\n")}
 		k3s["registries"] = file("registries.yaml", "configs: {example.org: {auth: {username: me, password: zebraregistry}}}\n")
 		at(k3s, "config")["kube-apiserver-arg"] = []string{"oidc-client-secret=zebraconfig"}
-		at(k3s, "servers", "config")["etcd-s3-secret-key"] = "zebraservers"
-		at(k3s, "agents", "config")["kubelet-arg"] = []string{"provider-id=zebraagents"}
-		at(d, "guests", "k3s-1", "k3s", "config")["etcd-s3-access-key"] = "zebranode"
+		k3s["servers"] = doc{"config": doc{"kube-scheduler-arg": []string{"token=zebraservers"}}}
+		k3s["agents"] = doc{"config": doc{"kubelet-arg": []string{"provider-id=zebraagents"}}}
+		at(d, "guests", "k3s-1")["k3s"] = doc{"role": "server", "config": doc{"kube-proxy-arg": []string{"token=zebranode"}}}
 		d["backups"] = doc{
 			"folder": l.path("files", "zebrafolder"),
 			"s3":     doc{"url": refuser.URL + "/zebrabucket/homelab", "credentials": file("s3.env", "AWS_ACCESS_KEY_ID=zebrakeyid\nAWS_SECRET_ACCESS_KEY=zebrakey\n")},
