@@ -14,7 +14,7 @@ import (
 
 // message is what the machine says to its running guest OS.
 type message struct {
-	Do   string          `json:"do"` // powerdown, plug or unplug
+	Do   string          `json:"do"` // powerdown, plug, unplug, or medium for the cloud-init drive
 	Disk system.DataDisk `json:"disk,omitzero"`
 }
 
@@ -62,4 +62,29 @@ func (v *vm) Unplug(id string) error {
 func (v *vm) dataDisk(id, file string) system.DataDisk {
 	volume := filepath.Join(v.c.root, file)
 	return system.DataDisk{ID: id, Volume: volume, Dir: disk.Tree(volume)}
+}
+
+// ChangeMedium implements qmp.MediumChanger.
+func (v *vm) ChangeMedium(id, file string) {
+	v.mu.Lock()
+	v.c.drives = slices.DeleteFunc(v.c.drives, func(d drive) bool { return d.id == id })
+	if file != "" {
+		v.c.drives = append(v.c.drives, drive{id: id, file: file, cdrom: true, boot: math.MaxInt})
+	}
+	v.mu.Unlock()
+	v.send(message{Do: "medium", Disk: system.DataDisk{Volume: v.cloudInitVolume()}})
+}
+
+// cloudInitVolume returns the real path of the volume in the cloud-init drive, or "".
+func (v *vm) cloudInitVolume() string {
+	for _, d := range v.drives() {
+		if !d.cdrom {
+			continue
+		}
+		file := filepath.Join(v.c.root, d.file)
+		if _, err := disk.ReadCloudInit(file); err == nil || strings.Contains(filepath.Base(file), "-cloudinit") {
+			return file
+		}
+	}
+	return ""
 }

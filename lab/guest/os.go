@@ -66,6 +66,8 @@ func serveControl(r *bufio.Reader, o *system.OS) {
 			o.Shutdown(system.PowerOff)
 		case "plug":
 			o.Plug(msg.Disk)
+		case "medium":
+			o.ChangeCloudInitVolume(msg.Disk.Volume)
 		case "unplug":
 			o.Unplug(msg.Disk.ID)
 		}

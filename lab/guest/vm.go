@@ -50,8 +50,7 @@ type vm struct {
 
 // bootDisk is what the firmware finds.
 type bootDisk struct {
-	volume    string // real path
-	cloudInit string // real path of the volume with the cloud-init data, "" without
+	volume string // real path
 }
 
 // child is a running guest OS.
@@ -70,13 +69,9 @@ func (v *vm) bootDisk() (*bootDisk, error) {
 		return cmp.Or(cmp.Compare(a.boot, b.boot), strings.Compare(a.id, b.id))
 	})
 
-	ci := ""
 	for _, d := range drives {
 		file := filepath.Join(v.c.root, d.file)
 		if d.cdrom {
-			if _, err := disk.ReadCloudInit(file); err == nil {
-				ci = file
-			}
 			continue
 		}
 
@@ -89,9 +84,6 @@ func (v *vm) bootDisk() (*bootDisk, error) {
 		}
 	}
 
-	if found != nil {
-		found.cloudInit = ci
-	}
 	return found, nil
 }
 
@@ -131,8 +123,9 @@ func (v *vm) machine() (system.Machine, error) {
 		m.NICs = append(m.NICs, sn)
 	}
 
-	if v.disk.cloudInit != "" && m.Image != disk.WithoutCloudInit {
-		ci, err := disk.ReadCloudInit(v.disk.cloudInit)
+	m.CloudInitVolume = v.cloudInitVolume()
+	if m.CloudInitVolume != "" && m.Image != disk.WithoutCloudInit {
+		ci, err := disk.ReadCloudInit(m.CloudInitVolume)
 		if err != nil && !errors.Is(err, disk.ErrNoCloudInit) {
 			return m, err
 		}

@@ -27,6 +27,12 @@ type VM interface {
 	Quit()
 }
 
+// MediumChanger is a VM with CD drives.
+type MediumChanger interface {
+	// ChangeMedium puts a file into a drive, or empties the drive if file is "".
+	ChangeMedium(id, file string)
+}
+
 // Server is one monitor.
 type Server struct {
 	VM   VM
@@ -176,6 +182,15 @@ func (s *Server) execute(r request) (any, *Error) {
 			return fail(err)
 		}
 		return fail(s.VM.Unplug(device.ID))
+	case "blockdev-change-medium":
+		var medium struct{ ID, Filename string }
+		if err := json.Unmarshal(r.Arguments, &medium); err != nil {
+			return fail(err)
+		}
+		if vm, ok := s.VM.(MediumChanger); ok {
+			vm.ChangeMedium(medium.ID, medium.Filename)
+		}
+		return empty, nil
 	case "system_reset":
 		return fail(s.VM.Reset())
 	case "quit":

@@ -98,14 +98,14 @@ func (o *OS) diskTools() map[string]shell.Tool {
 			c.Printf("%s \n", device)
 			return nil
 		}),
-		"blkid": o.onDisk("-p -s TYPE -s PTTYPE -o export", 2, func(c *shell.Call, d DataDisk) error {
+		"blkid": o.findCDOr(o.onDisk("-p -s TYPE -s PTTYPE -o export", 2, func(c *shell.Call, d DataDisk) error {
 			kind, _ := d.fileSystem()
 			if kind == "" {
 				return errNoSignature
 			}
 			c.Printf("DEVNAME=%s\nTYPE=%s\n", c.Argv[len(c.Argv)-1], kind)
 			return nil
-		}),
+		})),
 		"blockdev": o.onDisk("--getsize64", 1, func(c *shell.Call, d DataDisk) error {
 			_, size, err := disk.Info(d.Volume)
 			c.Printf("%d\n", size)

@@ -15,6 +15,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,7 +82,7 @@ func (o *OS) cloudInit() *ciRun {
 		r.fail("init-local", err)
 	}
 
-	doc := o.m.CloudInit
+	doc := o.readSeed()
 	if doc == nil {
 		r.noDataSource = true
 		r.failOnError("init-local", o.FS().Put("/run/cloud-init/disabled", nil, 0o644)) // by its generator
@@ -141,18 +142,7 @@ func (r *ciRun) storeNetworkConfig(now string) error {
 }
 
 func (r *ciRun) updatesNetwork() bool {
-	const dir = "/etc/cloud/cloud.cfg.d"
-	files, err := r.o.FS().ReadDir(dir)
-	if err != nil {
-		return false
-	}
-	for _, f := range files {
-		text, err := r.o.FS().ReadFile(dir + "/" + f.Name())
-		if err == nil && strings.HasSuffix(f.Name(), ".cfg") && cloudinit.UpdatesNetwork(text) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.o.readCloudConfigs(), cloudinit.UpdatesNetwork)
 }
 
 func (r *ciRun) network() []cloudinit.Interface { return r.nets }

@@ -74,6 +74,8 @@ func (o *OS) mount(_ context.Context, c *shell.Call) int {
 	switch a := c.Argv[1:]; {
 	case len(a) == 1 && path.IsAbs(a[0]):
 		err = o.mountFrom(a[0])
+	case len(a) == 3 && a[0] == "-r" && a[1] == cdDevice:
+		err = o.mountCD(a[2])
 	case len(a) == 6 && a[0] == "-t" && a[2] == "-o":
 		err = o.mountDisk(a[4], a[5])
 	case len(a) == 4 && a[0] == "-t" && a[1] == "tmpfs":

@@ -28,7 +28,9 @@ type Machine struct {
 	NICs    []NIC
 	// CloudInit is what the cloud-init drive says, nil without one.
 	CloudInit *disk.CloudInit
-	Settings  Settings
+	// CloudInitVolume is the file in that drive.
+	CloudInitVolume string
+	Settings        Settings
 }
 
 // likeRHEL reports whether the image is of Rocky Linux or AlmaLinux.

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/homeiac/homelab/lab/guest/shell"
@@ -21,6 +22,8 @@ import (
 
 // OS is one running guest OS, from power-on to its end.
 type OS struct {
+	changedMedium atomic.Pointer[string] // the file in the cloud-init drive, if that has changed since the boot
+
 	m       Machine
 	tree    *tree.Tree
 	Shell   *shell.Shell

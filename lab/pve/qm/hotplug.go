@@ -217,7 +217,11 @@ func (r *VMs) hotSetDrive(vmid string, c *conf, opt, value string) (bool, error)
 		case old.isCDROM() != now.isCDROM():
 			return false, errors.New("unable to change media type")
 		case now.isCDROM():
-			return true, r.sendDeviceCommand(vmid, "blockdev-change-medium", map[string]any{"id": opt})
+			medium := map[string]string{"id": opt}
+			if v, err := r.ParseVolume(now.file); err == nil {
+				medium["filename"] = v.Path()
+			}
+			return true, r.sendDeviceCommand(vmid, "blockdev-change-medium", medium)
 		case old.file == now.file:
 			return !slices.ContainsFunc(coldDriveOptions, func(k string) bool { return old.opts[k] != now.opts[k] }), nil
 		case !c.hotFeature("disk"):

@@ -1,4 +1,4 @@
-# Boots a VM's system disk as a container. The files of its cloud-init drive are in the environment.
+# Boots a VM's system disk as a container.
 name=$1 disk=$2 mac=$3 channel=$4
 mount -t proc proc /proc
 group=$(cat /run/site/cgroup)
@@ -18,11 +18,6 @@ if [ ! -d "$disk" ]; then
 	cp -al /run/site/lab/image/usr "$disk.new"
 	mv "$disk.new" "$disk"
 fi
-seed=$disk/var/lib/cloud/seed/nocloud
-mkdir -p "$seed" "$channel"
-printf %s "$USER_DATA" >"$seed/user-data"
-printf %s "$META_DATA" >"$seed/meta-data"
-printf %s "$NETWORK_CONFIG" >"$seed/network-config"
 echo "$mac" >"$channel/mac"
 
 # The kernel takes its time to remove the link of the last boot.

@@ -34,8 +34,8 @@ func runContainer() error {
 	if err := control.Decode(&m); err != nil {
 		return err
 	}
-	if len(m.NICs) != 1 || m.CloudInit == nil {
-		return errors.New("a container needs one network card and a cloud-init drive")
+	if len(m.NICs) != 1 {
+		return errors.New("a container needs one network card")
 	}
 
 	channelDir := "/run/guests/" + m.Name
@@ -44,11 +44,14 @@ func runContainer() error {
 		return err
 	}
 
-	cmd := exec.Command("/bin/sh", "-euc", bootScript, "boot", m.Name, m.Tree, m.NICs[0].MAC, channelDir)
-	cmd.Env = []string{
-		systemPath,
-		"USER_DATA=" + m.CloudInit.UserData, "META_DATA=" + m.CloudInit.MetaData, "NETWORK_CONFIG=" + m.CloudInit.NetworkConfig,
+	if m.CloudInit != nil {
+		if err := disks.insertCloudInit(m.CloudInit); err != nil {
+			return err
+		}
 	}
+
+	cmd := exec.Command("/bin/sh", "-euc", bootScript, "boot", m.Name, m.Tree, m.NICs[0].MAC, channelDir)
+	cmd.Env = []string{systemPath}
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	// A loss of power kills this process, and with it all processes and mounts of the namespaces.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
@@ -78,6 +81,8 @@ func handleControlMessages(control *json.Decoder, nspawn *os.Process, disks data
 			err = nspawn.Signal(syscall.SIGTERM)
 		case "plug":
 			err = disks.plug(message.Disk)
+		case "medium": // the guest sees a new one at its next boot
+			err = disks.unplug(cloudInitSlot)
 		case "unplug":
 			err = disks.unplug(message.Disk.ID)
 		}

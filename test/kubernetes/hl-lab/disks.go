@@ -45,13 +45,34 @@ func (all dataDisks) plug(d system.DataDisk) error {
 	if err != nil {
 		return err
 	}
-	all.open[d.ID], err = os.Open(device)
+	return all.show(d.ID, device)
+}
+
+const cloudInitSlot = "cidata"
+
+// cloudInitScript prints a loop device with the files of a cloud-init drive. The kernel may lack ISO 9660, so the drive has
+// ext4, and the blkid of guest-image.sh hides that.
+const cloudInitScript = `cd "$(mktemp -d -p /run)"; mkdir files
+printf %s "$1" >files/user-data; printf %s "$2" >files/meta-data; printf %s "$3" >files/network-config
+mkfs.ext4 -q -d files blocks 4M >/dev/null; losetup --find --show blocks; rm -r "$PWD"`
+
+func (all dataDisks) insertCloudInit(drive *disk.CloudInit) error {
+	device, err := shell(cloudInitScript, drive.UserData, drive.MetaData, drive.NetworkConfig)
+	if err != nil {
+		return err
+	}
+	return all.show(cloudInitSlot, device)
+}
+
+// show gives the guest a loop device.
+func (all dataDisks) show(slot, device string) (err error) {
+	all.open[slot], err = os.Open(device)
 	if err != nil {
 		return err
 	}
 
 	// The kernel detaches an open device at its last close, so none is left when this process is killed.
-	_, err = shell(`losetup --detach "$1"; cp -a "$1" "$2"`, device, all.name(d.ID))
+	_, err = shell(`losetup --detach "$1"; cp -a "$1" "$2"`, device, all.name(slot))
 	return err
 }
 

@@ -20,6 +20,17 @@ apt: {preserve_sources_list: true}
 system_info: {network: {renderers: [networkd]}}
 END
 
+# A container's blkid finds no device by itself.
+cat >usr/local/sbin/blkid <<'END'
+#!/bin/sh
+drive=/dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-cidata
+case "$*" in
+*LABEL=cidata* | *TYPE=iso9660*) [ -e $drive ] && echo $drive || exit 2 ;;
+*) exec /usr/sbin/blkid "$@" ;;
+esac
+END
+chmod +x usr/local/sbin/blkid
+
 # A socket takes the place of the virtio port.
 cat >etc/systemd/system/qemu-guest-agent.service <<'END'
 [Service]
