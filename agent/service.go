@@ -90,7 +90,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 
 	s.handlers = vm.Handlers(vm.Config{
 		Fleet: fleet, Driver: d, Host: s.host, Guests: s.guests, Intents: intents, Images: s.images, Saved: filepath.Join(cfg.State, "saved"), Now: s.now,
-		AddPackages: s.updater.AddPackages,
+		AwaitBoot: s.cluster.AwaitBoot, AddPackages: s.updater.AddPackages,
 	})
 	maps.Copy(s.handlers, s.cluster.Handlers())
 	maps.Copy(s.handlers, s.updater.Handlers())

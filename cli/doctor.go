@@ -125,7 +125,7 @@ func runChecks(ctx context.Context, env *command.Env) ([]checkDoc, problem.List,
 	}
 	resp.Version = c.Program.GetVersion() // an older controller omits the version
 	known := problem.Of(resp, env.Now())
-	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfQDevices(resp),
+	problems := slices.Concat(known, problem.OfClient(version.String(), resp.GetVersion()), problem.OfQDevices(resp), problem.OfSnippets(resp),
 		problem.OfCopies(resp), problem.OfCoverage(resp), problem.OfBackupKeys(resp), problem.OfUncheckedAddOns(resp), problem.OfRestores(resp, known))
 
 	var docs []checkDoc

@@ -18,10 +18,10 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// boot waits until the guest has booted: it runs, SSH or its guest agent
+// AwaitBoot waits until the guest has booted: it runs, SSH or its guest agent
 // answers, cloud-init is done, its hostname is the node name and its addresses
 // are the expected ones. It changes nothing, unless it reclaims the guest.
-func (s *Steps) boot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+func (s *Steps) AwaitBoot(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	b := &bootWaiter{s: s, want: req.GetWant(), began: time.Now()}
 	defer b.closeShell()
 	if err := b.awaitShell(ctx, e); err != nil {
@@ -178,7 +178,8 @@ func (b *bootWaiter) templateHint() string {
 	if !image.IsTemplateCopy(src) || b.want.GetMachineId() != "" {
 		return ""
 	}
-	return "\nthe template of image " + src.GetName() + " probably has no cloud-init, or has it disabled; if so, rebuild it with cloud-init"
+	return "\nthe template of image " + src.GetName() + " probably has no cloud-init, or has it disabled; if so, rebuild it with cloud-init" +
+		"\nif the template was a guest of homelab, delete /etc/cloud/cloud.cfg.d/91-hl-seed.cfg in it"
 }
 
 // delayOverLastBoot returns how much longer this boot has taken than the guest's last boot.

@@ -35,11 +35,10 @@ type Steps struct {
 	SoakGrace time.Duration
 }
 
-// Handlers returns the handler for each action. RemoveLearner is not included, because it shares
-// its action with the rollback of a VM.
+// Handlers returns the handler for each action. AwaitBoot and RemoveLearner are not included, because they share
+// their actions with work on the VM.
 func (s *Steps) Handlers() map[homelabv1.Action]step.Handler {
 	return map[homelabv1.Action]step.Handler{
-		homelabv1.Action_ACTION_BOOT:     s.boot,
 		homelabv1.Action_ACTION_INIT:     s.initCluster,
 		homelabv1.Action_ACTION_RESTORE:  s.restore,
 		homelabv1.Action_ACTION_ADMIT:    s.admit,

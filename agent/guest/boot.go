@@ -36,11 +36,16 @@ func IsCloudInitDone(want *homelabv1.GuestWant, p k3s.Probe) bool {
 // IsAdopted reports whether somebody else created the VM.
 func IsAdopted(id *homelabv1.Identity) bool { return id != nil && id.GetGeneration() == 0 }
 
+// HasAdoptedSystem reports whether somebody else installed the system on the guest's disk.
+func HasAdoptedSystem(want *homelabv1.GuestWant) bool {
+	diskOfAdopted := want.GetDiskUuid() != "" && want.GetDiskGeneration() == 0
+	return IsAdopted(want.GetIdentity()) || diskOfAdopted
+}
+
 // Hostname returns the hostname that a guest must have. It returns "" for the system disk of an adopted VM, which
 // keeps its own.
 func Hostname(want *homelabv1.GuestWant) string {
-	diskOfAdopted := want.GetDiskUuid() != "" && want.GetDiskGeneration() == 0
-	if IsAdopted(want.GetIdentity()) || diskOfAdopted {
+	if HasAdoptedSystem(want) {
 		return ""
 	}
 	return k3s.Hostname(want.GetNodeName())

@@ -2,46 +2,96 @@ package vm
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Proxmox cannot send a cloud-init drive between all types of storage, but can generate it anywhere. So the VM moves with
-// that drive empty. The next start or adoption fills it, also after an interrupted run.
+// Proxmox generates the cloud-init drive from snippets, which are in no backup. So the drive is copied into the guest after
+// its boot, and stays empty until the guest needs other data.
+//
+// Proxmox also cannot send that drive between all types of storage. A VM without a copy then moves with the drive empty,
+// and the next start or adoption fills it, also after an interrupted run.
 
-func (s *site) setCloudInit(ctx context.Context, id *homelabv1.Identity, eject bool, e step.Emit) error {
-	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).SetCloudInit, &driverv1.SetCloudInitRequest{Identity: id, Eject: eject, Deadline: step.Remaining(ctx)}, e)
+func (s *site) setCloudInitDrive(ctx context.Context, req *driverv1.SetCloudInitRequest, e step.Emit) error {
+	req.Deadline = step.Remaining(ctx)
+	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).SetCloudInit, req, e)
 	return err
+}
+
+// insertCloudInit fills the empty cloud-init drive of a VM that we created.
+func (s *site) insertCloudInit(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	id := want.GetIdentity()
+	copied := vm.GetCloudInitDrive() == homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_COPIED
+	ejected := vm.GetCloudInitDrive() == homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_EJECTED && !guest.IsAdopted(id)
+	if !copied && !ejected {
+		return nil
+	}
+
+	err := s.provideSnippets(ctx, vm, want, e)
+	if err == nil {
+		err = s.setCloudInitDrive(ctx, &driverv1.SetCloudInitRequest{Identity: id, Storage: want.GetHardware().GetSystemDisk().GetStorage()}, e)
+	}
+	if err != nil {
+		return fmt.Errorf("insert the cloud-init drive of VM %d: %w", id.GetVmid(), err)
+	}
+	return nil
+}
+
+// provideSnippets writes our snippets, and checks that all snippets of the VM exist. Proxmox saves a cloud-init drive before
+// it reads them, so a VM that got the drive too early would no longer start.
+func (s *site) provideSnippets(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	if err := s.restoreSnippets(ctx, vm, want, e); err != nil {
+		return err
+	}
+
+	o := s.observe()
+	for _, volid := range vm.GetSnippets() {
+		storage, name := parse.Snippet(volid)
+		st, err := host.UsableStorage(o, storage, "snippets")
+		if err != nil {
+			return err
+		}
+		if s.snippetOn(st, name).isMissing() {
+			return errdefs.Errorf(errdefs.ErrRefused, "snippet %s does not exist; restore that file, or remove it from the VM's setting cicustom", volid)
+		}
+	}
+	return nil
 }
 
 // refillCloudInit fills the drive that a move has emptied. If the VM is stopped, the drive also follows the system disk to
 // its storage. A failure is only a warning, because the guest works without it.
 func (s *site) refillCloudInit(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
 	id := want.GetIdentity()
-	if id.GetGeneration() == 0 { // we did not create the VM
+	if guest.IsAdopted(id) {
 		return
 	}
 	config, err := s.driver.Config(ctx, id)
 	parsed := parse.VM(config)
-	if err != nil || parsed.Lock() == parse.HibernationLock || (parsed.EjectedCloudInit() == "" && !parsed.HasCloudInitElsewhere()) {
+	emptiedByMove := parsed.EjectedCloudInit() != "" && !slices.ContainsFunc(parsed.Main.Drives(), parse.Drive.IsCopiedCloudInit)
+	if err != nil || parsed.Lock() == parse.HibernationLock || (!emptiedByMove && !parsed.HasCloudInitElsewhere()) {
 		return
 	}
 
 	vm, err := s.guests.VM(ctx, id)
 	if err == nil {
-		err = s.restoreSnippets(ctx, vm, want, e) // Proxmox generates the drive from them
+		err = s.provideSnippets(ctx, vm, want, e)
 	}
 	if err == nil && vm.GetPower() == homelabv1.Power_POWER_STOPPED {
-		err = s.setCloudInit(ctx, id, true, e)
+		err = s.setCloudInitDrive(ctx, &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, e)
 	}
 	if err == nil {
-		err = s.setCloudInit(ctx, id, false, e)
+		err = s.setCloudInitDrive(ctx, &driverv1.SetCloudInitRequest{Identity: id}, e)
 	}
 	if err != nil {
 		e.Warnf("the cloud-init drive was not created on the system disk's storage: %v\n%v", err, remediation.Restart.To("to try again", id.GetGuest()))

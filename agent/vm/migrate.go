@@ -58,7 +58,7 @@ func (s *migration) migrate(ctx context.Context, req *agentv1.RunRequest, e step
 func (s *migration) migrateVM(ctx context.Context, req *agentv1.RunRequest, e step.Emit) error {
 	id := req.GetWant().GetIdentity()
 	if req.GetStep().GetEjectsCloudInit() {
-		if err := s.setCloudInit(ctx, id, true, e); err != nil {
+		if err := s.setCloudInitDrive(ctx, &driverv1.SetCloudInitRequest{Identity: id, Eject: true}, e); err != nil {
 			return err
 		}
 	}

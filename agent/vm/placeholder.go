@@ -306,7 +306,7 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 	}
 
 	if action.VariantOf(req.GetStep()).OnRetainedDisk() {
-		if err := s.writeRetainedDiskMetaData(ctx, req.GetWant(), req.GetHolder(), e); err != nil {
+		if err := s.writeRetainedDiskMetaData(ctx, p.vm, req.GetWant(), req.GetHolder(), e); err != nil {
 			return nil, err
 		}
 	}

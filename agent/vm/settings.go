@@ -40,6 +40,12 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 	}
 
 	c := sortChanges(req.GetStep().GetChanges())
+	if len(c.addresses) > 0 || c.unplugs { // first, so that no start can miss the new network data
+		if err := s.insertCloudInit(ctx, vm, req.GetWant(), e); err != nil {
+			return nil, err
+		}
+	}
+
 	var failures []error
 	if len(c.addresses) > 0 {
 		// Prepare the guest first, because it may refuse. It would then keep booting with its old
@@ -88,6 +94,7 @@ func (s *settings) change(ctx context.Context, req *agentv1.RunRequest, e step.E
 		if err := s.changeInside(ctx, req.GetWant(), []string{addressesInside}, nil, e); err != nil {
 			text += fmt.Sprintf("; the guest may wait for the removed interface when it boots: %v", err)
 		}
+		s.ejectCloudInit(ctx, req.GetWant(), e)
 	}
 
 	if err := errors.Join(failures...); err != nil {

@@ -176,32 +176,38 @@ func (s *site) writeUserData(want *homelabv1.GuestWant, snip snippet, key guest.
 // writeRetainedDiskMetaData writes the meta-data for a retained system disk that a VM gets back. It restores the
 // disk's instance-id, so that cloud-init does not run again. If the disk belonged to a cluster
 // node, it also keeps k3s from starting. It skips a VM without our meta-data.
-func (s *site) writeRetainedDiskMetaData(ctx context.Context, want *homelabv1.GuestWant, placeholder *homelabv1.Identity, e step.Emit) error {
+func (s *site) writeRetainedDiskMetaData(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, placeholder *homelabv1.Identity, e step.Emit) error {
 	o := s.observe()
 	if _, err := host.UsableStorage(o, want.GetSnippetsStorage(), "snippets"); err != nil {
 		return err
 	}
 	snip, err := s.snippetInUse(ctx, o, want)
-	if snip == nil {
+	if err != nil {
 		return err
 	}
-
-	meta := snip.metaDataFile()
-	text := metaData(want)
-	if old, err := os.ReadFile(meta.local); err != nil || string(old) == text {
-		return nil //nolint:nilerr // there is no meta-data file to update
+	written := snip != nil && snip.belongsTo(want) // before a missing snippet is restored
+	if err := s.insertCloudInit(ctx, vm, want, e); err != nil {
+		return err
 	}
+	if snip == nil || written || snip.metaDataFile().isMissing() {
+		return nil
+	}
+
 	if retained, _ := mark.ParseRetainedDisk(placeholder.GetGuest()); retained.WasK3sNode {
 		if err := disableK3sAtBoot(*snip, placeholder.GetUuid(), e); err != nil {
 			return err
 		}
 	}
-	return meta.write([]byte(text), e)
+	return snip.metaDataFile().write([]byte(metaData(want)), e)
 }
 
 // disableRestoredK3s keeps the k3s server of a restored VM from starting at the next boot. It skips a VM without our meta-data,
 // in which other user-data would make cloud-init run again.
 func (s *site) disableRestoredK3s(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
+	if err := s.insertCloudInit(ctx, vm, want, e); err != nil {
+		return err
+	}
+
 	snip, err := s.snippetInUse(ctx, s.observe(), want)
 	if snip == nil || !slices.Contains(vm.GetSnippets(), snip.metaDataFile().volume) {
 		return err
@@ -223,7 +229,7 @@ func disableK3sAtBoot(snip snippet, id string, e step.Emit) error {
 }
 
 // restoreSnippets writes the missing snippets of a VM, and updates its network data. Proxmox leaves
-// snippets on the old host, and the VM cannot start without them. The instance-id is unchanged, so
+// snippets on the old host, and cannot generate the cloud-init drive without them. The instance-id is unchanged, so
 // a guest that has booted before ignores the new user-data and keeps its SSH host key.
 func (s *site) restoreSnippets(ctx context.Context, vm *homelabv1.VirtualMachine, want *homelabv1.GuestWant, e step.Emit) error {
 	snip, err := s.snippetInUse(ctx, s.observe(), want)

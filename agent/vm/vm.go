@@ -26,6 +26,8 @@ type Config struct {
 	Images  *Images
 	Saved   string // folder for saved VM configurations
 	Now     func() time.Time
+	// AwaitBoot waits until a guest has booted.
+	AwaitBoot step.Handler
 	// AddPackages installs packages in a running guest.
 	AddPackages func(ctx context.Context, want *homelabv1.GuestWant, names []string, e step.Emit) error
 }
@@ -57,6 +59,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_MOUNT:    settings.mount,
 		homelabv1.Action_ACTION_MOVE:     settings.mount,
 		homelabv1.Action_ACTION_START:    power.refillAndStart,
+		homelabv1.Action_ACTION_BOOT:     open.ejectAfter(c.AwaitBoot),
 		homelabv1.Action_ACTION_STOP:     power.stop,
 		homelabv1.Action_ACTION_RESET:    power.reset,
 		homelabv1.Action_ACTION_RESUME:   power.resume,

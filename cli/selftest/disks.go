@@ -41,7 +41,10 @@ func (t *Test) checkDisks(ctx context.Context) {
 			if err != nil {
 				return "", err
 			}
-			return "test files on " + h.StoragesText() + " survived a recreation and an undo; " + internet, t.checkMarkersSurvive(ctx, guest)
+			if err := t.checkBootWithEmptyDrive(ctx, guest); err != nil {
+				return "", err
+			}
+			return "test files on " + h.StoragesText() + " survived a recreation and an undo; a guest booted with its cloud-init drive empty; " + internet, t.checkMarkersSurvive(ctx, guest)
 		})
 	}
 }

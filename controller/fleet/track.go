@@ -181,7 +181,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, persis
 
 		var well func(*records.Guest) error
 		if g.Condition.Health == assess.Healthy {
-			well = f.markHealthy(w, g.Name)
+			well = f.markHealthy(w, g.Name, st.Quorum.RestoreToSettle(g))
 		}
 		writes.Go(func() {
 			if well != nil {
@@ -200,9 +200,16 @@ var errNothingNew = errors.New("nothing new")
 
 // markHealthy clears the repair attempts and pending operations from a healthy guest's record in w. It returns the
 // same change for the store, or nil if nothing changed.
-func (f *Fleet) markHealthy(w *State, name string) (well func(*records.Guest) error) {
+func (f *Fleet) markHealthy(w *State, name string, settledRestore time.Time) (well func(*records.Guest) error) {
+	mark := func(rec *records.Guest) bool {
+		if !settledRestore.IsZero() {
+			rec.SettledRestore = settledRestore
+		}
+		return rec.MarkHealthy(f.Now()) || !settledRestore.IsZero()
+	}
+
 	rec, ok := w.Guests[name]
-	if !ok || !rec.MarkHealthy(f.Now()) {
+	if !ok || !mark(&rec) {
 		return nil
 	}
 	w.Guests[name] = rec
@@ -210,7 +217,7 @@ func (f *Fleet) markHealthy(w *State, name string) (well func(*records.Guest) er
 		if stored.UUID != rec.UUID || stored.Generation != rec.Generation {
 			return errNothingNew // the record is not stored yet, or belongs to another VM by now
 		}
-		stored.MarkHealthy(f.Now())
+		mark(stored)
 		return nil
 	}
 }

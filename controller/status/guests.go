@@ -37,6 +37,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.StoppedOnPurpose = s.GetStoppedOnPurpose() || st.OffOnPurpose(g)
 		s.Outdated = st.Outdated(g).Any()
 		s.ImageUnknown = g.VM != nil && g.Record.ImageSHA256 == ""
+		s.NeedsSnippets = st.AwaitsCloudInitCopy(g)
 		s.Voter = g.HasClusterData()
 		s.OwnCordon = st.HasOwnCordon(g)
 		s.LeftWithData = st.IsRemovedServerWithData(g)

@@ -27,6 +27,30 @@ var losses = []disaster{
 		d.restoreVM(201, "201")
 		d.typeCommand("apply", "-f", "homelab.yaml")
 	}},
+	{name: "dead SSD, and Proxmox alone", commands: 0, strike: func(d *drill) {
+		inGuest := d.saveSSHAccess()
+		const read = "hostname; sudo cat " + drillFolder + "/data"
+		_, before := inGuest("worker-1", read)
+		inGuest("server-1", "true")
+		expect.Contains(d.t, before, "worker-1", "rows")
+
+		offSite := d.copyOwnBackups()
+		d.replaceSSD("lvm")
+		d.restoreVM(200, "100")
+		d.restoreVM(201, "101")
+		d.typeOnHost("pve1", "qm start 100")
+		d.typeOnHost("pve1", "qm start 101")
+		d.eventually("the volume is back", func() (bool, string) {
+			_, after := inGuest("worker-1", read)
+			return after == before, after
+		})
+		d.eventually("Kubernetes is back", func() (bool, string) { return inGuest("server-1", "sudo k3s kubectl get pv -o json | grep pvc-photos") })
+
+		// The disaster is over. Some day, the user returns to homelab.
+		d.recoverOverSSH("--from", offSite)
+		d.typeCommand("apply", "-f", "homelab.yaml")
+		d.typed = nil
+	}},
 	{name: "dead SSD with our backup", commands: 3, strike: func(d *drill) {
 		offSite := d.copyOwnBackups()
 		d.replaceSSD("lvm")

@@ -204,3 +204,18 @@ func (d *drill) followFixes(fixes []fixDoc) {
 		d.typeCommand(args...)
 	}
 }
+
+// saveSSHAccess returns a function that runs a line in a guest with OpenSSH, which remembers the host keys.
+func (d *drill) saveSSHAccess() func(guest, line string) (ok bool, output string) {
+	home := d.t.TempDir()
+	expect.NoError(d.t, "WriteFile", os.WriteFile(home+"/key", []byte(d.read("pki/id_ed25519")), 0o600))
+	addresses := map[string]string{"server-1": d.net + ".20", "worker-1": d.net + ".21"}
+	user := strings.TrimSpace(d.shellOutput("worker-1", "ls /home"))
+
+	return func(guest, line string) (bool, string) {
+		ssh := exec.Command("ssh", "-n", "-F", d.path("hlctl.ssh_config"), "-i", home+"/key", "-o", "BatchMode=yes", "-o", "LogLevel=ERROR",
+			"-o", "StrictHostKeyChecking=accept-new", "-o", "UserKnownHostsFile="+home+"/known", user+"@"+addresses[guest], line)
+		out, err := inOwnSession(ssh).CombinedOutput()
+		return err == nil, string(out)
+	}
+}

@@ -200,6 +200,12 @@ guests:
 	c.hlctl(0, "guests recreate docker --yes --destroy docker")
 
 	c.hlctl(0, "exec docker -- paste -sd, /var/lib/docker/log", "boot,run,boot,run")
-	c.hlctl(0, "exec docker -- cloud-init status", "done")
+
+	// Without its drive and its cache, cloud-init still finds the same instance.
+	c.hlctl(0, "exec docker -- rm /var/lib/cloud/instance/obj.pkl")
+	c.hlctl(0, "guests restart docker --yes")
+	c.hlctl(0, "exec docker -- test ! -e /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-cidata")
+	c.hlctl(0, "exec docker -- cloud-init status --wait", "done")
+	c.hlctl(0, "exec docker -- wc -l /var/lib/docker/log", "5 ")
 	c.hlctl(0, apply, "nothing to do")
 }

@@ -1,7 +1,9 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/agent/driver"
@@ -15,9 +17,9 @@ import (
 
 // SetCloudInit implements driver.Volumes. A change of the medium works on every bus, and needs no hotplug.
 func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
-	edits := []configEdit{removeEjectedFromBootOrder, insertCloudInit}
+	edits := []configEdit{removeEjectedFromBootOrder, insertCloudInit(req.GetStorage())}
 	if req.GetEject() {
-		edits = []configEdit{ejectCloudInit, removeEjectedFromBootOrder}
+		edits = []configEdit{ejectCloudInit(req.GetCopied()), removeEjectedFromBootOrder}
 	}
 	return d.changeAndReadVM(ctx, "updating", req, report, func(ctx context.Context, s *session) error {
 		for _, e := range edits {
@@ -54,13 +56,19 @@ func (s *session) applyEdit(ctx context.Context, change configEdit) error {
 	return errdefs.Errorf(errdefs.ErrRefused, "VM %d did not accept %s: %s (qm pending %[1]d)", s.id.GetVmid(), strings.Join(call.Keys(), ", "), out.Reason())
 }
 
-func ejectCloudInit(vmid int32, c *parse.Config) *args.Call {
-	for _, d := range c.Main.Drives() {
-		if d.IsCloudInit() {
-			return new(args.EjectCloudInit(vmid, d.Slot, c.Digest))
-		}
+func ejectCloudInit(copied bool) configEdit {
+	eject := args.EjectCloudInit
+	if copied {
+		eject = args.EjectCopiedCloudInit
 	}
-	return nil
+	return func(vmid int32, c *parse.Config) *args.Call {
+		for _, d := range c.Main.Drives() {
+			if d.IsCloudInit() {
+				return new(eject(vmid, d.Slot, c.Digest))
+			}
+		}
+		return nil
+	}
 }
 
 // removeEjectedFromBootOrder takes the empty drive out of the boot order, to which Proxmox appends every new CD.
@@ -73,11 +81,26 @@ func removeEjectedFromBootOrder(vmid int32, c *parse.Config) *args.Call {
 	return new(args.SetBootOrder(vmid, strings.Split(before, ";"), c.Digest))
 }
 
-func insertCloudInit(vmid int32, c *parse.Config) *args.Call {
-	slot := c.EjectedCloudInit()
-	if slot == "" {
-		return nil
+func insertCloudInit(fallbackStorage string) configEdit {
+	return func(vmid int32, c *parse.Config) *args.Call {
+		slot := c.EjectedCloudInit()
+		if slot == "" {
+			return nil
+		}
+		system, _ := c.Drive(diskslot.System)
+		return new(args.InsertCloudInit(vmid, slot, cmp.Or(parse.Storage(system.Volid), fallbackStorage), c.Digest))
 	}
-	system, _ := c.Drive(diskslot.System)
-	return new(args.InsertCloudInit(vmid, slot, parse.Storage(system.Volid), c.Digest))
+}
+
+// cloudInitState returns the state of the cloud-init drive at the VM's next start.
+func cloudInitState(c *parse.Config) homelabv1.CloudInitDrive {
+	switch drives := c.AtNextStart().Main.Drives(); {
+	case slices.ContainsFunc(drives, parse.Drive.IsCloudInit):
+		return homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_INSERTED
+	case slices.ContainsFunc(drives, parse.Drive.IsCopiedCloudInit):
+		return homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_COPIED
+	case c.EjectedCloudInit() != "":
+		return homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_EJECTED
+	}
+	return homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_UNSPECIFIED
 }

@@ -45,6 +45,7 @@ func describeVM(vmid int32, c *parse.Config, p qemu.Probe, ha parse.HAState, tas
 	vm.Volumes = dataVolumes(c)
 	vm.Drives = allDrives(c)
 	vm.Snippets = c.Snippets()
+	vm.CloudInitDrive = cloudInitState(c)
 	vm.TemplateDisk = templateDisk(vmid, c)
 	vm.User = c.Main.Keys["ciuser"]
 	vm.OtherSettings = hardware.OtherSettings(c, vm.GetHardware())

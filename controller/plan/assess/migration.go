@@ -186,7 +186,7 @@ func (r *Migration) checkReplication() (stops string) {
 // checkSnippets makes sure that the Target can hold the files that the VM needs to start.
 func (r *Migration) checkSnippets(fleet string) {
 	own := mark.OwnSnippet(r.g.VM.GetSnippets(), fleet, r.g.Generation).Volume
-	for _, volid := range r.g.VM.GetSnippets() {
+	for _, volid := range SnippetsForStart(r.g.VM) {
 		storage, name := parse.Snippet(volid)
 		there := r.g.Target.Storages[storage]
 		has := slices.Contains(there.GetSnippets(), name)

@@ -23,7 +23,7 @@ type Quorum struct {
 	TooFewRun bool
 	// Partitioned explains that the voters cannot find each other after changes of address. It is empty if they can.
 	Partitioned blocker.Reason
-	// Damaged explains that too few voters have readable etcd files for a quorum. It is empty otherwise.
+	// Damaged explains that too few voters have readable etcd files for a quorum, or that their data conflicts. It is empty otherwise.
 	Damaged blocker.Reason
 
 	st *State

@@ -83,7 +83,7 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 	}
 
 	own := mark.OwnSnippet(g.VM.GetSnippets(), st.Desired.Fleet, g.Generation).Volume
-	for _, volid := range g.VM.GetSnippets() {
+	for _, volid := range SnippetsForStart(g.VM) {
 		switch volid {
 		case own: // the host agent writes these three again
 			add("the cloud-init snippet", whyStorageUnusable(h, volid))
@@ -102,6 +102,21 @@ func findStartObstacles(st *State, g *Guest) (all []startObstacle) {
 		}
 	}
 	return all
+}
+
+// SnippetsForStart returns the snippets without which a VM does not start.
+func SnippetsForStart(vm *homelabv1.VirtualMachine) []string {
+	if vm.GetCloudInitDrive() == homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_COPIED {
+		return nil
+	}
+	return vm.GetSnippets()
+}
+
+// AwaitsCloudInitCopy reports whether the guest's VM needs our snippets until homelab boots it again.
+func (st *State) AwaitsCloudInitCopy(g *Guest) bool {
+	inserted := g.VM.GetCloudInitDrive() == homelabv1.CloudInitDrive_CLOUD_INIT_DRIVE_INSERTED
+	hasAdoptedDisk := g.Record.Disk.UUID != "" && g.Record.Disk.Generation == 0
+	return inserted && !hasAdoptedDisk && mark.OwnSnippet(g.VM.GetSnippets(), st.Desired.Fleet, g.Generation).Volume != ""
 }
 
 // whyStorageUnusable says why a volume's storage cannot be used, or returns "". A storage that hangs is not proven to be missing.

@@ -148,7 +148,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	}
 	st.Quorum.TooFewRun = st.Quorum.tooFewRun()
 	st.Quorum.Partitioned = st.Quorum.checkPartitioned()
-	st.Quorum.Damaged = st.Quorum.checkDamaged()
+	st.Quorum.Damaged = cmp.Or(st.Quorum.checkDamaged(), st.Quorum.checkConflict())
 	st.Failures = countFailures(st)
 	st.UnhealthyNodes = unhealthyNodes(st)
 	return st

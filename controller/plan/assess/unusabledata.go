@@ -99,6 +99,8 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 		return UnusableData{Why: "the node belongs to the cluster that you are discarding", Proven: true}
 	case g.Restored() && g.Want.IsServer() && c.HasQuorum():
 		return UnusableData{Why: "the server was restored from a backup, so its etcd data is older than the cluster's", Proven: true}
+	case c.HasQuorum() && !fact.IsYes(member.GetHealthy()) && st.Quorum.WhyDataMayBeNewer(g) != "":
+		return UnusableData{Why: st.Quorum.WhyDataMayBeNewer(g)}
 	case c.HasEtcdMember(name) && k.GetEtcdLogLost() && fact.IsNo(member.GetHealthy()):
 		return UnusableData{Why: "the node's etcd data is older than the cluster expects", Proven: true}
 	case c.HasEtcdMember(name), fact.IsYes(member.GetHealthy()) && name == "":

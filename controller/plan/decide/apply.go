@@ -95,7 +95,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return decideStandby(p, g)
 	case g.VM.GetHibernated():
 		p.block(g, Nothing, blocker.Skipped("the VM is hibernated").With(WakeFix("to wake it", g)))
-	case p.Quorum.Damaged.Blocks() && g.HasDamagedEtcd():
+	case p.Quorum.AwaitsSnapshot(g):
 		p.block(g, Nothing, p.Quorum.Damaged)
 	case g.WhyLockedOut() != "" && !g.Host.Blocked.Blocks():
 		reclaimGuest(p, g, Unhealthy, g.WhyLockedOut()+"; the ownership marker is valid, so access is restored through the QEMU guest agent")

@@ -160,10 +160,11 @@ const (
 
 // Startup says how a guest gets back to work at the end of a decision.
 type Startup struct {
-	Starts bool                // it is started, resumed, reset or migrated while running
-	Boots  bool                // its boot is awaited
-	Mounts []*homelabv1.Change // the mounts of its data disks that change
-	Rejoin string              // if not empty, it joins the cluster, for this reason
+	Starts   bool                // it is started, resumed, reset or migrated while running
+	HoldsK3s bool                // its k3s must not start with the VM
+	Boots    bool                // its boot is awaited
+	Mounts   []*homelabv1.Change // the mounts of its data disks that change
+	Rejoin   string              // if not empty, it joins the cluster, for this reason
 }
 
 // IsRollingInterruption reports whether the decision is an interruption from which the guest comes back. Workers follow a new address

@@ -268,6 +268,10 @@ func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
 			remediation.Apply.To("to rejoin it once the cluster responds"))
 	}
+	if why := p.Quorum.WhyDataMayBeNewer(g); why != "" {
+		return blocker.Refused("not started: "+why).With(
+			remediation.Rejoin.To("to move its data aside once the cluster responds", g.Name), remediation.RestoreSnapshot("to give all servers the same data"))
+	}
 	if !p.IsRemovedServerWithData(g) {
 		return blocker.Reason{}
 	}

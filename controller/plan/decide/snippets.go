@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -15,7 +16,7 @@ import (
 )
 
 // placeSnippets follows a migration by an administrator or by Proxmox HA, whatever host the Spec names. Proxmox leaves
-// the cloud-init snippet behind. The VM cannot start without it, and it holds a private host key.
+// the cloud-init snippet behind. The cloud-init drive needs that file, which also holds a private host key.
 func placeSnippets(p *planner, _ assess.Operation) {
 	hosts := snippetHosts(p)
 	for _, g := range p.State.Guests {
@@ -68,10 +69,12 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 		p.add(Decision{Guest: g, Kind: PlaceSnippet, Cause: Cleanup, Reason: reason, Details: Details{Host: h, Snippet: &work}})
 	}
 
+	needed := len(assess.SnippetsForStart(vm)) > 0
+	inactive := s == nil || fact.IsNo(s.GetActive())
 	switch {
-	case !fact.IsYes(work.VMHost.Obs.GetStoragesKnown()):
+	case !fact.IsYes(work.VMHost.Obs.GetStoragesKnown()), inactive && !needed:
 		return
-	case s == nil || fact.IsNo(s.GetActive()):
+	case inactive:
 		p.noteOn(g.Name, work.VMHost.Name, blocker.Warning(fmt.Sprintf("the VM cannot start on %s, because its snippet storage %s is not active", work.VMHost.Name, name)).With(
 			remediation.Manual("enable the storage for that host in Proxmox")))
 		return
@@ -80,8 +83,10 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 	case !writesEach && lacks(mark.NetworkDataOf):
 		p.noteOn(g.Name, work.VMHost.Name, assess.ExplainOldAgent(work.VMHost.Name, "to write the cloud-init network data").As(blocker.Warning).WithPrefix("the VM cannot start on this host: "))
 		return
-	case !has:
+	case !has && needed:
 		add(work.VMHost, "the snippet is missing on "+work.VMHost.Name+", and the VM cannot start without it")
+	case !has:
+		add(work.VMHost, "the snippet is missing on "+work.VMHost.Name)
 	}
 
 	left := slices.DeleteFunc(slices.Clone(hosts), func(h *inventory.Host) bool { return !isSnippetLeftBehind(p, g, h, work.Volume) })
@@ -111,11 +116,13 @@ func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
-// provideSnippetStorage lets the storage that a VM's configuration names hold snippets, before the plan starts that VM. A newly
+// provideSnippetStorage lets the storage that a VM's configuration names hold snippets, before the plan starts or changes that VM. A newly
 // installed host has no such storage. The start itself writes the snippets. Only a person changes a host's settings, and heal
 // starts no restored VM.
 func provideSnippetStorage(p *planner, g *assess.Guest) {
-	start := p.lastDecision(g, func(d *Decision) bool { return d.Starts && (!d.Guest.NotStopped() || d.Disrupts == StopsVM) })
+	start := cmp.Or(
+		p.lastDecision(g, func(d *Decision) bool { return d.Starts && (!d.Guest.NotStopped() || d.Disrupts == StopsVM) }),
+		p.lastDecision(g, func(d *Decision) bool { return d.Kind == Change }))
 	if start == nil || start.Creation != nil || p.policy.heal || !start.Outcome().Host.Obs.GetAllowsContent() {
 		return
 	}

@@ -20,7 +20,7 @@ func wakeRecipe(do homelabv1.Action) func(*chain) {
 // startGuest starts the guest and waits for its boot, as far as the decision says so.
 func startGuest(c *chain, reason string) {
 	if c.Starts {
-		c.addStep(homelabv1.Action_ACTION_START, reason).HoldsK3S = c.Kind == decide.SetAside && c.guest.Restored() && c.guest.Want.IsServer()
+		c.addStep(homelabv1.Action_ACTION_START, reason).HoldsK3S = c.HoldsK3s
 	}
 	addBootStep(c)
 }

@@ -363,6 +363,63 @@ func (Power) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{5}
 }
 
+// CloudInitDrive is the state of a VM's cloud-init drive.
+type CloudInitDrive int32
+
+const (
+	// The VM has no such drive, or the host agent or its driver does not report the state.
+	CloudInitDrive_CLOUD_INIT_DRIVE_UNSPECIFIED CloudInitDrive = 0
+	// Proxmox generates the drive at each start, and needs the VM's snippets for that.
+	CloudInitDrive_CLOUD_INIT_DRIVE_INSERTED CloudInitDrive = 1
+	// The drive was emptied for a move, and the guest still needs its data.
+	CloudInitDrive_CLOUD_INIT_DRIVE_EJECTED CloudInitDrive = 2
+	// The drive is empty, and the guest boots from a copy on its system disk.
+	CloudInitDrive_CLOUD_INIT_DRIVE_COPIED CloudInitDrive = 3
+)
+
+// Enum value maps for CloudInitDrive.
+var (
+	CloudInitDrive_name = map[int32]string{
+		0: "CLOUD_INIT_DRIVE_UNSPECIFIED",
+		1: "CLOUD_INIT_DRIVE_INSERTED",
+		2: "CLOUD_INIT_DRIVE_EJECTED",
+		3: "CLOUD_INIT_DRIVE_COPIED",
+	}
+	CloudInitDrive_value = map[string]int32{
+		"CLOUD_INIT_DRIVE_UNSPECIFIED": 0,
+		"CLOUD_INIT_DRIVE_INSERTED":    1,
+		"CLOUD_INIT_DRIVE_EJECTED":     2,
+		"CLOUD_INIT_DRIVE_COPIED":      3,
+	}
+)
+
+func (x CloudInitDrive) Enum() *CloudInitDrive {
+	p := new(CloudInitDrive)
+	*p = x
+	return p
+}
+
+func (x CloudInitDrive) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (CloudInitDrive) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_guest_proto_enumTypes[6].Descriptor()
+}
+
+func (CloudInitDrive) Type() protoreflect.EnumType {
+	return &file_homelab_v1_guest_proto_enumTypes[6]
+}
+
+func (x CloudInitDrive) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use CloudInitDrive.Descriptor instead.
+func (CloudInitDrive) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_guest_proto_rawDescGZIP(), []int{6}
+}
+
 // Identity identifies a VM. Each call that changes a VM contains it. Before the change, the receiver compares all its
 // fields with the existing VM.
 type Identity struct {
@@ -1957,7 +2014,11 @@ type VirtualMachine struct {
 	// Whether it has a lock that no task on its host will release. False for a hibernated VM, and from older agents.
 	StaleLock bool `protobuf:"varint,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
 	// Whether it is suspended to disk, and the driver's Start resumes it despite its lock. False from older agents.
-	Hibernated    bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
+	Hibernated bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
+	// The state of its cloud-init drive.
+	CloudInitDrive CloudInitDrive `protobuf:"varint,940,opt,name=cloud_init_drive,json=cloudInitDrive,proto3,enum=homelab.v1.CloudInitDrive" json:"cloud_init_drive,omitempty"`
+	// When Proxmox last restored it from a backup, as far as the host's task index goes back. Unset from older agents.
+	LastRestore   *timestamppb.Timestamp `protobuf:"bytes,941,opt,name=last_restore,json=lastRestore,proto3" json:"last_restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2305,6 +2366,20 @@ func (x *VirtualMachine) GetHibernated() bool {
 		return x.Hibernated
 	}
 	return false
+}
+
+func (x *VirtualMachine) GetCloudInitDrive() CloudInitDrive {
+	if x != nil {
+		return x.CloudInitDrive
+	}
+	return CloudInitDrive_CLOUD_INIT_DRIVE_UNSPECIFIED
+}
+
+func (x *VirtualMachine) GetLastRestore() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastRestore
+	}
+	return nil
 }
 
 // TemplateDisk is the disk that a template boots from.
@@ -3516,7 +3591,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xa3\f\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xaa\r\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3573,7 +3648,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"stale_lock\x18\x84\a \x01(\bR\tstaleLock\x12\x1f\n" +
 	"\n" +
 	"hibernated\x18\x85\a \x01(\bR\n" +
-	"hibernated\"\x8c\x01\n" +
+	"hibernated\x12E\n" +
+	"\x10cloud_init_drive\x18\xac\a \x01(\x0e2\x1a.homelab.v1.CloudInitDriveR\x0ecloudInitDrive\x12>\n" +
+	"\flast_restore\x18\xad\a \x01(\v2\x1a.google.protobuf.TimestampR\vlastRestore\"\x8c\x01\n" +
 	"\fTemplateDisk\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12\x12\n" +
@@ -3716,7 +3793,12 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\rPOWER_RUNNING\x10\x01\x12\x11\n" +
 	"\rPOWER_STOPPED\x10\x02\x12\x10\n" +
 	"\fPOWER_PAUSED\x10\x03\x12\x10\n" +
-	"\fPOWER_ABSENT\x10\x04B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\fPOWER_ABSENT\x10\x04*\x8c\x01\n" +
+	"\x0eCloudInitDrive\x12 \n" +
+	"\x1cCLOUD_INIT_DRIVE_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19CLOUD_INIT_DRIVE_INSERTED\x10\x01\x12\x1c\n" +
+	"\x18CLOUD_INIT_DRIVE_EJECTED\x10\x02\x12\x1b\n" +
+	"\x17CLOUD_INIT_DRIVE_COPIED\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_guest_proto_rawDescOnce sync.Once
@@ -3730,7 +3812,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_guest_proto_rawDescData
 }
 
-var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
 var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
@@ -3739,126 +3821,129 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	(Verification)(0),             // 3: homelab.v1.Verification
 	(CloneKind)(0),                // 4: homelab.v1.CloneKind
 	(Power)(0),                    // 5: homelab.v1.Power
-	(*Identity)(nil),              // 6: homelab.v1.Identity
-	(*Disk)(nil),                  // 7: homelab.v1.Disk
-	(*Nic)(nil),                   // 8: homelab.v1.Nic
-	(*Startup)(nil),               // 9: homelab.v1.Startup
-	(*Hardware)(nil),              // 10: homelab.v1.Hardware
-	(*ImageSource)(nil),           // 11: homelab.v1.ImageSource
-	(*GuestWant)(nil),             // 12: homelab.v1.GuestWant
-	(*Task)(nil),                  // 13: homelab.v1.Task
-	(*Volume)(nil),                // 14: homelab.v1.Volume
-	(*Loss)(nil),                  // 15: homelab.v1.Loss
-	(*Destination)(nil),           // 16: homelab.v1.Destination
-	(*Drive)(nil),                 // 17: homelab.v1.Drive
-	(*Replication)(nil),           // 18: homelab.v1.Replication
-	(*VirtualMachine)(nil),        // 19: homelab.v1.VirtualMachine
-	(*TemplateDisk)(nil),          // 20: homelab.v1.TemplateDisk
-	(*GuestLook)(nil),             // 21: homelab.v1.GuestLook
-	(*Mount)(nil),                 // 22: homelab.v1.Mount
-	(*K3SLook)(nil),               // 23: homelab.v1.K3sLook
-	(*EtcdDisk)(nil),              // 24: homelab.v1.EtcdDisk
-	(*VolumeFolders)(nil),         // 25: homelab.v1.VolumeFolders
-	(*FolderDisk)(nil),            // 26: homelab.v1.FolderDisk
-	(*GuestSystem)(nil),           // 27: homelab.v1.GuestSystem
-	(*DiskMount)(nil),             // 28: homelab.v1.DiskMount
-	nil,                           // 29: homelab.v1.Disk.OptionsEntry
-	nil,                           // 30: homelab.v1.Nic.OptionsEntry
-	nil,                           // 31: homelab.v1.Hardware.OptionsEntry
-	nil,                           // 32: homelab.v1.Hardware.AgentOptionsEntry
-	nil,                           // 33: homelab.v1.GuestWant.MountsEntry
-	nil,                           // 34: homelab.v1.Destination.StoragesEntry
-	nil,                           // 35: homelab.v1.GuestLook.MovingFoldersEntry
-	nil,                           // 36: homelab.v1.VolumeFolders.DisksEntry
-	nil,                           // 37: homelab.v1.GuestSystem.SshKeysEntry
-	(*durationpb.Duration)(nil),   // 38: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 39: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 40: homelab.v1.Fact
-	(*Packages)(nil),              // 41: homelab.v1.Packages
-	(*NodesView)(nil),             // 42: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 43: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 44: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 45: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 46: homelab.v1.Datastore
+	(CloudInitDrive)(0),           // 6: homelab.v1.CloudInitDrive
+	(*Identity)(nil),              // 7: homelab.v1.Identity
+	(*Disk)(nil),                  // 8: homelab.v1.Disk
+	(*Nic)(nil),                   // 9: homelab.v1.Nic
+	(*Startup)(nil),               // 10: homelab.v1.Startup
+	(*Hardware)(nil),              // 11: homelab.v1.Hardware
+	(*ImageSource)(nil),           // 12: homelab.v1.ImageSource
+	(*GuestWant)(nil),             // 13: homelab.v1.GuestWant
+	(*Task)(nil),                  // 14: homelab.v1.Task
+	(*Volume)(nil),                // 15: homelab.v1.Volume
+	(*Loss)(nil),                  // 16: homelab.v1.Loss
+	(*Destination)(nil),           // 17: homelab.v1.Destination
+	(*Drive)(nil),                 // 18: homelab.v1.Drive
+	(*Replication)(nil),           // 19: homelab.v1.Replication
+	(*VirtualMachine)(nil),        // 20: homelab.v1.VirtualMachine
+	(*TemplateDisk)(nil),          // 21: homelab.v1.TemplateDisk
+	(*GuestLook)(nil),             // 22: homelab.v1.GuestLook
+	(*Mount)(nil),                 // 23: homelab.v1.Mount
+	(*K3SLook)(nil),               // 24: homelab.v1.K3sLook
+	(*EtcdDisk)(nil),              // 25: homelab.v1.EtcdDisk
+	(*VolumeFolders)(nil),         // 26: homelab.v1.VolumeFolders
+	(*FolderDisk)(nil),            // 27: homelab.v1.FolderDisk
+	(*GuestSystem)(nil),           // 28: homelab.v1.GuestSystem
+	(*DiskMount)(nil),             // 29: homelab.v1.DiskMount
+	nil,                           // 30: homelab.v1.Disk.OptionsEntry
+	nil,                           // 31: homelab.v1.Nic.OptionsEntry
+	nil,                           // 32: homelab.v1.Hardware.OptionsEntry
+	nil,                           // 33: homelab.v1.Hardware.AgentOptionsEntry
+	nil,                           // 34: homelab.v1.GuestWant.MountsEntry
+	nil,                           // 35: homelab.v1.Destination.StoragesEntry
+	nil,                           // 36: homelab.v1.GuestLook.MovingFoldersEntry
+	nil,                           // 37: homelab.v1.VolumeFolders.DisksEntry
+	nil,                           // 38: homelab.v1.GuestSystem.SshKeysEntry
+	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 40: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 41: homelab.v1.Fact
+	(*Packages)(nil),              // 42: homelab.v1.Packages
+	(*NodesView)(nil),             // 43: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 44: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 45: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 46: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 47: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
-	29, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
+	30, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
 	1,  // 1: homelab.v1.Disk.backup:type_name -> homelab.v1.Backup
-	30, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
+	31, // 2: homelab.v1.Nic.options:type_name -> homelab.v1.Nic.OptionsEntry
 	0,  // 3: homelab.v1.Hardware.firmware:type_name -> homelab.v1.Firmware
-	7,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
-	7,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
-	8,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
-	9,  // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
-	31, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
-	32, // 9: homelab.v1.Hardware.agent_options:type_name -> homelab.v1.Hardware.AgentOptionsEntry
+	8,  // 4: homelab.v1.Hardware.system_disk:type_name -> homelab.v1.Disk
+	8,  // 5: homelab.v1.Hardware.data_disks:type_name -> homelab.v1.Disk
+	9,  // 6: homelab.v1.Hardware.nics:type_name -> homelab.v1.Nic
+	10, // 7: homelab.v1.Hardware.startup:type_name -> homelab.v1.Startup
+	32, // 8: homelab.v1.Hardware.options:type_name -> homelab.v1.Hardware.OptionsEntry
+	33, // 9: homelab.v1.Hardware.agent_options:type_name -> homelab.v1.Hardware.AgentOptionsEntry
 	2,  // 10: homelab.v1.ImageSource.type:type_name -> homelab.v1.ImageType
 	3,  // 11: homelab.v1.ImageSource.verification:type_name -> homelab.v1.Verification
-	6,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
-	10, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
-	11, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	38, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	38, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	38, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	7,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
+	11, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
+	12, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
+	39, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	39, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	39, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
-	6,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
-	11, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	38, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
-	33, // 22: homelab.v1.GuestWant.mounts:type_name -> homelab.v1.GuestWant.MountsEntry
-	39, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
-	14, // 24: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
-	7,  // 25: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
-	34, // 26: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
+	7,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
+	12, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
+	39, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	34, // 22: homelab.v1.GuestWant.mounts:type_name -> homelab.v1.GuestWant.MountsEntry
+	40, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	15, // 24: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
+	8,  // 25: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
+	35, // 26: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 27: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
-	14, // 28: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	40, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	40, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
-	7,  // 31: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	40, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	39, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
-	13, // 34: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
-	10, // 35: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
-	17, // 36: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
-	18, // 37: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
-	20, // 38: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
-	10, // 39: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
-	6,  // 40: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	39, // 41: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	40, // 42: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	40, // 43: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	40, // 44: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	40, // 45: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	23, // 46: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	38, // 47: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	22, // 48: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	35, // 49: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	41, // 50: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	25, // 51: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	40, // 52: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	40, // 53: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	40, // 54: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	40, // 55: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	40, // 56: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	42, // 57: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	43, // 58: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	40, // 59: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	44, // 60: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	40, // 61: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	24, // 62: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	45, // 63: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	46, // 64: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	27, // 65: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
-	38, // 66: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	36, // 67: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
-	39, // 68: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
-	28, // 69: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
-	37, // 70: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
-	26, // 71: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	72, // [72:72] is the sub-list for method output_type
-	72, // [72:72] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	15, // 28: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
+	41, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	41, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	8,  // 31: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
+	41, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	40, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	14, // 34: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
+	11, // 35: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
+	18, // 36: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
+	19, // 37: homelab.v1.VirtualMachine.replications:type_name -> homelab.v1.Replication
+	21, // 38: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
+	11, // 39: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
+	6,  // 40: homelab.v1.VirtualMachine.cloud_init_drive:type_name -> homelab.v1.CloudInitDrive
+	40, // 41: homelab.v1.VirtualMachine.last_restore:type_name -> google.protobuf.Timestamp
+	7,  // 42: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	40, // 43: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	41, // 44: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	41, // 45: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	41, // 46: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	41, // 47: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	24, // 48: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	39, // 49: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	23, // 50: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	36, // 51: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	42, // 52: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	26, // 53: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	41, // 54: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	41, // 55: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	41, // 56: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	41, // 57: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	41, // 58: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	43, // 59: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	44, // 60: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	41, // 61: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	45, // 62: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	41, // 63: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	25, // 64: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	46, // 65: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	47, // 66: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	28, // 67: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
+	39, // 68: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	37, // 69: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	40, // 70: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	29, // 71: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
+	38, // 72: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
+	27, // 73: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -3874,7 +3959,7 @@ func file_homelab_v1_guest_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
-			NumEnums:      6,
+			NumEnums:      7,
 			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,

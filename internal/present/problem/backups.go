@@ -77,6 +77,25 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 	return List{p}
 }
 
+// OfSnippets returns a remark for each Spec with guests whose Proxmox backups do not start without homelab.
+func OfSnippets(status *controllerv1.StatusResponse) (all List) {
+	for _, s := range Specs(status) {
+		var names []string
+		for _, g := range WithSpec(status, s).GetGuests() {
+			if g.GetNeedsSnippets() && g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY {
+				names = append(names, g.GetName())
+			}
+		}
+		if len(names) == 0 {
+			continue
+		}
+
+		title := "Proxmox backups of " + human.Abbreviate(names, maxNames) + " do not start without homelab yet"
+		all = append(all, remarkOnCluster(WithSpec(status, s), NeedsSnippets, title, remediation.Restart.To("a guest's next restart by homelab corrects that", names[0])))
+	}
+	return all
+}
+
 // remarkOnCluster returns a problem of the severity Info about the cluster of a Spec.
 func remarkOnCluster(status *controllerv1.StatusResponse, kind Kind, title string, fix remediation.Fix) Problem {
 	p := Problem{

@@ -57,6 +57,7 @@ const (
 	GuestUnknown      Kind = "guest-unknown"
 	GuestStarting     Kind = "guest-starting"
 	CannotStart       Kind = "guest-cannot-start"
+	NeedsSnippets     Kind = "guest-needs-snippets"
 	GuestLocked       Kind = "guest-locked"
 	GuestBusy         Kind = "guest-busy"
 	SSHRefused        Kind = "ssh-refused"

@@ -275,6 +275,11 @@ var Kinds = []KindInfo{
 		Fix:     "restore what is missing, or remove it from the VM. `hlctl guests restart NAME` replaces homelab's own cloud-init drive",
 	},
 	{
+		Kind: NeedsSnippets, Check: CheckGuests, Severity: Info,
+		Meaning: "The VM still has its cloud-init drive, so its backups do not [start with Proxmox alone](../guide/recovery.md#restore-a-guest-with-proxmox-alone). Reported only by `doctor`",
+		Fix:     "`hlctl guests restart NAME`, or wait until homelab restarts the guest for another reason",
+	},
+	{
 		Kind: GuestLocked, Check: CheckGuests, Severity: Warning, Delay: shortDelay,
 		Meaning: "The VM is locked, and no task is running. Proxmox neither starts nor backs up such a VM",
 		Fix:     "on the host: `qm unlock VMID`. An unfinished restore, rollback or migration [needs more than that](outages.md#a-vm-stays-locked)",

@@ -24,7 +24,7 @@ func OtherSettings(c *parse.Config, hw *homelabv1.Hardware) []string {
 	for _, d := range next.Drives() {
 		isData := slices.ContainsFunc(hw.GetDataDisks(), func(data *homelabv1.Disk) bool { return data.GetSlot() == d.Slot })
 		isDisk := isData || d.Slot == hw.GetSystemDisk().GetSlot()
-		covered[d.Slot] = isDisk || d.IsCloudInit()
+		covered[d.Slot] = isDisk || d.IsCloudInit() || d.IsCopiedCloudInit()
 	}
 
 	var lines []string

@@ -251,6 +251,8 @@ type Drive struct {
 	Shared bool
 	// NotReplicated is true for replicate=0.
 	NotReplicated bool
+	// Serial is the serial number that the guest sees, if one is set.
+	Serial string
 }
 
 // IsVolume reports whether the drive is a volume on a Proxmox storage.
@@ -280,7 +282,7 @@ func (s Section) Drives() []Drive {
 		o := Options(value, "file")
 		size, _ := Size(o["size"])
 		drives = append(drives, Drive{
-			Slot: key, Volid: o["file"], SizeBytes: size, CDROM: o["media"] == "cdrom",
+			Slot: key, Volid: o["file"], SizeBytes: size, CDROM: o["media"] == "cdrom", Serial: o["serial"],
 			Shared: parseBool(o["shared"]), NotReplicated: o["replicate"] != "" && !parseBool(o["replicate"]),
 		})
 	}

@@ -106,19 +106,37 @@ const RestoreTask = "qmrestore"
 func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 	last := map[int32]EndedTask{}
 	for _, t := range slices.Concat(lists...) {
-		succeeded := t.Status == "OK" || strings.HasPrefix(t.Status, "WARNINGS")
 		for _, id := range t.VMIDs() {
 			switch {
-			case t.Type == RestoreTask && succeeded, t.Type == "qmdestroy":
+			case t.Type == RestoreTask && t.succeeded(), t.Type == "qmdestroy":
 				last[id] = t
 			case slices.Contains(stopTasks, t.Type) && last[id].Type != RestoreTask:
 				last[id] = t
-			case slices.Contains(startTasks, t.Type) && succeeded:
+			case slices.Contains(startTasks, t.Type) && t.succeeded():
 				delete(last, id)
 			}
 		}
 	}
 	return last
+}
+
+// LastRestores returns when each VM was last restored from a backup. The lists must be in chronological order.
+func LastRestores(lists ...[]EndedTask) map[int32]time.Time {
+	last := map[int32]time.Time{}
+	for _, list := range lists {
+		for _, t := range list {
+			if t.Type == RestoreTask && t.succeeded() {
+				for _, id := range t.VMIDs() {
+					last[id] = t.End
+				}
+			}
+		}
+	}
+	return last
+}
+
+func (t EndedTask) succeeded() bool {
+	return t.Status == "OK" || strings.HasPrefix(t.Status, "WARNINGS")
 }
 
 // BootTime returns the boot time from the content of /proc/stat.

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // ListStoragesFor lists the status and space of the storages that allow one of the content types, and contacts no other.
@@ -25,6 +27,11 @@ func AllocSmall(storage string, vmid int32, name string) Call {
 // EjectCloudInit empties a cloud-init drive. Proxmox frees its volume.
 func EjectCloudInit(vmid int32, slot, digest string) Call {
 	return qm(vmid, "set", "--"+slot, "none,media=cdrom", "--digest", digest)
+}
+
+// EjectCopiedCloudInit empties a cloud-init drive, and marks it as copied into the guest.
+func EjectCopiedCloudInit(vmid int32, slot, digest string) Call {
+	return qm(vmid, "set", "--"+slot, "none,media=cdrom,serial="+parse.CopiedSerial, "--digest", digest)
 }
 
 // InsertCloudInit makes an empty CD drive the cloud-init drive.

@@ -47,19 +47,23 @@ func (h *Host) IsLocked(vmid int32) bool {
 	return false
 }
 
-// FillLastStops sets each stopped VM's LastStop to the task that stopped it. The task index grows with
-// every task on the host, so it is read only if a VM is stopped and the index has changed. An
-// unreadable index is ignored.
+// FillLastStops sets each stopped VM's LastStop to the task that stopped it, and each VM's LastRestore. The task
+// index is read only if it has changed. An unreadable index is ignored.
 func (h *Host) FillLastStops(vms []*homelabv1.VirtualMachine) {
+	// Proxmox renames the index when it gets long.
+	old, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index.1"))
+	now, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index"))
+	restores := parse.LastRestores(old, now)
+
 	var last map[int32]parse.EndedTask
 	for _, vm := range vms {
+		if at, ok := restores[vm.GetVmid()]; ok {
+			vm.LastRestore = timestamppb.New(at)
+		}
 		if vm.GetPower() != homelabv1.Power_POWER_STOPPED || vm.GetTemplate() {
 			continue
 		}
 		if last == nil {
-			// Proxmox renames the index when it gets long.
-			old, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index.1"))
-			now, _ := h.endedTasks.read(h.Path("var/log/pve/tasks/index"))
 			last = parse.LastStops(old, now)
 		}
 		if t, ok := last[vm.GetVmid()]; ok {

@@ -1295,7 +1295,9 @@ type GuestStatus struct {
 	// Says that its VM has a lock without a task; unset otherwise, and from older controllers.
 	StaleLock *v1.Note `protobuf:"bytes,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
 	// Whether its VM is suspended to disk. False from older controllers.
-	Hibernated    bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
+	Hibernated bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
+	// Whether a restored backup of its VM would not start without our cloud-init snippets, until the guest is restarted.
+	NeedsSnippets bool `protobuf:"varint,940,opt,name=needs_snippets,json=needsSnippets,proto3" json:"needs_snippets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1680,6 +1682,13 @@ func (x *GuestStatus) GetHibernated() bool {
 	return false
 }
 
+func (x *GuestStatus) GetNeedsSnippets() bool {
+	if x != nil {
+		return x.NeedsSnippets
+	}
+	return false
+}
+
 // OldVm is a VM that another one replaced after its host was removed.
 type OldVm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1804,7 +1813,7 @@ type ClusterStatus struct {
 	VolumesListed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=volumes_listed,json=volumesListed,proto3" json:"volumes_listed,omitempty"`
 	// Set if the conversion from SQLite to etcd has not finished.
 	FailedConversion *v1.Note `protobuf:"bytes,800,opt,name=failed_conversion,json=failedConversion,proto3" json:"failed_conversion,omitempty"`
-	// Set if the etcd files of so many servers are damaged that only a restore helps. Unset from older controllers.
+	// Set if the etcd files of so many servers are damaged or in conflict that only a restore helps. Unset from older controllers.
 	DamagedEtcd *v1.Note `protobuf:"bytes,900,opt,name=damaged_etcd,json=damagedEtcd,proto3" json:"damaged_etcd,omitempty"`
 	// The faults of k3s's components and of the Spec's manifests that have outlasted their grace period.
 	AddOnFaults []*v1.AddOnFault `protobuf:"bytes,920,rep,name=add_on_faults,json=addOnFaults,proto3" json:"add_on_faults,omitempty"`
@@ -7972,7 +7981,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xb6\x0e\n" +
+	"\x04part\"\xde\x0e\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -8033,7 +8042,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"stale_lock\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\tstaleLock\x12\x1f\n" +
 	"\n" +
 	"hibernated\x18\x85\a \x01(\bR\n" +
-	"hibernatedB\v\n" +
+	"hibernated\x12&\n" +
+	"\x0eneeds_snippets\x18\xac\a \x01(\bR\rneedsSnippetsB\v\n" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
