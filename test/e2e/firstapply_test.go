@@ -137,8 +137,8 @@ func oneCreateEach(l *lab) {
 	}
 	for i := range 5 {
 		host := fmt.Sprintf("pve%d", i+1)
-		if got := verbs[host]; !slices.Equal(got, []string{"create", "disk", "start"}) {
-			l.t.Errorf("%s: qm was called for %q; one create, one resize and one start make a guest", host, got)
+		if got := verbs[host]; !slices.Equal(got, []string{"create", "disk", "start", "set", "set"}) {
+			l.t.Errorf("%s: qm was called for %q; one create, one resize and one start make a guest, and two calls eject its cloud-init drive", host, got)
 		}
 	}
 }

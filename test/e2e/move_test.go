@@ -41,6 +41,7 @@ func moveLinkedClones(l *lab) {
 	l.hlctl("exec", "db", "--", "sh", "-c", "echo photos >/root/marker")
 
 	// A file of that name on the other node makes Proxmox give up.
+	l.qm("pve1", "set", "201", "--scsi30", "local:cloudinit") // as an earlier release left it
 	blocker := l.host("pve2", "var/lib/vz/images/201/vm-201-cloudinit.qcow2")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(blocker), 0o750), os.WriteFile(blocker, nil, 0o600)); err != nil {
 		l.t.Fatal(err)
@@ -108,7 +109,7 @@ func moveFromABrokenPool(l *lab) {
 	l.mustBeHealthy("db")
 
 	l.mustApply(on("pve2"), 0)
-	l.mustHave("db", "local-zfs:vm-201-cloudinit")
+	l.mustHave("db", "scsi0: local-zfs:vm-201-", "scsi30: none")
 	l.mustChangeNothing(on("pve2"))
 
 	// A host without corosync lists the VMs of all hosts. The guest must not count twice.

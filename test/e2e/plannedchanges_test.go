@@ -63,7 +63,8 @@ guests:
 		},
 		"Change the subnet": func() {
 			config := l.qm("pve1", "config", "201")
-			expect.Contains(t, config, "scsi0: nas:201/", "nas:201/vm-201-cloudinit")
+			expect.Contains(t, config, "scsi0: nas:201/", "scsi30: none")
+			expect.Absent(t, config, "cloudinit")
 			expect.Absent(t, config, "local-lvm")
 		},
 		"Move the controller": func() {

@@ -45,7 +45,7 @@ func TestRecreateSurvivesKills(t *testing.T) {
 			{"disk move starts", "k3s-3", killInQM("qm", "disk move", nil)},
 			{"create starts", "k3s-2", killInQM("qm", "create", nil)},
 			{"destroy has freed all volumes", "k3s-3", killInQM("qm", "destroy", isLockedByDestroy)},
-			{"destroy has freed a volume", "k3s-2", killInQM("qm", "destroy", fewerVolumes)},
+			{"destroy has freed a volume", "k3s-2", withInsertedDrive(killInQM("qm", "destroy", fewerVolumes))},
 		}},
 	}
 	for _, victim := range []string{"agent", "controller"} {
@@ -143,6 +143,15 @@ func (l *lab) confFile(p vmIdentity) string {
 func isLockedByDestroy(l *lab, p vmIdentity) bool {
 	text, _ := os.ReadFile(l.confFile(p))
 	return bytes.Contains(text, []byte("lock: destroyed"))
+}
+
+// withInsertedDrive gives the VM a volume that is still there when the VM is destroyed, as in a guest of an earlier release.
+func withInsertedDrive(apply func(*lab, string)) func(*lab, string) {
+	return func(l *lab, guest string) {
+		vm := l.identityOf(guest)
+		l.qm(vm.host, "set", vm.vmid, "--scsi30", "local-zfs:cloudinit")
+		apply(l, guest)
+	}
 }
 
 func fewerVolumes(l *lab, p vmIdentity) bool {

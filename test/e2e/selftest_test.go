@@ -124,7 +124,7 @@ func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 		}
 	}
 	expect.Contains(t, fmt.Sprint(got.Rows), "rejoined; a file in a claim survived", "is gone; a file in a claim survived", "guests resolve public names; the QEMU guest agent is installed")
-	images, _ := filepath.Glob(l.host("pve1", "root/var/lib/vz/template/homelab/*"))
+	images, _ := filepath.Glob(l.host("pve1", "var/lib/vz/template/homelab/*"))
 	expect.Equal(t, "the image of the file's Spec is left", len(images) > 0, true)
 
 	text, err := os.ReadFile(report)
