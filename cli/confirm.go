@@ -47,6 +47,7 @@ func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string
 			}
 		}
 	}
+	need(guestsWithUnmountedClaims(p), "", "take a data disk from under its claims")
 	need(p.GetByName(), o.nameFlag, o.consequence)
 	need(p.GetNext().GetPreview().GetByName(), "", "")
 
@@ -59,7 +60,7 @@ func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string
 	case asks && len(unconfirmed) > maxTypedNames && onlyDestroys:
 		return slices.Concat(o.destroy, unconfirmed), c.confirmNamesByCount(ctx, unconfirmed)
 	case o.yes && len(unconfirmed) > 0 && consequences[unconfirmed[0]] != "":
-		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", o.consequence, flags)
+		return nil, fmt.Errorf("nothing was done: --yes is not enough to %s; to confirm by name, add%s", consequences[unconfirmed[0]], flags)
 	case o.yes && len(unconfirmed) > 0:
 		return nil, fmt.Errorf("nothing was done: --yes does not confirm that %s %s destroyed; add%s", human.Enumerate(unconfirmed), show.IsAre(len(unconfirmed)), flags)
 	case !asks || len(unconfirmed) == 0:
@@ -76,6 +77,20 @@ func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string
 		}
 	}
 	return append(slices.Clone(o.destroy), unconfirmed...), nil
+}
+
+// guestsWithUnmountedClaims returns the guests that must be named although the plan destroys nothing of them.
+func guestsWithUnmountedClaims(p *homelabv1.Plan) (guests []string) {
+	for _, n := range p.GetNotes() {
+		guest := n.GetGuest()
+		if n.GetCause() != homelabv1.Cause_CAUSE_UNMOUNTS_CLAIMS || !slices.Contains(p.GetByName(), guest) {
+			continue
+		}
+		if !slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetGuest() == guest && s.GetDestroys() }) {
+			guests = append(guests, guest)
+		}
+	}
+	return guests
 }
 
 // askYesNo asks a question, unless --yes has answered it. flags are what must be added to --yes.

@@ -1,10 +1,18 @@
 package cli
 
 import (
-	"github.com/spf13/cobra"
+	"context"
+	"slices"
 
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func destroyCommand(env *command.Env) *cobra.Command {
@@ -23,7 +31,36 @@ cannot be undone. A manually attached disk blocks destroy, unless --destroy GUES
 its guest.
 
 If destroy is interrupted, run it again. The next apply creates all guests again, with
-the same VMIDs, MACs and data disks, and a new, empty cluster.`,
+the same VMIDs, MACs and data disks, and a new, empty cluster that does not know the
+volumes on those disks. hlctl k3s restore brings back the old cluster instead.`,
 		"  hlctl destroy\n  hlctl destroy --yes --confirm homelab\n  hlctl destroy --data-disks\n  hlctl destroy --all",
 	}, cobra.NoArgs)
+}
+
+// showDestroyedSpecs prints the ways on from each destroyed Spec. Nothing depends on this advice, so it ignores errors.
+func showDestroyedSpecs(ctx context.Context, env *command.Env) {
+	status, _ := command.Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{})
+	snapshots, _ := command.Ask(ctx, env, client.Controller.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
+
+	for _, s := range problem.Specs(status) {
+		if !s.GetSpecState().GetDestroyed() {
+			continue
+		}
+
+		fixes := []remediation.Fix{remediation.Apply.To("for an empty cluster"), remediation.Destroy.To("to delete everything", "--all")}
+		if s.GetCluster() == nil {
+			fixes[0].Purpose = "to create the guests again"
+		}
+		isLast := func(snap *homelabv1.Snapshot) bool {
+			return proto.Equal(snap.GetAt(), s.GetCluster().GetLastSnapshot())
+		}
+		if i := slices.IndexFunc(snapshots.GetSnapshots(), isLast); i >= 0 {
+			fixes = slices.Insert(fixes, 0, remediation.Restore.To("to get it back, with its applications", snapshots.GetSnapshots()[i].GetName()))
+		}
+
+		env.Printf("\n%s is destroyed. %v\n", s.GetSpec(), remediation.Orphans.To("To see its retained disks"))
+		for _, fix := range fixes {
+			env.Println("  " + env.Wrap(fix.ForSpec(problem.NameAmongSeveral(s)).String(), 2))
+		}
+	}
 }

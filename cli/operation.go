@@ -64,6 +64,9 @@ func operationCommand(env *command.Env, kind controllerv1.OperationKind, text op
 			}
 
 			err := executeRequest(cmd.Context(), env, q, o)
+			if op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY && env.Format == "table" && err == nil && !o.dryRun && !op.GetDataDisks() {
+				showDestroyedSpecs(cmd.Context(), env)
+			}
 			if kind == controllerv1.OperationKind_OPERATION_KIND_DELETE && env.Format == "table" && exit.Code(err) != exit.Failed {
 				_ = showRestOfPool(cmd.Context(), env, op.GetGuest()) // the deletion does not depend on this advice
 			}

@@ -123,11 +123,13 @@ func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	r.Planned = operationPlan("free", keeps(step("free/pve1/web/250", "its old system disk was kept until 2026-11-29")))
 	clitest.Wants(t, r.Run("apply"), 1, "free        its old system disk was kept until 2026-11-29", "destroys VM 201")
 	r.Fleet.Kept = []*homelabv1.KeptDisk{retained}
-	clitest.Wants(t, r.Run("status"), 0, "2026-11-29  hlctl help guests undo")
+	r.OrphanList = &controllerv1.OrphansResponse{Kept: r.Fleet.GetKept()}
+	clitest.Wants(t, r.Run("status"), 0, "1 old system disk is retained (20 GiB). For details: hlctl orphans")
+	clitest.Wants(t, r.Run("orphans"), 0, "2026-11-29  hlctl help guests undo")
 	retained.WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Undo.To("to get it back", "web")})
-	clitest.Wants(t, r.Run("status"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
+	clitest.Wants(t, r.Run("orphans"), 0, "web          pve1  250   20 GiB on local-lvm  2026-11-29  hlctl guests undo web")
 	retained.WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Apply.To("to create it").Then(remediation.Undo, "web")})
-	clitest.Wants(t, r.Run("status"), 0, "blocked (see below)", "to create it: hlctl apply")
+	clitest.Wants(t, r.Run("orphans"), 0, "blocked (see below)", "to create it: hlctl apply")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
 }
 

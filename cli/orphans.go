@@ -3,9 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +14,8 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -75,10 +77,10 @@ func orphansCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_CLEAR_ORPHANS}
 	cmd := &cobra.Command{
-		Use: "orphans [--delete [VMID]]", Short: "Show volumes without a VM, and retained disks",
+		Use: "orphans [--delete [VMID...]]", Short: "Show volumes without a VM, and retained disks",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if remove {
-				return cobra.MaximumNArgs(1)(cmd, args)
+				return nil
 			}
 			return cobra.NoArgs(cmd, args)
 		},
@@ -90,11 +92,11 @@ deleted guests, and data disks that were removed from the Spec.
 --delete deletes homelab's orphaned volumes and empty placeholder VMs, after showing the
 plan and asking. It never deletes other volumes, because they may contain data.
 
---delete VMID deletes one placeholder VM with its disks. You must type the name of their
-guest, or give it with --destroy GUEST.
+--delete VMID... deletes those placeholder VMs with their disks. You must type the names
+of their guests, or give them with --destroy GUEST,GUEST.
 
 Exit code 0, whatever it shows. With --delete, the exit codes are those of apply.`,
-		Example: "  hlctl orphans\n  hlctl orphans -o json | jq '[.orphans[].bytes] | add'\n  hlctl orphans --delete\n  hlctl orphans --delete 299",
+		Example: "  hlctl orphans\n  hlctl orphans -o json | jq '[.orphans[].bytes] | add'\n  hlctl orphans --delete\n  hlctl orphans --delete 299 8999",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case !remove && (o.yes || len(o.destroy) > 0):
@@ -104,12 +106,9 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 			case len(args) == 0 && op.GetHost() != "":
 				return errors.New("nothing was done: --host is for hlctl orphans --delete VMID")
 			case len(args) > 0:
-				vmid, err := strconv.ParseInt(args[0], 10, 32)
-				if err != nil {
-					return fmt.Errorf("nothing was done: %q is not a VMID; to see the VMIDs: hlctl orphans", args[0])
+				if err := setVMsToFree(op, args); err != nil {
+					return err
 				}
-				op.Kind = controllerv1.OperationKind_OPERATION_KIND_FREE
-				op.Vmid = int32(vmid)
 				o.consequence = "destroy these retained disks"
 			}
 			if remove {
@@ -120,7 +119,10 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 			if err != nil {
 				return err
 			}
-			return env.Print(orphansJSON(resp), func() { showOrphans(env, resp) })
+			return env.Print(orphansJSON(resp), func() {
+				status, _ := command.Ask(cmd.Context(), env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true}) // it only adds details
+				showOrphans(env, resp, status)
+			})
 		},
 	}
 
@@ -130,7 +132,24 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 	return cmd
 }
 
-func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
+func setVMsToFree(op *controllerv1.Operation, args []string) error {
+	op.Kind = controllerv1.OperationKind_OPERATION_KIND_FREE
+	for _, arg := range args {
+		vmid, err := strconv.ParseInt(arg, 10, 32)
+		if err != nil {
+			return fmt.Errorf("nothing was done: %q is not a VMID; to see the VMIDs: hlctl orphans", arg)
+		}
+		op.Vmids = append(op.Vmids, int32(vmid))
+	}
+
+	if len(args) == 1 { // older controllers understand only this form
+		op.Vmid = op.GetVmids()[0]
+		op.Vmids = nil
+	}
+	return nil
+}
+
+func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse, status *controllerv1.StatusResponse) {
 	showUnreachableHosts(env.Terminal, resp.GetUnknown())
 	if len(resp.GetOrphans()) == 0 {
 		env.Println("There are no orphaned volumes.")
@@ -138,10 +157,10 @@ func showOrphans(env *command.Env, resp *controllerv1.OrphansResponse) {
 		showVolumes(env, resp.GetOrphans())
 	}
 	if len(resp.GetHolders()) > 0 {
-		showPlaceholders(env, resp.GetHolders())
+		showPlaceholders(env, resp.GetHolders(), status)
 	}
 	if len(resp.GetKept()) > 0 {
-		showRetainedDisks(env.Terminal, resp.GetKept())
+		showRetainedDisks(env.Terminal, resp.GetKept(), status)
 	}
 	showOrphanFixes(env, resp)
 }
@@ -170,23 +189,71 @@ func showOrphanFixes(env *command.Env, resp *controllerv1.OrphansResponse) {
 	case needed > 0:
 		env.Println("\nTo delete one of the other VMs with its disks: " + env.CommandLine(remediation.ClearOrphans, "VMID"))
 	default:
-		env.Println("\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete one: " + env.CommandLine(remediation.ClearOrphans, "VMID"))
+		env.Println("\nThese placeholder VMs only hold disks. Deleting one also deletes its disks.\nTo delete some: " + env.CommandLine(remediation.ClearOrphans, "VMID..."))
 	}
 }
 
-func showRetainedDisks(term *terminal.Terminal, retained []*homelabv1.KeptDisk) {
-	term.Println()
+// showRetainedDisks prints the old system disks, each with the fix that the status has for it.
+func showRetainedDisks(term *terminal.Terminal, retained []*homelabv1.KeptDisk, status *controllerv1.StatusResponse) {
+	var advised []*homelabv1.KeptDisk
+	for _, s := range problem.Specs(status) {
+		advised = append(advised, s.GetKept()...)
+	}
+
 	var rows [][]terminal.Cell
 	for _, k := range retained {
-		rows = append(rows, []terminal.Cell{
-			terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-			terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, k.GetUntil().AsTime().Format(time.DateOnly)), terminal.Plain(k.GetHeld()),
-		})
+		if i := slices.IndexFunc(advised, func(a *homelabv1.KeptDisk) bool { return a.GetHost() == k.GetHost() && a.GetVmid() == k.GetVmid() }); i >= 0 {
+			k = advised[i]
+		}
+		rows = append(rows, retainedDiskRow(k))
 	}
-	term.PrintTable([]string{"OLD SYSTEM DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", ""}, rows)
+	term.Println()
+	term.PrintTable([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", "TO RESTORE", ""}, rows)
 }
 
-func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatus) {
+func retainedDiskRow(k *homelabv1.KeptDisk) []terminal.Cell {
+	var back, below string
+	switch fixes := remediation.FromProtos(k.GetWaysOut()); {
+	case len(fixes) == 0:
+		back = "hlctl help guests undo"
+	case fixes[0].IsPlain(remediation.Undo):
+		back = fixes[0].Line()
+	default:
+		back = "blocked (see below)"
+		below = fixesText(k.GetWaysOut())
+	}
+
+	return []terminal.Cell{
+		terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
+		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, terminal.FormatDate(terminal.Time(k.GetUntil()), false)),
+		terminal.Plain(back), terminal.Plain(human.Join("\n", k.GetHeld(), below)),
+	}
+}
+
+func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
+	if k.GetHeld() != "" {
+		return terminal.Plain("not yet")
+	}
+	return terminal.Plain(day)
+}
+
+// describeClaimsIn names the claims whose files are in a placeholder VM, or returns "".
+func describeClaimsIn(h *controllerv1.HolderStatus, status *controllerv1.StatusResponse) string {
+	var claims []string
+	for _, s := range problem.Specs(status) {
+		for _, v := range slices.Concat(s.GetCluster().GetVolumes(), s.GetCluster().GetDeletedVolumes()) {
+			if v.GetHost() == h.GetHost() && v.GetRetainedVmid() == h.GetVmid() {
+				claims = append(claims, words.VolumeName(v))
+			}
+		}
+	}
+	if len(claims) == 0 {
+		return ""
+	}
+	return "the files of " + strings.Join(claims, ", ")
+}
+
+func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatus, status *controllerv1.StatusResponse) {
 	env.Println()
 	var rows [][]terminal.Cell
 	for _, h := range placeholders {
@@ -211,7 +278,7 @@ func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatu
 		}
 
 		rows = append(rows, terminal.PlainRow(
-			"hl-holder-"+h.GetGuest(), h.GetHost(), fmt.Sprint(h.GetVmid()), text,
+			"hl-holder-"+h.GetGuest(), h.GetHost(), fmt.Sprint(h.GetVmid()), human.Join("; ", text, describeClaimsIn(h, status)),
 		))
 	}
 	env.PrintTable([]string{"PLACEHOLDER VM", "HOST", "VMID", "HOLDS"}, rows)

@@ -77,6 +77,9 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 				}
 				problems := problem.Of(resp, env.Now())
 				err = env.Print(statusJSON(resp, problems), statusScreen{env.Terminal, resp, problems}.show)
+				if env.Format == "table" && resp.GetSpecState().GetDestroyed() && len(resp.GetKept()) > 0 {
+					showDestroyedSpecs(cmd.Context(), env)
+				}
 				if err != nil || !watch || !sleep.For(cmd.Context(), watchInterval) {
 					return err
 				}

@@ -89,44 +89,19 @@ func (sc statusScreen) showNewerPatch(s *controllerv1.StatusResponse) {
 	sc.term.Printf("\n%s\n", text)
 }
 
-// showRetainedDisks prints the retained system disks, their sizes, and how to restore each.
+// showRetainedDisks sums up the retained system disks.
 func (sc statusScreen) showRetainedDisks() {
-	var rows [][]terminal.Cell
+	disks := 0
+	size := int64(0)
 	for _, s := range problem.Specs(sc.status) {
 		for _, k := range s.GetKept() {
-			rows = append(rows, retainedDiskRow(k))
+			disks++
+			size += k.GetSizeBytes()
 		}
 	}
-	if len(rows) > 0 {
-		sc.term.Println()
-		sc.term.PrintTable([]string{"OLD DISK OF", "HOST", "VMID", "SIZE", "EXPIRES", "TO RESTORE", ""}, rows)
+	if disks > 0 {
+		sc.term.Printf("\n%s retained (%s). %v\n", terminal.Plural(disks, "old system disk is", "old system disks are"), human.Size(size), remediation.Orphans.To("For details"))
 	}
-}
-
-func retainedDiskRow(k *homelabv1.KeptDisk) []terminal.Cell {
-	var back, below string
-	switch fixes := remediation.FromProtos(k.GetWaysOut()); {
-	case len(fixes) == 0:
-		back = "hlctl help guests undo"
-	case fixes[0].IsPlain(remediation.Undo):
-		back = fixes[0].Line()
-	default:
-		back = "blocked (see below)"
-		below = fixesText(k.GetWaysOut())
-	}
-
-	return []terminal.Cell{
-		terminal.Plain(k.GetGuest()), terminal.Plain(k.GetHost()), terminal.Plain(fmt.Sprint(k.GetVmid())),
-		terminal.Plain(human.Size(k.GetSizeBytes()) + " on " + k.GetStorage()), expiryCell(k, terminal.FormatDate(terminal.Time(k.GetUntil()), false)),
-		terminal.Plain(back), terminal.Plain(human.Join("\n", k.GetHeld(), below)),
-	}
-}
-
-func expiryCell(k *homelabv1.KeptDisk, day string) terminal.Cell {
-	if k.GetHeld() != "" {
-		return terminal.Plain("not yet")
-	}
-	return terminal.Plain(day)
 }
 
 // fixesText formats the planner's fixes. Without any, it points to the status.

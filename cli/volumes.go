@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,6 +33,7 @@ type persistentVolumeDoc struct {
 	Workload string           `json:"workload,omitempty"` // for a hostPath of pods
 	Usage    *usageDoc        `json:"usage,omitempty"`
 	Lost     bool             `json:"lost"`
+	Files    string           `json:"files,omitempty"` // where the files are, if that is known
 	Coverage string           `json:"coverage"`
 	Reason   string           `json:"reason"`
 	Backup   *volumeBackupDoc `json:"backup"` // null unless the coverage is backed-up
@@ -53,6 +55,9 @@ func volumesJSON(volumes []*homelabv1.VolumeStatus) (docs []persistentVolumeDoc)
 			Lost: v.GetLost(), Coverage: human.Word(v.GetCoverage(), "COVERAGE_"), Reason: v.GetReason(),
 			Workload: v.GetWorkload(), Usage: usageJSON(v.GetUsage()),
 		}
+		if v.GetPlace() != homelabv1.FilesPlace_FILES_PLACE_UNSPECIFIED {
+			doc.Files = human.Word(v.GetPlace(), "FILES_PLACE_")
+		}
 		if b := v.GetBackup(); v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP {
 			a := b.GetArchive()
 			doc.Backup = &volumeBackupDoc{
@@ -71,7 +76,8 @@ func volumesCommand(env *command.Env) *cobra.Command {
 		Long: `volumes lists the persistent volumes of all Specs, each with its disk and the newest
 Proxmox backup that contains it. It also lists the hostPath folders in which
 applications keep data. USED is the usage of the whole data disk. homelab does not back
-up VMs itself.
+up VMs itself. Below the table, and not in JSON, are the deleted claims whose files a
+disk or an archive still has.
 
   none         no archive is proven to contain the volume
   unknown      a storage did not respond, or the volume's disk is not proven
@@ -116,7 +122,27 @@ func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {
 		} else if current {
 			env.Println("There are no persistent volumes.")
 		}
+		showDeletedClaims(env, resp)
 	})
+}
+
+// showDeletedClaims prints where the files of deleted claims still are. JSON omits them, because scripts count its entries.
+func showDeletedClaims(env *command.Env, resp *controllerv1.StatusResponse) {
+	var lines []string
+	for _, s := range problem.Specs(resp) {
+		for _, v := range s.GetCluster().GetDeletedVolumes() {
+			lines = append(lines, human.Join(": ", problem.NameAmongSeveral(s), words.VolumeName(v)))
+			if v.GetPlace() == homelabv1.FilesPlace_FILES_PLACE_IN_GUEST || words.IsSetAside(v) {
+				lines = append(lines, "  "+env.Wrap(words.Whereabouts(v), 4))
+			}
+			if a := v.GetBackup().GetArchive(); a != nil {
+				lines = append(lines, "  archive  "+a.GetVolid(), "  disk     "+v.GetSlot()+" of "+v.GetGuest(), "  folder   "+v.GetPath())
+			}
+		}
+	}
+	if len(lines) > 0 {
+		env.Printf("\nThese claims were deleted, but their files still exist:\n  %s\nTo get them back: %s\n", strings.Join(lines, "\n  "), words.FilesGuide)
+	}
 }
 
 func volumeRow(v *homelabv1.VolumeStatus, spec string, now time.Time) (row []terminal.Cell) {

@@ -32,6 +32,7 @@ func (s *Steps) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsReq
 	if err != nil {
 		return nil, err
 	}
+	c.LostClaims = req.GetLostClaims()
 	return &agentv1.ReadWorkloadsResponse{States: c.States(req.GetMoved()), Findings: c.Findings(), Impacts: c.Impacts(req.GetOutages())}, nil
 }
 

@@ -134,6 +134,9 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 	if op.GetSnapshot() != "" {
 		what += " " + truncateName(op.GetSnapshot())
 	}
+	for _, vmid := range op.GetVmids() {
+		what += fmt.Sprintf(" VMID %d", vmid)
+	}
 	if op.GetVmid() != 0 {
 		what += fmt.Sprintf(" VMID %d", op.GetVmid())
 	}

@@ -76,7 +76,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 
 	out := &assess.Operation{
-		Kind: kind, Guest: op.GetGuest(), Guests: uniqueNames(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), Images: op.GetImages(), Newest: op.GetNewest(),
+		Kind: kind, Guest: op.GetGuest(), Guests: uniqueNames(op.GetGuests()), Host: op.GetHost(), VMID: op.GetVmid(), VMIDs: op.GetVmids(), Images: op.GetImages(), Newest: op.GetNewest(),
 		Version: op.GetK3SVersion(), Back: op.GetBack(), Migrate: op.GetMigrate(), WithoutQuorum: op.GetWithoutQuorum(), Despite: op.GetDespite(),
 		All: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_DESTROY_ALL, Force: op.GetForce() && kind == assess.OpRestart,
 	}

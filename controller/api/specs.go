@@ -67,7 +67,9 @@ func changesOneSpec(in planFields, op *assess.Operation) bool {
 func (s *Service) storedSpec(ctx context.Context, in planFields, op *assess.Operation) (*spec.Spec, error) {
 	guests := op.NamedGuests()
 	if op.Is(assess.OpFree) {
-		guests = s.Fleet.GuestsRetainedIn(op.Host, op.VMID)
+		for _, vmid := range op.VMsToFree() {
+			guests = append(guests, s.Fleet.GuestsRetainedIn(op.Host, vmid)...)
+		}
 	}
 	choose := s.Fleet.ChooseSpec
 	if changesOneSpec(in, op) {

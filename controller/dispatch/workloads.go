@@ -125,7 +125,7 @@ func (ws *Workloads) change(ctx context.Context, change func(records.Workloads) 
 }
 
 func (ws *Workloads) read(ctx context.Context, moved records.Workloads, outages ...*homelabv1.Outage) (*agentv1.ReadWorkloadsResponse, error) {
-	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthyExcept(""), outages, moved.Messages())
+	resp, err := ws.run.fleet.ReadWorkloads(ctx, ws.run.sp, ws.servers.healthyExcept(""), outages, moved.Messages(), ws.run.state.UnusableClaims...)
 	if errors.Is(err, errdefs.ErrUnavailable) {
 		ws.servers.refresh(ctx)
 		return nil, errdefs.Unknownf("the state of the workloads is unknown: %v", err)

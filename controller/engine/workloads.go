@@ -130,7 +130,7 @@ func (g *workloadGuard) terminatePods(s *homelabv1.Step, send sendFunc) (*agentv
 
 func (g *workloadGuard) warnOfLostClaims(s *homelabv1.Step, impact *homelabv1.Impact) {
 	for _, claim := range impact.GetLostClaims() {
-		g.progress.warnf(s.GetGuest(), "PersistentVolumeClaim %s loses its volume with the old disk, so the run does not wait for its pods\n%v", claim,
+		g.progress.warnf(s.GetGuest(), "PersistentVolumeClaim %s loses its volume, so the run does not wait for its pods\n%v", claim,
 			remediation.Status.To("to see how to get the volume back, or to delete the claim"))
 	}
 }

@@ -31,14 +31,16 @@ type Stored struct {
 	Cluster   *homelabv1.ClusterRecord // nil if there is no cluster
 	unmanaged []records.UnmanagedNode
 	volumes   records.Volumes
-	check     records.ClusterCheck
-	archives  map[string]records.ArchiveList
-	Paused    string                        // why all changes are paused; empty when they are not
-	Drained   map[string]records.Drain      // by host
-	Removed   map[string]bool               // the hosts that a user has removed permanently
-	replaced  map[string]records.ReplacedVM // by uuid
-	histories map[string]assess.History     // by guest
-	Request   PlanOptions
+	// lastSnapshot is read only while no cluster is recorded.
+	lastSnapshot store.SnapshotStatus
+	check        records.ClusterCheck
+	archives     map[string]records.ArchiveList
+	Paused       string                        // why all changes are paused; empty when they are not
+	Drained      map[string]records.Drain      // by host
+	Removed      map[string]bool               // the hosts that a user has removed permanently
+	replaced     map[string]records.ReplacedVM // by uuid
+	histories    map[string]assess.History     // by guest
+	Request      PlanOptions
 	// Maintenance has the machines of all Specs.
 	Maintenance map[records.Machine]records.Maintenance
 }
@@ -61,6 +63,8 @@ type State struct {
 	FormerNames []string
 	// Pods are the pods that need attention. Only the checks in the background read them.
 	Pods *homelabv1.PodFindings
+	// UnusableClaims lack their files, so nothing waits for their pods.
+	UnusableClaims []string
 	// CorrectedImages names the corrected records of images.
 	CorrectedImages []string
 	Hosts           map[string]HostState // every host of the Spec, and the spare targets
@@ -91,6 +95,11 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	}
 	if s.Cluster, err = f.Store.Cluster.Get(ctx, s.SpecID()); err != nil {
 		return Stored{}, err
+	}
+	if s.Cluster == nil {
+		if s.lastSnapshot, err = f.Store.Snapshots.Get(ctx, s.SpecID()); err != nil {
+			return Stored{}, err
+		}
 	}
 	if s.unmanaged, err = f.Store.Cluster.UnmanagedNodes(ctx, s.SpecID()); err != nil {
 		return Stored{}, err
@@ -278,6 +287,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
 		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
+		LastSnapshot: w.lastSnapshot.Name, LastSnapshotAt: w.lastSnapshot.At,
 		Volumes: w.volumes, Archives: w.archives, Check: w.check, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,

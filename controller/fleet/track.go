@@ -160,6 +160,7 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, persis
 	}
 
 	st := f.Assess(sp, *w)
+	w.UnusableClaims = st.UnusableClaims()
 	w.volumes = st.Volumes()
 	f.saveVolumes(ctx, w.SpecID(), w.volumes)
 	if !slices.Equal(st.Unmanaged, w.unmanaged) {

@@ -40,9 +40,7 @@ func (f *Fleet) saveVolumes(ctx context.Context, id store.SpecID, volumes record
 	tracked, _ := cached.(trackedVolumes)
 	tracked.current = volumes
 
-	same := slices.EqualFunc(tracked.stored.All, volumes.All, func(a, b records.Volume) bool {
-		return a.Name == b.Name && a.Folder == b.Folder && a.Disk == b.Disk && a.Generation == b.Generation
-	})
+	same := slices.EqualFunc(tracked.stored.All, volumes.All, isInSamePlace) && slices.EqualFunc(tracked.stored.Deleted, volumes.Deleted, isInSamePlace)
 	if !same || volumes.Listed.Sub(tracked.stored.Listed) > volumesEvery {
 		if err := f.Store.Volumes.Put(ctx, id, volumes); err != nil {
 			f.Log.Warn("volumes not stored", "error", err)
@@ -51,6 +49,10 @@ func (f *Fleet) saveVolumes(ctx context.Context, id store.SpecID, volumes record
 		}
 	}
 	f.volumes.Store(id, tracked)
+}
+
+func isInSamePlace(a, b records.Volume) bool {
+	return a.Name == b.Name && a.Folder == b.Folder && a.Erased == b.Erased && a.Disk == b.Disk && a.Generation == b.Generation
 }
 
 // ListArchives lists the backup storages that were last asked more than maxAge ago or before a loss, and stores the answers.
@@ -111,6 +113,11 @@ func (f *Fleet) findVMIDsToList(ctx context.Context) (vmids []int32, err error) 
 		tracked, _ := cached.(trackedVolumes)
 		for _, v := range tracked.current.All {
 			if v.Disk.VMID != 0 {
+				vmids = append(vmids, v.Disk.VMID)
+			}
+		}
+		for _, v := range tracked.current.Deleted {
+			if v.Disk.VMID != 0 && !v.Gone {
 				vmids = append(vmids, v.Disk.VMID)
 			}
 		}

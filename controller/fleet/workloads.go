@@ -18,11 +18,11 @@ const workloadsTimeout = 45 * time.Second
 
 // ReadWorkloads asks the first reachable server what outages would cost, and how far moved workloads have recovered. If no server
 // answers, it returns ErrUnsupported if all their agents are too old, and otherwise ErrUnavailable.
-func (f *Fleet) ReadWorkloads(ctx context.Context, sp *spec.Spec, servers []Server, outages []*homelabv1.Outage, moved []*homelabv1.Workload) (*agentv1.ReadWorkloadsResponse, error) {
+func (f *Fleet) ReadWorkloads(ctx context.Context, sp *spec.Spec, servers []Server, outages []*homelabv1.Outage, moved []*homelabv1.Workload, lostClaims ...string) (*agentv1.ReadWorkloadsResponse, error) {
 	last := errdefs.Errorf(errdefs.ErrUnavailable, "no server is healthy")
 	tooOld := 0
 	for _, sv := range servers {
-		resp, err := f.readWorkloadsOn(ctx, sp, sv, &agentv1.ReadWorkloadsRequest{Outages: outages, Moved: moved})
+		resp, err := f.readWorkloadsOn(ctx, sp, sv, &agentv1.ReadWorkloadsRequest{Outages: outages, Moved: moved, LostClaims: lostClaims})
 		switch {
 		case rpc.IsUnknownCall(err):
 			tooOld++

@@ -279,3 +279,30 @@ func TestLostServerIsOfferedItsBackupWithAQuotedName(t *testing.T) {
 
 	expect.Contains(t, problemsOf(s.want, s.seen, s.now)[0].Fix.String(), "qmrestore 'nas:backup/a $(b).vma' 201", "pvesh set '/nodes/")
 }
+
+func TestDeletedClaimKeepsItsBackup(t *testing.T) {
+	s := newBackupStory(t)
+	s.loseFolder()
+	listed := s.nodes.GetLocalVolumes()
+	s.nodes.LocalVolumes = nil
+	s.nodes.Claims = nil
+
+	st := assess.Of(s.want, s.seen, s.now)
+	expect.Equal(t, "existing volumes", len(st.Coverage()), 0)
+	expect.Equal(t, "the deleted volume", words.Whereabouts(st.DeletedVolumes()[0]), "the files are only in the backup nas:backup/a.vma")
+	s.want.Volumes = st.Volumes()
+	expect.Equal(t, "problems", len(problemsOf(s.want, s.seen, s.now)), 0)
+
+	s.nodes.LocalVolumes = listed // a snapshot was restored
+	expect.Equal(t, "after a restore", s.observe().GetPlace(), homelabv1.FilesPlace_FILES_PLACE_IN_BACKUP)
+	expect.DeepEqual(t, "not awaited", assess.Of(s.want, s.seen, s.now).UnusableClaims(), []string{listed[0].GetClaim()})
+
+	spare := &homelabv1.VirtualMachine{Vmid: 10202, Uuid: uuidOf(9), Mark: s.archive.GetMark(), Readable: s.host.Vms[1].GetReadable(), LastRestore: s.ago(time.Minute), Onboot: true}
+	s.host.Vms = append(s.host.Vms, spare)
+	advice := problemsOf(s.want, s.seen, s.now)[0].Fix.String()
+	expect.Contains(t, advice, "qm set 10202 --onboot 0", words.FilesGuide)
+	expect.Absent(t, advice, "qmrestore")
+
+	s.list.Archives = nil
+	expect.Equal(t, "after the pruning", s.observe().GetPlace(), homelabv1.FilesPlace_FILES_PLACE_GONE)
+}

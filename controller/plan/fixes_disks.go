@@ -6,7 +6,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/decide"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -66,6 +69,12 @@ func (a *Adviser) fixesForVolume(p problem.Problem) []remediation.Fix {
 
 	v := missing[i]
 	g := a.st.Guest(v.Guest)
+	if slot := v.Status.GetSlot(); g != nil && !v.NodeGone && words.IsSetAside(v.Status) && diskslot.IsData(slot) {
+		return []remediation.Fix{a.st.ReturnDiskFix(g, slot, v.Mount)}
+	}
+	if place := v.Status.GetPlace(); place == homelabv1.FilesPlace_FILES_PLACE_IN_BACKUP || place == homelabv1.FilesPlace_FILES_PLACE_GONE {
+		return nil
+	}
 	if g != nil && v.NodeGone && g.StillHasFolder(v.Path) {
 		return a.fixesForMissingNode(g, v.Node)
 	}
@@ -85,10 +94,9 @@ func (a *Adviser) fixesForVolume(p problem.Problem) []remediation.Fix {
 
 // fixesForMissingNode returns the fix for a volume whose files need no undo.
 func (a *Adviser) fixesForMissingNode(g *assess.Guest, node string) []remediation.Fix {
-	key := "guests." + g.Name
 	switch {
 	case g.SpecEntry == nil || g.SpecEntry.K3s == nil:
-		return []remediation.Fix{remediation.Edit(key, "", "put "+key+" back into the Spec as a k3s node").Then(remediation.Apply)}
+		return []remediation.Fix{assess.ReturnNodeFix(g)}
 	case g.Want.NodeName() == node:
 		return a.bestFixes(g, remediation.Apply.To("to rejoin the node"))
 	}

@@ -11,6 +11,8 @@ import (
 type Volumes struct {
 	Listed time.Time `json:"listed"`
 	All    []Volume  `json:"all,omitempty"`
+	// Deleted were on a guest's disk until Kubernetes no longer listed them, newest first. A restore may bring them back.
+	Deleted []Volume `json:"deleted,omitempty"`
 }
 
 // Volume is a persistent volume, with what was seen of its folder.
@@ -31,6 +33,15 @@ type Volume struct {
 	Periods []Period   `json:"periods,omitempty"`
 	// Generation is that of the system disk, if Disk is one.
 	Generation int32 `json:"generation,omitempty"`
+	// Slot is that of Disk, or without a proof the slot that the guest's mounts imply. Mount is where that data disk was mounted.
+	Slot  string `json:"slot,omitempty"`
+	Mount string `json:"mount,omitempty"`
+	// Erased is true if Disk was seen in its place, but without the folder.
+	Erased bool `json:"erased,omitempty"`
+	// Gone is true for a deleted volume that no disk has, and no archive in a list from after its deletion.
+	Gone bool `json:"gone,omitempty"`
+	// Snapshot is set if the volume went with its whole cluster. It names the last etcd snapshot of that cluster.
+	Snapshot string `json:"snapshot,omitempty"`
 	// Backups are those that were ever seen of Disk, by the key of their ArchiveList.
 	Backups map[string]BackupSeries `json:"backups,omitempty"`
 }

@@ -114,6 +114,7 @@ func (f Facts) ofSpec(s Spec) *controllerv1.StatusResponse {
 		c.Rehearsal = rehearseRestore(s)
 		c.DamagedEtcd = explainDamagedEtcd(s)
 		c.Volumes = st.Coverage()
+		c.DeletedVolumes = slices.DeleteFunc(slices.Clone(st.DeletedVolumes()), func(v *homelabv1.VolumeStatus) bool { return !assess.HasFiles(v) })
 		c.VolumesListed = Timestamp(st.Volumes().Listed)
 	}
 	return resp

@@ -38,7 +38,7 @@ func (w *Watcher) addWorkloads(ctx context.Context, v *view, probeGuests bool) (
 
 	reading, cancel := context.WithTimeout(ctx, workloadsTimeout)
 	defer cancel()
-	resp, err := w.fleet.ReadWorkloads(reading, sp, w.fleet.HealthyServers(sp, v.state), nil, v.moved.Messages())
+	resp, err := w.fleet.ReadWorkloads(reading, sp, w.fleet.HealthyServers(sp, v.state), nil, v.moved.Messages(), v.state.UnusableClaims...)
 	if err != nil {
 		w.fleet.Log.Debug("workloads not read", "error", err)
 		return nil

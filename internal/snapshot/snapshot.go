@@ -83,3 +83,6 @@ func NameAmong(snap *homelabv1.Snapshot, n int) string {
 	}
 	return snap.GetName() + " of " + snap.GetSpec()
 }
+
+// BeforeDestroy begins the name of the snapshot that is taken before a cluster is destroyed.
+const BeforeDestroy = "before-destroy-"

@@ -5,6 +5,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,7 +53,10 @@ guests:
 	const ssh = "ssh root@192.0.2.1"
 	sshInLab := "ssh -F .ssh/config root@" + l.net + "."
 	g.here = strings.NewReplacer(ssh, sshInLab)
-	g.followParts(partsOfPage(t, "volumes.md"), map[string]func(){"Get a volume back after its host is lost": func() {
+	parts := partsOfPage(t, "volumes.md")
+	// The later procedures need a real provisioner, so the tests on real Kubernetes type them.
+	parts = parts[:slices.Index(parts, guidePart{heading: "Get one application's files back"})]
+	g.followParts(parts, map[string]func(){"Get a volume back after its host is lost": func() {
 		l.fault("host-off", "pve3")
 		l.awaitState("pve3", "silent")
 		listed := decode[[]struct{ Backup struct{ Archive string } }](l, 0, l.hlctl("volumes", "-o", "json"))
@@ -72,10 +76,15 @@ guests:
 		l.mustDo(0, "guests", "recreate", "worker")
 		expect.Contains(l.t, l.qm("pve1", "config", "202"), "freeze-fs")
 	})
-	l.stage("the cloud-init drive follows the system disk", func(l *lab) {
+	l.stage("the cloud-init drive of an earlier release follows the system disk, and is then ejected", func(l *lab) {
+		l.qm("pve1", "set", "202", "--scsi30", "local:cloudinit")
+		l.mustSay(l.hlctl("plan", "-f", g.dir+"/homelab.yaml"), 0)
+		expect.Contains(l.t, l.hlctl("doctor").stdout, "Proxmox backups of worker")
+
 		l.qm("pve1", "disk", "move", "202", "scsi0", "nas", "--delete", "1")
 		l.mustDo(0, "guests", "restart", "worker")
-		expect.Contains(l.t, l.qm("pve1", "config", "202"), "nas:202/vm-202-cloudinit")
+		expect.Contains(l.t, l.read("calls.jsonl"), "nas:cloudinit")
+		expect.Absent(l.t, l.hlctl("doctor").stdout, "Proxmox backups of")
 	})
 	l.stage("a deleted ISO file fails doctor", func(l *lab) {
 		iso := l.host("pve1", "var/lib/vz/template/iso/a.iso")
@@ -107,7 +116,7 @@ func lostVolumesAreReported(l *lab) {
   spec: {template: {spec: {volumes: [{persistentVolumeClaim: {claimName: early}}]}}}}' | k3s kubectl create -f -`)
 	l.inGuest("k3s-1", "k3s kubectl -n apps annotate deployment db lab.homelab/crash=true") // the lab's pods would start without their volumes
 	l.mustReport(l.mustDo(0, "guests", "recreate", "k3s-2", "--destroy", "k3s-2"), "local volumes are removed: apps/db", "PersistentVolumeClaim apps/early loses its volume")
-	l.mustSay(l.hlctl("status"), 0, "Claim apps/early has lost its volume", "on the old system disk: hlctl guests undo k3s-2")
+	l.mustSay(l.hlctl("status"), 0, "Claim apps/early cannot reach its files", "on the old system disk: hlctl guests undo k3s-2")
 
 	l.inGuest("k3s-1", "k3s kubectl -n apps delete pvc early --wait=false")
 	if r := l.hlctl("status"); strings.Contains(r.stdout, "apps/") {

@@ -31,6 +31,8 @@ func TestQuickStart(t *testing.T) {
 		{"reboot", underWrites((*cluster).rebootOnlyHost)},
 		{"restore", underWrites((*cluster).restoreDeletedIngress)},
 		{"faults", (*cluster).crashDNSAndFillDisk},
+		{"deleted-claim", (*cluster).recoverDeletedClaim},
+		{"moved-claim", (*cluster).moveClaim},
 		{"plain-vm", (*cluster).recreatePlainVM},
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -22,15 +23,16 @@ import (
 
 // Coverage returns each persistent volume with its newest backup, sorted by claim. Nobody may change the result.
 func (st *State) Coverage() []*homelabv1.VolumeStatus {
-	_, all := st.coverage()
-	return all
+	return st.coverage().existing
 }
 
 // Volumes returns the records of the persistent volumes, with the current observation added. Nobody may change the result.
 func (st *State) Volumes() records.Volumes {
-	volumes, _ := st.coverage()
-	return volumes
+	return st.coverage().records
 }
+
+// DeletedVolumes is Coverage for the volumes that Kubernetes no longer has, newest first.
+func (st *State) DeletedVolumes() []*homelabv1.VolumeStatus { return st.coverage().deleted }
 
 // CoverageOf is Coverage for the volumes of one guest.
 func (st *State) CoverageOf(guest string) (all []*homelabv1.VolumeStatus) {
@@ -42,33 +44,80 @@ func (st *State) CoverageOf(guest string) (all []*homelabv1.VolumeStatus) {
 	return all
 }
 
-func judgeVolumes(st *State) (volumes records.Volumes, all []*homelabv1.VolumeStatus) {
-	volumes = locateVolumes(st)
-	for i, v := range volumes.All {
-		s := &homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Workload: v.Workload, Node: v.Node, Guest: v.Guest, Path: v.Path, Slot: v.Disk.Slot}
-		if g := st.Guest(v.Guest); g != nil {
-			s.Host = cmp.Or(g.Record.Host, g.Want.Host)
-			s.Lost = v.Folder == records.FolderMissing || g.hasLostDisk(v.Disk.Slot)
-			s.Usage = g.usageAt(v.Path)
-		}
+type judgedVolumes struct {
+	records           records.Volumes
+	existing, deleted []*homelabv1.VolumeStatus
+}
 
-		switch {
-		case v.Guest == "":
-			s.Coverage = homelabv1.Coverage_COVERAGE_NOT_CHECKED
-		case v.Folder == records.FolderUnproven || len(v.Periods) == 0:
-			s.Slot = ""
-			s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
-			s.Reason = "the guest has not shown which disk holds the files"
-		default:
-			found := judgeCoverage(st, v, s)
-			volumes.All[i].Backups = found.series
-			if !s.GetLost() {
-				s.Age, s.Stopped = judgeBackupAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
-			}
-		}
-		all = append(all, s)
+// maxDeletedWithoutFiles limits the records that only give the plan of a restore the names of claims.
+const maxDeletedWithoutFiles = 100
+
+func judgeVolumes(st *State) judgedVolumes {
+	located := locateVolumes(st)
+	j := judgedVolumes{records: records.Volumes{Listed: located.Listed, All: located.All}}
+	for i := range located.All {
+		j.existing = append(j.existing, judgeVolume(st, &located.All[i]))
 	}
-	return volumes, all
+
+	withoutFiles := 0
+	for _, v := range located.Deleted {
+		s := judgeVolume(st, &v)
+		v.Gone = s.GetPlace() == homelabv1.FilesPlace_FILES_PLACE_GONE
+		if !HasFiles(s) {
+			withoutFiles++
+		}
+		if HasFiles(s) || withoutFiles <= maxDeletedWithoutFiles {
+			j.records.Deleted = append(j.records.Deleted, v)
+			j.deleted = append(j.deleted, s)
+		}
+	}
+	return j
+}
+
+// judgeVolume returns the status of a volume, and adds its backups to its record.
+func judgeVolume(st *State, v *records.Volume) *homelabv1.VolumeStatus {
+	s := &homelabv1.VolumeStatus{Name: v.Name, Claim: v.Claim, Workload: v.Workload, Node: v.Node, Guest: v.Guest, Path: v.Path, Slot: v.Disk.Slot, Snapshot: v.Snapshot}
+	if v.Guest == "" {
+		s.Coverage = homelabv1.Coverage_COVERAGE_NOT_CHECKED
+		return s
+	}
+	if g := st.Guest(v.Guest); g != nil {
+		s.Host = cmp.Or(g.Record.Host, g.Want.Host)
+		s.Usage = g.usageAt(v.Path)
+	}
+
+	onNoDisk := locateFiles(st, v, s)
+	if v.Folder == records.FolderUnproven || len(v.Periods) == 0 {
+		s.Coverage = homelabv1.Coverage_COVERAGE_UNKNOWN
+		s.Reason = "the guest has not shown which disk holds the files"
+		if !words.IsSetAside(s) {
+			s.Slot = ""
+		}
+		return s
+	}
+
+	found := judgeCoverage(st, *v, s)
+	v.Backups = found.series
+	if !s.GetLost() && !words.IsSetAside(s) {
+		s.Age, s.Stopped = judgeBackupAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
+	}
+
+	switch {
+	case onNoDisk && s.GetBackup() != nil:
+		s.Place = homelabv1.FilesPlace_FILES_PLACE_IN_BACKUP
+	case onNoDisk && s.GetCoverage() == homelabv1.Coverage_COVERAGE_NONE && areArchivesListedAfter(st, v.Periods[len(v.Periods)-1].To):
+		s.Place = homelabv1.FilesPlace_FILES_PLACE_GONE
+	}
+	return s
+}
+
+func areArchivesListedAfter(st *State, t time.Time) bool {
+	for _, list := range st.Desired.Archives {
+		if list.Listed.Before(t) && !isStorageRemoved(st, list) && !st.Desired.Removed[list.Host] {
+			return false
+		}
+	}
+	return true
 }
 
 // Losses returns what the guest has lost, each with its newest backup: its volumes, and last a VM that had data. The status of such

@@ -2,6 +2,7 @@ package assess
 
 import (
 	"net/netip"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
@@ -34,6 +35,9 @@ type Desired struct {
 	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
 	Volumes  records.Volumes
 	Archives map[string]records.ArchiveList
+	// LastSnapshot is the newest etcd snapshot of a cluster that was destroyed or discarded, or empty.
+	LastSnapshot   string
+	LastSnapshotAt time.Time
 	// Check has the faults of add-ons, which no plan depends on, and the hostPaths with data.
 	Check records.ClusterCheck
 	// OutageAssumed is true in the rehearsal of a restore, where no server is expected to recover by itself.

@@ -45,7 +45,7 @@ const (
 	OpUndrain OperationKind = "undrain"
 	// OpDestroy destroys all guests of the Spec, and their cluster.
 	OpDestroy OperationKind = "destroy"
-	// OpFree destroys one VM that retains disks.
+	// OpFree destroys VMs that retain disks.
 	OpFree OperationKind = "free"
 	// OpForgetCluster discards a cluster in which no server answers.
 	OpForgetCluster OperationKind = "forget-cluster"
@@ -72,6 +72,7 @@ type Operation struct {
 	// Host is the host to drain, to fetch images to, or to adopt a VM on. For the last two, empty means
 	// the hosts in the Spec.
 	Host   string   `json:"host,omitempty"`
+	VMIDs  []int32  `json:"vmids,omitempty"`  // several VMs to free
 	VMID   int32    `json:"vmid,omitempty"`   // the VM to free, or to adopt; for that, 0 means the VMID in the Spec
 	Images []string `json:"images,omitempty"` // the images to fetch; empty means all
 	Newest bool     `json:"newest,omitempty"` // read the images' sources again
@@ -143,3 +144,11 @@ func (op *Operation) Maintains(host string) bool {
 
 // Recreates reports whether a person asks for the recreation of guests. op may be nil.
 func (op *Operation) Recreates() bool { return op.Is(OpRecreate, OpRecreateOutdated) }
+
+// VMsToFree returns the VMIDs that OpFree names.
+func (op *Operation) VMsToFree() []int32 {
+	if len(op.VMIDs) == 0 {
+		return []int32{op.VMID}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(op.VMIDs)))
+}

@@ -36,7 +36,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
@@ -78,7 +77,7 @@ type State struct {
 	machines       map[netip.Addr][]inventory.Machine // for OtherAddressOwner
 	othersAt       map[netip.Addr]string              // the addresses of other Specs
 	blockedUpdates func() []BlockedUpdate
-	coverage       func() (records.Volumes, []*homelabv1.VolumeStatus)
+	coverage       func() judgedVolumes
 	storageSites   map[storageOfHost]storageSite // for locateStorage
 	services       map[*inventory.Host][]Service // for ServicesOf
 
@@ -95,7 +94,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 		Spec: st.Spec, Hosts: seen.Hosts, Paused: want.Paused, Removed: want.Removed, LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
 	})
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
-	st.coverage = sync.OnceValues(func() (records.Volumes, []*homelabv1.VolumeStatus) { return judgeVolumes(st) })
+	st.coverage = sync.OnceValue(func() judgedVolumes { return judgeVolumes(st) })
 	st.storageSites = map[storageOfHost]storageSite{}
 	st.services = map[*inventory.Host][]Service{}
 

@@ -65,6 +65,10 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 		return remediation.Manual("check that the restore on " + at.Host + " has finished").FollowedBy(reclaimOnHostFix(st, g, at.Host, reclaimFix(st, g, a, at.VM.GetVmid())))
 	}
 
+	if fix := useSpareVMFix(st, g, v); fix.Exists() {
+		return fix
+	}
+
 	h := hostWithBackup(st, g, v)
 	if h == nil {
 		return remediation.Manual(what + ", " + a.GetVolid() + "; add or enable storage " + storage + " in Proxmox").Then(remediation.Status)
@@ -156,8 +160,29 @@ func copyFilesFix(st *State, h *inventory.Host, v *homelabv1.VolumeStatus) remed
 	a := v.GetBackup().GetArchive()
 	spare := findSpareVMID(st, a)
 	return qmrestoreFix(h, a, "then restore to a spare VMID, which keeps the guest's other data", spare, "--unique 1").
-		FollowedBy(remediation.OnHost(h.Name, "the copy has the guest's address, so keep it off", "qm set %d --onboot 0 --name restored", spare)).
-		FollowedBy(remediation.Manual(fmt.Sprintf("then attach its disk %s to a running VM, and copy the files to %s", v.GetSlot(), v.GetPath())))
+		FollowedBy(keepOffFix(h.Name, spare)).FollowedBy(copyFromSpareFix(spare, v))
+}
+
+// useSpareVMFix returns the rest of a copyFilesFix if the guest's backup is already restored beside it, or the zero Fix.
+func useSpareVMFix(st *State, g *Guest, v *homelabv1.VolumeStatus) remediation.Fix {
+	for _, at := range st.Fleet.Copies[g.Name] {
+		switch vm := at.VM; {
+		case g.VM == nil || !vm.GetLastRestore().AsTime().After(timeOfBackup(v.GetBackup())):
+		case vm.GetOnboot():
+			return keepOffFix(at.Host, vm.GetVmid()).FollowedBy(copyFromSpareFix(vm.GetVmid(), v))
+		default:
+			return copyFromSpareFix(vm.GetVmid(), v)
+		}
+	}
+	return remediation.Fix{}
+}
+
+func keepOffFix(host string, spare int32) remediation.Fix {
+	return remediation.OnHost(host, "the copy has the guest's identity, so keep it off", "qm set %d --onboot 0 --name restored", spare)
+}
+
+func copyFromSpareFix(spare int32, v *homelabv1.VolumeStatus) remediation.Fix {
+	return remediation.Manual(fmt.Sprintf("copy the files from disk %s of VM %d to %s, as %s shows", v.GetSlot(), spare, v.GetPath(), words.FilesGuide))
 }
 
 // findSpareVMID returns a free VMID to restore an archive to.

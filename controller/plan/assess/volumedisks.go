@@ -6,6 +6,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
@@ -21,20 +22,44 @@ func (st *State) persistentVolumes() (all []cluster.PersistentVolume, known bool
 // locateVolumes returns the records of the persistent volumes, with what the guests show of their folders.
 func locateVolumes(st *State) records.Volumes {
 	last := st.Desired.Volumes
-	next := records.Volumes{Listed: last.Listed, All: slices.Clone(last.All)}
+	next := records.Volumes{Listed: last.Listed, All: slices.Clone(last.All), Deleted: slices.Clone(last.Deleted)}
 	if listed, known := st.persistentVolumes(); known {
+		earlier := slices.Concat(last.Deleted, last.All)
 		next = records.Volumes{Listed: st.Now}
 		for _, v := range listed {
-			next.All = append(next.All, volumeRecordOf(st, v, last.All))
+			next.All = append(next.All, volumeRecordOf(st, v, earlier))
 		}
+		next.Deleted = findDeletedVolumes(st, next.All)
 	}
 
-	for i, v := range next.All {
-		if g := st.GuestOfNode(v.Node); g != nil {
-			locateFolder(st, g, &next.All[i])
+	for _, volumes := range [][]records.Volume{next.All, next.Deleted} {
+		for i, v := range volumes {
+			if g := st.GuestOfNode(v.Node); g != nil {
+				locateFolder(st, g, &volumes[i])
+			} else if v.Guest == "" && v.Node != "" && st.Cluster.Node(v.Node) == nil {
+				volumes[i].Guest = st.formerGuestOf(v.Node)
+			}
 		}
 	}
 	return next
+}
+
+// findDeletedVolumes returns the recorded volumes on guests that are no longer listed.
+func findDeletedVolumes(st *State, listed []records.Volume) []records.Volume {
+	deleted := slices.Clone(st.Desired.Volumes.All)
+	for i, v := range deleted {
+		if !st.Cluster.ListsVolumes() && st.Desired.LastSnapshotAt.After(v.Created) {
+			deleted[i].Snapshot = st.Desired.LastSnapshot
+		}
+		if !k3s.InStorageDir(v.Path) && v.Folder == records.FolderPresent { // nobody looks at that folder any more
+			deleted[i].Folder = records.FolderMissing
+		}
+	}
+
+	return slices.DeleteFunc(append(deleted, st.Desired.Volumes.Deleted...), func(v records.Volume) bool {
+		isListed := slices.ContainsFunc(listed, func(now records.Volume) bool { return now.Name == v.Name && now.Created.Equal(v.Created) })
+		return isListed || v.Guest == "" || v.Workload != ""
+	})
 }
 
 // volumeRecordOf returns the record of a listed volume, with what the last records say of its folder.
@@ -57,6 +82,8 @@ func volumeRecordOf(st *State, listed cluster.PersistentVolume, last []records.V
 	}
 	v.Claim = listed.Claim
 	v.Workload = listed.Workload
+	v.Snapshot = ""
+	v.Gone = false
 	return v
 }
 
@@ -83,12 +110,15 @@ func locateFolder(st *State, g *Guest, v *records.Volume) {
 		v.Folder = records.FolderMissing
 	}
 
+	mounts := g.Disks().Mounts()
+	unmounted := v.Mount != "" && mounts[v.Slot] != v.Mount
 	seen := g.Probe.GetVolumeFolders().GetDisks()[v.Path]
 	slot := provenSlot(g, seen)
 	switch state := g.folderState(v.Path); {
 	case state == folderUnknown:
-	case state == folderMissing, state == folderEmpty && v.Folder == records.FolderMissing: // the kubelet may create an empty folder
+	case state == folderMissing, state == folderEmpty && (unmounted || v.Folder == records.FolderMissing): // the kubelet may create an empty folder
 		v.Folder = records.FolderMissing
+		v.Erased = v.Erased || (!replaced && !unmounted && mounts.contains(v.Disk.Slot, v.Path))
 	case slot == "":
 		v.Folder = records.FolderUnproven
 	default:

@@ -23,6 +23,13 @@ func (st *State) ClaimsOn(g *Guest, slot string) (claims []string, known bool) {
 	return claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().Mounts().contains(slot, v.Path) })), known
 }
 
+// LiveClaimsOn is ClaimsOn without the folders that claims have left behind.
+func (st *State) LiveClaimsOn(g *Guest, slot string) []string {
+	return claimsOf(slices.DeleteFunc(st.VolumesOn(g), func(v cluster.Volume) bool {
+		return !g.Disks().Mounts().contains(slot, v.Path) || g.folderState(v.Path) == folderMissing
+	}))
+}
+
 // contains reports whether the disk in a slot has files of a folder. The system disk has all that is not provably below the
 // mount of a data disk.
 func (mounts Mounts) contains(slot, folder string) bool {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
@@ -16,6 +17,9 @@ type MissingVolume struct {
 	NodeGone bool
 	Guest    string // has or had the Node; empty if unknown
 	FilesIn  string // the guest that has files at the volume's path; empty if none is known to
+	// Status says where the files are, and Mount where their data disk was mounted.
+	Status *homelabv1.VolumeStatus
+	Mount  string
 }
 
 // MissingVolumes returns the volumes that no pod can use, sorted by claim. It skips those of a VM that only has to join
@@ -36,10 +40,22 @@ func (st *State) MissingVolumes() (all []MissingVolume) {
 		default:
 			continue
 		}
+		if i := slices.IndexFunc(st.Coverage(), func(s *homelabv1.VolumeStatus) bool { return s.GetClaim() == v.Claim && s.GetName() == v.Name }); i >= 0 {
+			m.Status = st.Coverage()[i]
+			m.Mount = st.Volumes().All[i].Mount
+		}
 		m.FilesIn = st.guestWithFiles(v.Path)
 		all = append(all, m)
 	}
 	return all
+}
+
+// UnusableClaims returns the claims of the MissingVolumes. No run waits for their pods.
+func (st *State) UnusableClaims() (claims []string) {
+	for _, v := range st.MissingVolumes() {
+		claims = append(claims, v.Claim)
+	}
+	return claims
 }
 
 // formerGuestOf returns the guest that had a Node before it was deleted or renamed, or "".
@@ -49,7 +65,7 @@ func (st *State) formerGuestOf(node string) string {
 			return name
 		}
 	}
-	if len(st.RetainedDisksOf(node)) > 0 && !st.Desired.GuestsOfOtherSpecs[node] { // its record is lost
+	if len(st.RetainedDisksOf(node))+len(st.Fleet.Ours[PlaceholderName(node)]) > 0 && !st.Desired.GuestsOfOtherSpecs[node] { // its record is lost
 		return node
 	}
 	return ""

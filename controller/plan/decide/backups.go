@@ -14,7 +14,7 @@ import (
 
 // describeBackups returns a further line for each of the claims, with the age of its backup.
 func describeBackups(p *planner, claims []string) (lines string) {
-	for _, v := range p.Coverage() {
+	for _, v := range slices.Concat(p.Coverage(), slices.DeleteFunc(slices.Clone(p.DeletedVolumes()), func(v *homelabv1.VolumeStatus) bool { return !words.IsSetAside(v) })) {
 		if slices.Contains(claims, words.VolumeName(v)) {
 			lines += "\n  backup of " + words.VolumeName(v) + ": " + words.Backup(v, p.Now)
 		}

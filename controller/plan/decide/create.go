@@ -330,7 +330,7 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 	case r.Role == "":
 		lost = append(lost, "all data on the system disk is lost")
 	case len(claims) > 0:
-		lost = append(lost, "the persistent volumes on this node will be empty ("+blocker.JoinFirst(claims, 3)+")")
+		lost = append(lost, "the persistent volumes on this node will be empty ("+strings.Join(claims, ", ")+")")
 	case !fact.IsYes(p.Cluster.API):
 		lost = append(lost, "the cluster does not respond, so the old VM may still be running, and may have data that exists nowhere else")
 	case !known:

@@ -15,7 +15,7 @@
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
 //   - The life of a VM: create, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
-//   - The parts of a VM: settings, addresses, mount, retained (disks), images, snippets, backups, oldstorages.
+//   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, backups, oldstorages.
 //   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
 package decide
@@ -62,7 +62,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpDrain:            drainHost,
 	assess.OpUndrain:          undrainHost,
 	assess.OpDestroy:          destroyAll,
-	assess.OpFree:             freeNamedPlaceholder,
+	assess.OpFree:             freeNamedPlaceholders,
 	assess.OpForgetCluster:    forgetCluster,
 	assess.OpUpdate:           updateGuests,
 	assess.OpDownload:         downloadUpdates,
@@ -103,7 +103,7 @@ func All(st *assess.State) Result {
 	}
 
 	uncordonOnlyServer(p)
-	guardWorkloads(p)
+	guardWorkloads(p, warnOfSeparatedClaims(p))
 	awaitLeftoverWorkloads(p)
 	addHealthChecks(p)
 

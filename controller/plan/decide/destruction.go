@@ -16,7 +16,6 @@ import (
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // purpose says why a VM is destroyed.
@@ -264,13 +263,13 @@ func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.Kep
 
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
 	case retained != nil && len(claims) > 0:
-		warn(fmt.Sprintf("persistent volumes (%s) remain on the old system disk, which does not expire while Kubernetes has them", blocker.JoinFirst(claims, 3)))
+		warnOfClaimsOnOldDisk(p, g, claims)
 	case retained != nil:
 	case !known:
 		lost = append(lost, "the system disk may have persistent volumes")
 	case len(claims) > 0:
 		l.Claims = claims
-		lost = append(lost, "the system disk has persistent volumes ("+blocker.JoinFirst(claims, 3)+")")
+		lost = append(lost, "the system disk has persistent volumes ("+strings.Join(claims, ", ")+")")
 	}
 	for i, text := range lost {
 		text += "; this data is destroyed too"
@@ -286,20 +285,6 @@ func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.Kep
 		warnOfHostPaths(p, g, diskslot.System, "they are destroyed too")
 	}
 
-	for _, slot := range g.Disks().Data() {
-		switch op := p.Desired.Operation; {
-		case op != nil && op.DataDisks:
-			claims, _ := claimsOnDisk(p, g, slot)
-			warnOfClaims(p, g, slot, "they are destroyed too"+describeBackups(p, claims))
-		case what != forRecreation || !slices.Contains(g.Disks().Wanted(), slot):
-			warnOfClaims(p, g, slot, "they remain on that disk, in a placeholder VM")
-		case g.Disks().WantedMounts()[slot] != g.Disks().Mounts()[slot]:
-			warnOfClaims(p, g, slot, unmountedFate)
-		case g.SpecEntry != nil && g.SpecEntry.NodeName() != g.Want.NodeName():
-			warnOfClaims(p, g, slot, "no pod can use them, because they remain bound to node "+g.Want.NodeName()+" (set k3s.name to keep that name)")
-		}
-	}
-
 	if len(lost) > 0 && !p.Desired.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
 		p.requireConfirmation(g.Name)
 	}
@@ -311,22 +296,11 @@ func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.Kep
 	return l
 }
 
-// warnOfClaims says what becomes of the volumes that pods have on a data disk, if there are any.
-func warnOfClaims(p *planner, g *assess.Guest, slot, fate string) {
-	if claims, _ := claimsOnDisk(p, g, slot); len(claims) > 0 {
-		p.note(g, blocker.Warning(fmt.Sprintf("data disk %s has persistent volumes (%s); %s", slot, blocker.JoinFirst(claims, 3), fate)))
-	}
-	warnOfHostPaths(p, g, slot, human.FirstLine(fate))
-}
-
 func warnOfHostPaths(p *planner, g *assess.Guest, slot, fate string) {
 	if folders := slices.Sorted(maps.Values(p.HostPathsOn(g, slot))); len(folders) > 0 {
 		p.note(g, blocker.Warning(fmt.Sprintf("disk %s has files in a hostPath (%s); %s", slot, blocker.JoinFirst(folders, 3), fate)))
 	}
 }
-
-// unmountedFate is what becomes of the volumes on a data disk that leaves its folder.
-const unmountedFate = "the pods get empty directories, and the files remain on that disk"
 
 // claimsOnDisk returns the claims whose volumes may be on one of the guest's disks.
 func claimsOnDisk(p *planner, g *assess.Guest, slot string) (claims []string, known bool) {

@@ -53,15 +53,11 @@ func mountNow(p *planner, g *assess.Guest) {
 
 	var plain, moves []*homelabv1.Change
 	for _, c := range changes {
-		slot := setting.Parse(c).Device
 		if g.Disks().MovesFiles(c) || (touchesMove(g, c) && !mayMoveFiles(p)) {
 			moves = append(moves, c)
 			continue
 		}
 		plain = append(plain, c)
-		if setting.Parse(c).IsMount() && !setting.Parse(c).Repeats {
-			warnOfClaims(p, g, slot, unmountedFate)
-		}
 	}
 
 	if len(plain) > 0 {

@@ -45,6 +45,7 @@ func restoreCluster(p *planner, op assess.Operation) {
 	}
 
 	warnOfDroppedClaims(p, snap)
+	warnOfClaimsWithoutFiles(p, snap)
 	warnOfOtherCluster(p, op)
 	warnOfAbsentQuorum(p)
 	discardCluster(p)

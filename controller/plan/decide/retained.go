@@ -329,6 +329,12 @@ func needsRetainedDisk(p *planner, k assess.RetainedDisk) bool {
 	})
 }
 
+func freeNamedPlaceholders(p *planner, op assess.Operation) {
+	for _, vmid := range op.VMsToFree() {
+		freeNamedPlaceholder(p, assess.Operation{Host: op.Host, VMID: vmid})
+	}
+}
+
 // freeNamedPlaceholder destroys the one VM with retained disks that a person names by its VMID.
 func freeNamedPlaceholder(p *planner, op assess.Operation) {
 	named := func(host string, vm *homelabv1.VirtualMachine) bool {
@@ -392,6 +398,8 @@ func freeRetainedDiskNow(p *planner, k assess.RetainedDisk) *Decision {
 
 	if claims, why := p.ClaimsBlockingExpiry(k); len(claims) > 0 {
 		p.noteOn(k.RetainedDisk.Guest, k.Host, blocker.Warning(why+describeBackups(p, slices.Collect(maps.Values(claims)))))
+	} else {
+		warnOfDestroyedClaims(p, k.RetainedDisk.Guest, k.Host, k.VM.GetVmid())
 	}
 	return p.add(Decision{Kind: FreeRetainedDisk, Cause: Requested, Reason: "destroys the old system disk, which is retained in " + assess.RetainedDiskText(k.Describe()), Details: Details{Retained: &k}})
 }

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -17,14 +18,16 @@ type PodTermination struct {
 	Guarded bool
 	// KeepsBudgets is true if pods that cannot be evicted prevent even a restart.
 	KeepsBudgets bool
-	// LostClaims have their volumes on the system disk that the guest loses.
+	// LostClaims lack their files afterwards.
 	LostClaims []string
 	// OnlyServer is nil unless the pods can wait for their worker.
 	OnlyServer *homelabv1.OnlyServer
 }
 
 // guardWorkloads marks the decisions that stop pods, and waits for the workloads of each node that comes back.
-func guardWorkloads(p *planner) {
+// separated has the claims that lose their disk, by guest.
+func guardWorkloads(p *planner, separated map[string][]string) {
+	unusable := sync.OnceValue(p.UnusableClaims)
 	for _, d := range p.result.Decisions {
 		if d.Blocked.Blocks() || (!d.drains() && !stopsUndrained(p, d)) {
 			continue
@@ -42,6 +45,7 @@ func guardWorkloads(p *planner) {
 		if d.Kind == Recreate || d.Kind == Delete {
 			d.Pods.LostClaims, _ = claimsOnDisk(p, d.Guest, diskslot.System)
 		}
+		d.Pods.LostClaims = slices.Concat(d.Pods.LostClaims, separated[d.Guest.Name], unusable())
 
 		comesBack := d.IsRollingInterruption() || p.joins(d.Guest)
 		if !repair && comesBack {

@@ -56,6 +56,7 @@ func (w *World) observeAndRecord(last *spec.Spec) assess.Observed {
 	correct.FromProbes(want, seen)
 	st := assess.Of(want, seen, w.Now)
 	w.History = st.UpdatedHistories()
+	w.Volumes = st.Volumes()
 	w.Records = want.Guests
 	for _, g := range st.Guests {
 		if rec, known := w.Records[g.Name]; known && g.Condition.Health == assess.Healthy && rec.MarkHealthy(w.Now) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/setting"
 )
 
@@ -41,4 +42,26 @@ func (vm *VM) seenMounts() (all []*homelabv1.Mount) {
 		all = append(all, &homelabv1.Mount{Slot: slot, Path: vm.Mounts[slot], Mounted: vm.hasData(slot)})
 	}
 	return all
+}
+
+// HasClaimFiles reports whether a VM mounts the disk with the files of its guest's claim at the folder of local volumes.
+func (w *World) HasClaimFiles(vm *VM) bool { return w.slotOfClaim(vm) != "" }
+
+func (w *World) slotOfClaim(vm *VM) string {
+	for slot, folder := range vm.Mounts {
+		if folder == k3s.StorageDir && vm.DataDisks[slot] == w.ClaimDisks[vm.Guest] {
+			return slot
+		}
+	}
+	return ""
+}
+
+func (w *World) seenFolders(vm *VM) *homelabv1.VolumeFolders {
+	switch folder := k3s.StorageDir + "/pvc-" + vm.Guest; {
+	case w.ClaimDisks[vm.Guest] == "":
+		return nil
+	case w.HasClaimFiles(vm):
+		return &homelabv1.VolumeFolders{WithFiles: []string{folder}, Disks: map[string]*homelabv1.FolderDisk{folder: {Slot: w.slotOfClaim(vm)}}}
+	}
+	return &homelabv1.VolumeFolders{}
 }

@@ -200,6 +200,7 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	l.Addresses = []string{vm.Address()}
 	l.Mounts = vm.seenMounts()
 	l.MountsKnown = true
+	l.VolumeFolders = w.seenFolders(vm)
 	if vm.Updates > 0 || vm.NeedsReboot {
 		l.Packages = vm.packages()
 	}

@@ -45,6 +45,9 @@ type World struct {
 	Data map[string]map[string]string
 	// DataClaims has, by guest, a claim whose volume is in the folder of local volumes.
 	DataClaims map[string]string
+	// ClaimDisks has, by guest, the data volume with the files of that claim. Only these guests show their folders.
+	ClaimDisks map[string]string
+	Volumes    records.Volumes
 
 	Violations []string
 
@@ -222,7 +225,7 @@ func (w *World) Mark(guest string, vmid int32, uuid string, generation int32) st
 func (w *World) Desired() assess.Desired {
 	return assess.Desired{
 		Spec: w.Spec, Fleet: Fleet, Guests: maps.Clone(w.Records), Cluster: w.Cluster, LastVMIDs: w.LastVMIDs,
-		Paused: w.Paused, VerifyMark: assess.VerifyWith(w.key, Fleet, nil), History: w.History, Drained: maps.Clone(w.Drained), Escalate: true,
+		Paused: w.Paused, VerifyMark: assess.VerifyWith(w.key, Fleet, nil), History: w.History, Volumes: w.Volumes, Drained: maps.Clone(w.Drained), Escalate: true,
 	}
 }
 

@@ -83,6 +83,71 @@ func (Coverage) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{0}
 }
 
+// FilesPlace says where the files of a volume are.
+type FilesPlace int32
+
+const (
+	// Unknown, also from older controllers.
+	FilesPlace_FILES_PLACE_UNSPECIFIED FilesPlace = 0
+	// In the volume's folder in its guest.
+	FilesPlace_FILES_PLACE_IN_GUEST FilesPlace = 1
+	// On a data disk of its guest that is not mounted at that folder.
+	FilesPlace_FILES_PLACE_UNMOUNTED FilesPlace = 2
+	// On a disk in a placeholder VM.
+	FilesPlace_FILES_PLACE_RETAINED FilesPlace = 3
+	// Only in a backup.
+	FilesPlace_FILES_PLACE_IN_BACKUP FilesPlace = 4
+	// On no disk, and in no backup of Proxmox.
+	FilesPlace_FILES_PLACE_GONE FilesPlace = 5
+)
+
+// Enum value maps for FilesPlace.
+var (
+	FilesPlace_name = map[int32]string{
+		0: "FILES_PLACE_UNSPECIFIED",
+		1: "FILES_PLACE_IN_GUEST",
+		2: "FILES_PLACE_UNMOUNTED",
+		3: "FILES_PLACE_RETAINED",
+		4: "FILES_PLACE_IN_BACKUP",
+		5: "FILES_PLACE_GONE",
+	}
+	FilesPlace_value = map[string]int32{
+		"FILES_PLACE_UNSPECIFIED": 0,
+		"FILES_PLACE_IN_GUEST":    1,
+		"FILES_PLACE_UNMOUNTED":   2,
+		"FILES_PLACE_RETAINED":    3,
+		"FILES_PLACE_IN_BACKUP":   4,
+		"FILES_PLACE_GONE":        5,
+	}
+)
+
+func (x FilesPlace) Enum() *FilesPlace {
+	p := new(FilesPlace)
+	*p = x
+	return p
+}
+
+func (x FilesPlace) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FilesPlace) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_backup_proto_enumTypes[1].Descriptor()
+}
+
+func (FilesPlace) Type() protoreflect.EnumType {
+	return &file_homelab_v1_backup_proto_enumTypes[1]
+}
+
+func (x FilesPlace) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FilesPlace.Descriptor instead.
+func (FilesPlace) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{1}
+}
+
 // BackupPlace is an off-site destination for backups of the fleet, as a host reaches it. Either folder or s3_url is set.
 type BackupPlace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -491,7 +556,15 @@ type VolumeStatus struct {
 	// The usage of the data disk that has its folder; unset if there is none.
 	Usage *DiskMount `protobuf:"bytes,15,opt,name=usage,proto3" json:"usage,omitempty"`
 	// For a hostPath of pods, their workload (namespace/name). There is no PersistentVolume and no claim then.
-	Workload      string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
+	Workload string `protobuf:"bytes,16,opt,name=workload,proto3" json:"workload,omitempty"`
+	// Where its files are.
+	Place FilesPlace `protobuf:"varint,17,opt,name=place,proto3,enum=homelab.v1.FilesPlace" json:"place,omitempty"`
+	// With FILES_PLACE_RETAINED, the placeholder VM that has its disk.
+	RetainedVmid int32 `protobuf:"varint,18,opt,name=retained_vmid,json=retainedVmid,proto3" json:"retained_vmid,omitempty"`
+	// With FILES_PLACE_UNMOUNTED, the folder that shows its files now, if there is one.
+	MovedPath string `protobuf:"bytes,19,opt,name=moved_path,json=movedPath,proto3" json:"moved_path,omitempty"`
+	// For a volume that went with its whole cluster, the last etcd snapshot of that cluster.
+	Snapshot      string `protobuf:"bytes,20,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -638,6 +711,34 @@ func (x *VolumeStatus) GetWorkload() string {
 	return ""
 }
 
+func (x *VolumeStatus) GetPlace() FilesPlace {
+	if x != nil {
+		return x.Place
+	}
+	return FilesPlace_FILES_PLACE_UNSPECIFIED
+}
+
+func (x *VolumeStatus) GetRetainedVmid() int32 {
+	if x != nil {
+		return x.RetainedVmid
+	}
+	return 0
+}
+
+func (x *VolumeStatus) GetMovedPath() string {
+	if x != nil {
+		return x.MovedPath
+	}
+	return ""
+}
+
+func (x *VolumeStatus) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
 // BackupAge is the newest known backup of a volume on another machine, or on the same host if there never was another.
 type BackupAge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -740,7 +841,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
 	"\tsame_host\x18\x03 \x01(\bR\bsameHost\x122\n" +
 	"\x06listed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06listed\x12)\n" +
-	"\x10unlocated_server\x18\x05 \x01(\tR\x0funlocatedServer\"\xef\x03\n" +
+	"\x10unlocated_server\x18\x05 \x01(\tR\x0funlocatedServer\"\xfd\x04\n" +
 	"\fVolumeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x12\n" +
@@ -758,7 +859,12 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\astopped\x18\r \x01(\bR\astopped\x12'\n" +
 	"\x03age\x18\x0e \x01(\v2\x15.homelab.v1.BackupAgeR\x03age\x12+\n" +
 	"\x05usage\x18\x0f \x01(\v2\x15.homelab.v1.DiskMountR\x05usage\x12\x1a\n" +
-	"\bworkload\x18\x10 \x01(\tR\bworkload\"k\n" +
+	"\bworkload\x18\x10 \x01(\tR\bworkload\x12,\n" +
+	"\x05place\x18\x11 \x01(\x0e2\x16.homelab.v1.FilesPlaceR\x05place\x12#\n" +
+	"\rretained_vmid\x18\x12 \x01(\x05R\fretainedVmid\x12\x1d\n" +
+	"\n" +
+	"moved_path\x18\x13 \x01(\tR\tmovedPath\x12\x1a\n" +
+	"\bsnapshot\x18\x14 \x01(\tR\bsnapshot\"k\n" +
 	"\tBackupAge\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
@@ -768,7 +874,15 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x12COVERAGE_BACKED_UP\x10\x01\x12\x11\n" +
 	"\rCOVERAGE_NONE\x10\x02\x12\x14\n" +
 	"\x10COVERAGE_UNKNOWN\x10\x03\x12\x18\n" +
-	"\x14COVERAGE_NOT_CHECKED\x10\x04B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x14COVERAGE_NOT_CHECKED\x10\x04*\xa9\x01\n" +
+	"\n" +
+	"FilesPlace\x12\x1b\n" +
+	"\x17FILES_PLACE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14FILES_PLACE_IN_GUEST\x10\x01\x12\x19\n" +
+	"\x15FILES_PLACE_UNMOUNTED\x10\x02\x12\x18\n" +
+	"\x14FILES_PLACE_RETAINED\x10\x03\x12\x19\n" +
+	"\x15FILES_PLACE_IN_BACKUP\x10\x04\x12\x14\n" +
+	"\x10FILES_PLACE_GONE\x10\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_backup_proto_rawDescOnce sync.Once
@@ -782,37 +896,39 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_backup_proto_rawDescData
 }
 
-var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_homelab_v1_backup_proto_goTypes = []any{
 	(Coverage)(0),                 // 0: homelab.v1.Coverage
-	(*BackupPlace)(nil),           // 1: homelab.v1.BackupPlace
-	(*BackupFile)(nil),            // 2: homelab.v1.BackupFile
-	(*Archive)(nil),               // 3: homelab.v1.Archive
-	(*BackupJob)(nil),             // 4: homelab.v1.BackupJob
-	(*VolumeBackup)(nil),          // 5: homelab.v1.VolumeBackup
-	(*VolumeStatus)(nil),          // 6: homelab.v1.VolumeStatus
-	(*BackupAge)(nil),             // 7: homelab.v1.BackupAge
-	nil,                           // 8: homelab.v1.Archive.DisksEntry
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*DiskMount)(nil),             // 10: homelab.v1.DiskMount
+	(FilesPlace)(0),               // 1: homelab.v1.FilesPlace
+	(*BackupPlace)(nil),           // 2: homelab.v1.BackupPlace
+	(*BackupFile)(nil),            // 3: homelab.v1.BackupFile
+	(*Archive)(nil),               // 4: homelab.v1.Archive
+	(*BackupJob)(nil),             // 5: homelab.v1.BackupJob
+	(*VolumeBackup)(nil),          // 6: homelab.v1.VolumeBackup
+	(*VolumeStatus)(nil),          // 7: homelab.v1.VolumeStatus
+	(*BackupAge)(nil),             // 8: homelab.v1.BackupAge
+	nil,                           // 9: homelab.v1.Archive.DisksEntry
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
+	(*DiskMount)(nil),             // 11: homelab.v1.DiskMount
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	9,  // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
-	8,  // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
-	3,  // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
-	9,  // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	10, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	9,  // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
+	4,  // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
+	10, // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
 	0,  // 4: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
-	5,  // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
-	5,  // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
-	7,  // 7: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
-	10, // 8: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
-	9,  // 9: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	6,  // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
+	6,  // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
+	8,  // 7: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
+	11, // 8: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
+	1,  // 9: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
+	10, // 10: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -826,7 +942,7 @@ func file_homelab_v1_backup_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -126,6 +126,8 @@ const (
 	Cause_CAUSE_HAS_BACKUP Cause = 781
 	// The cluster cannot go to the version of k3s that the Spec sets.
 	Cause_CAUSE_VERSION_REFUSED Cause = 810
+	// The plan takes a data disk from under claims that exist, so the guest must be confirmed by name.
+	Cause_CAUSE_UNMOUNTS_CLAIMS Cause = 950
 )
 
 // Enum value maps for Cause.
@@ -152,6 +154,7 @@ var (
 		780: "CAUSE_RESTORED",
 		781: "CAUSE_HAS_BACKUP",
 		810: "CAUSE_VERSION_REFUSED",
+		950: "CAUSE_UNMOUNTS_CLAIMS",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -175,6 +178,7 @@ var (
 		"CAUSE_RESTORED":             780,
 		"CAUSE_HAS_BACKUP":           781,
 		"CAUSE_VERSION_REFUSED":      810,
+		"CAUSE_UNMOUNTS_CLAIMS":      950,
 	}
 )
 
@@ -283,7 +287,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xf9\x03\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\x95\x04\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -306,7 +310,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05\x12\x13\n" +
 	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
 	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06\x12\x1a\n" +
-	"\x15CAUSE_VERSION_REFUSED\x10\xaa\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x15CAUSE_VERSION_REFUSED\x10\xaa\x06\x12\x1a\n" +
+	"\x15CAUSE_UNMOUNTS_CLAIMS\x10\xb6\aB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

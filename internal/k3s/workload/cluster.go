@@ -30,6 +30,8 @@ type Cluster struct {
 	Events   []Event
 	// Owners has the objects of the workloads, as far as they are needed. That of a deleted workload is empty.
 	Owners map[ID]Owner
+	// LostClaims lack their files, so their pods cannot start.
+	LostClaims []string
 }
 
 // The kinds of Kubernetes' own workloads.

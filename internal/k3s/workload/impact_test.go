@@ -233,6 +233,19 @@ func TestImpactAwaitsNoPodWhoseVolumeIsRemoved(t *testing.T) {
 	}
 }
 
+func TestPodWithoutItsFilesIsNotAwaited(t *testing.T) {
+	c := twoNodes("", "", pods{wt.Pod("db-1", "a", onLocal)})
+	moved := c.Impact(drainOfA()).GetWorkloads()
+	c.Pods[0].Status.Conditions = nil
+
+	for claim, want := range map[string]bool{"home/local": true, "other/local": false} {
+		c.LostClaims = []string{claim}
+		if got := c.States(moved)[0]; (got.GetRecovery() == workload.Recovered) != want {
+			t.Errorf("without the files of %s: %v", claim, got)
+		}
+	}
+}
+
 func TestBudgetOfAnOperatorGetsExtraTime(t *testing.T) {
 	for owner, want := range map[string]bool{ofOperator: true, "": false} {
 		c := twoNodes("", "", pods{wt.Pod("db-1", "a", owner)})

@@ -90,6 +90,13 @@ func (c *Cluster) States(moved []*homelabv1.Workload) (states []*homelabv1.Workl
 	return states
 }
 
+// lacksFiles reports whether a pod is down, and needs one of the LostClaims.
+func (c *Cluster) lacksFiles(p *Pod) bool {
+	return !c.isServing(p) && slices.ContainsFunc(p.Spec.Volumes, func(v podVolume) bool {
+		return slices.Contains(c.LostClaims, p.Metadata.Namespace+"/"+v.PersistentVolumeClaim.ClaimName)
+	})
+}
+
 // expectedReady returns how many of a workload's awaited pods must be Ready.
 func (c *Cluster) expectedReady(w *homelabv1.Workload, pods []*Pod) int {
 	awaited, before := awaitedPods(w, pods)
@@ -111,7 +118,7 @@ func (c *Cluster) expectedReady(w *homelabv1.Workload, pods []*Pod) int {
 func (c *Cluster) workloadState(w *homelabv1.Workload, all []*Pod) *homelabv1.WorkloadState {
 	pods, _ := awaitedPods(w, all)
 	ready := filterPods(pods, c.isServing)
-	expected := c.expectedReady(w, all)
+	expected := c.expectedReady(w, all) - len(filterPods(pods, c.lacksFiles))
 	if len(ready) >= expected {
 		return &homelabv1.WorkloadState{Workload: w, Recovery: Recovered, OnlyNode: c.onlyNode(ready)}
 	}

@@ -512,7 +512,7 @@ var Kinds = []KindInfo{
 	{
 		Kind: VolumeMissing, Check: CheckCluster, Severity: Warning, Delay: shortDelay,
 		Meaning: "The node or the folder of a [local volume](../guide/volumes.md#volumes-after-a-cluster-restore) no longer exists, so pods cannot use its PersistentVolumeClaim",
-		Fix:     "`hlctl guests undo NAME` while the old disk is retained. Otherwise [restore a backup](../guide/volumes.md#restore-a-volume), or delete the claim",
+		Fix:     "put a data disk or its guest back into the Spec, or run `hlctl guests undo NAME` for an old system disk. Otherwise [restore a backup](../guide/volumes.md#restore-a-volume), or delete the claim",
 	},
 	{
 		Kind: VolumeUnclaimed, Check: CheckCluster, Severity: Info,

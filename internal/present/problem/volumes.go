@@ -8,8 +8,10 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/snapshot"
 )
 
 // judgeVolumes adds the claims that lack their files, and the files that lack their claim.
@@ -41,7 +43,9 @@ func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 		p.Fix = fix
 	}
 	for _, g := range j.status.GetGuests() {
-		isSaved := func(own *homelabv1.VolumeStatus) bool { return own.GetName() == v.GetName() && own.GetBackup() != nil }
+		isSaved := func(own *homelabv1.VolumeStatus) bool {
+			return own.GetName() == v.GetName() && own.GetLost() && own.GetBackup() != nil
+		}
 		if len(g.GetToRestore()) > 0 && slices.ContainsFunc(g.GetVolumes(), isSaved) {
 			offerRestore(p, g)
 		}
@@ -53,6 +57,12 @@ func (j *judge) addMissingVolume(m *controllerv1.MissingVolume) {
 	}
 	if m.GetFilesIn() != "" {
 		p.Detail += fmt.Sprintf("; the files are in %s, at %s", m.GetFilesIn(), v.GetPath())
+	}
+	for _, known := range j.status.GetCluster().GetVolumes() {
+		if known.GetName() == v.GetName() && words.IsSetAside(known) {
+			p.Title = "Claim " + v.GetClaim() + " cannot reach its files"
+			p.Detail += "; " + words.Whereabouts(known)
+		}
 	}
 }
 
@@ -75,6 +85,12 @@ func (j *judge) judgeUnclaimedFolders(g *controllerv1.GuestStatus) {
 	}
 
 	use := remediation.Manual("to use the files again, copy them into the folder of a new claim")
+	for _, v := range j.status.GetCluster().GetDeletedVolumes() {
+		if v.GetPath() == g.GetUnclaimed()[0].GetPath() && strings.HasPrefix(v.GetSnapshot(), snapshot.BeforeDestroy) {
+			use = remediation.Restore.To("copy the files into a new claim; or, to replace this cluster with the destroyed one that has the claims", v.GetSnapshot())
+		}
+	}
+
 	p := j.add(VolumeUnclaimed, guestSubject(g), use, "%s has the files of %s without a claim", g.GetName(), countWithNoun(len(folders), "volume"))
 	p.Detail = strings.Join(folders, ", ")
 	p.Else = remediation.Manual("the disk is protected from deletion until you remove the files")

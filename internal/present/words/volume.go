@@ -2,6 +2,7 @@ package words
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -39,8 +40,8 @@ const recentReading = time.Minute
 func VolumeRemarks(v *homelabv1.VolumeStatus, now time.Time) string {
 	remarks := []string{v.GetReason()}
 	b := v.GetBackup()
-	if v.GetLost() {
-		remarks = append(remarks, "the files are missing from the guest")
+	if v.GetLost() || IsSetAside(v) {
+		remarks = append(remarks, Whereabouts(v))
 	}
 	if b != nil && v.GetCoverage() != homelabv1.Coverage_COVERAGE_BACKED_UP {
 		remarks = append(remarks, "that backup is from "+ageAndStorage(b, now))
@@ -97,4 +98,31 @@ func VolumeReading(c *controllerv1.ClusterStatus, now time.Time) string {
 		return "Kubernetes last listed the volumes " + human.Span(age) + " ago"
 	}
 	return ""
+}
+
+// FilesGuide is where the manual shows how to get the files of one claim back.
+const FilesGuide = "docs/guide/volumes.md#get-one-applications-files-back"
+
+// IsSetAside reports whether a volume's files are intact, but on a disk that its pods cannot reach.
+func IsSetAside(v *homelabv1.VolumeStatus) bool {
+	return v.GetPlace() == homelabv1.FilesPlace_FILES_PLACE_UNMOUNTED || v.GetPlace() == homelabv1.FilesPlace_FILES_PLACE_RETAINED
+}
+
+// Whereabouts says where the files of a volume are.
+func Whereabouts(v *homelabv1.VolumeStatus) string {
+	switch place := v.GetPlace(); {
+	case place == homelabv1.FilesPlace_FILES_PLACE_IN_GUEST, v.GetMovedPath() != "":
+		return "the files are in " + v.GetGuest() + ", at " + cmp.Or(v.GetMovedPath(), v.GetPath())
+	case place == homelabv1.FilesPlace_FILES_PLACE_UNMOUNTED:
+		return "the files are on the unmounted disk " + v.GetSlot() + " of " + v.GetGuest()
+	case place == homelabv1.FilesPlace_FILES_PLACE_RETAINED:
+		return fmt.Sprintf("the files are on disk %s of %s, which is retained in VM %d", v.GetSlot(), v.GetGuest(), v.GetRetainedVmid())
+	case place == homelabv1.FilesPlace_FILES_PLACE_IN_BACKUP:
+		return "the files are only in the backup " + v.GetBackup().GetArchive().GetVolid()
+	case place == homelabv1.FilesPlace_FILES_PLACE_GONE:
+		return "the files are gone, and no Proxmox backup is known to have them"
+	case v.GetLost():
+		return "the files are missing from the guest"
+	}
+	return "homelab cannot tell where the files are"
 }

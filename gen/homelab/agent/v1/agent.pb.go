@@ -3339,7 +3339,9 @@ type ReadWorkloadsRequest struct {
 	// Outages that have not begun.
 	Outages []*v1.Outage `protobuf:"bytes,2,rep,name=outages,proto3" json:"outages,omitempty"`
 	// Workloads that earlier outages have moved.
-	Moved         []*v1.Workload `protobuf:"bytes,3,rep,name=moved,proto3" json:"moved,omitempty"`
+	Moved []*v1.Workload `protobuf:"bytes,3,rep,name=moved,proto3" json:"moved,omitempty"`
+	// The claims (namespace/name) that lack their files. Their pods are not expected to recover.
+	LostClaims    []string `protobuf:"bytes,950,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3391,6 +3393,13 @@ func (x *ReadWorkloadsRequest) GetOutages() []*v1.Outage {
 func (x *ReadWorkloadsRequest) GetMoved() []*v1.Workload {
 	if x != nil {
 		return x.Moved
+	}
+	return nil
+}
+
+func (x *ReadWorkloadsRequest) GetLostClaims() []string {
+	if x != nil {
+		return x.LostClaims
 	}
 	return nil
 }
@@ -4038,11 +4047,13 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0fSetTrustRequest\x12-\n" +
 	"\x05trust\x18\x01 \x01(\v2\x17.homelab.trust.v1.TrustR\x05trust\"4\n" +
 	"\x10SetTrustResponse\x12 \n" +
-	"\vrevocations\x18\x01 \x01(\fR\vrevocations\"\xa1\x01\n" +
+	"\vrevocations\x18\x01 \x01(\fR\vrevocations\"\xc3\x01\n" +
 	"\x14ReadWorkloadsRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12,\n" +
 	"\aoutages\x18\x02 \x03(\v2\x12.homelab.v1.OutageR\aoutages\x12*\n" +
-	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\"\xad\x01\n" +
+	"\x05moved\x18\x03 \x03(\v2\x14.homelab.v1.WorkloadR\x05moved\x12 \n" +
+	"\vlost_claims\x18\xb6\a \x03(\tR\n" +
+	"lostClaims\"\xad\x01\n" +
 	"\x15ReadWorkloadsResponse\x12,\n" +
 	"\aimpacts\x18\x01 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x121\n" +
 	"\x06states\x18\x02 \x03(\v2\x19.homelab.v1.WorkloadStateR\x06states\x123\n" +

@@ -406,8 +406,10 @@ type Operation struct {
 	Force bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
 	// Whether the caller of an update or a reboot knows Plan.preliminary.
 	AcceptsPreliminary bool `protobuf:"varint,760,opt,name=accepts_preliminary,json=acceptsPreliminary,proto3" json:"accepts_preliminary,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// For OPERATION_KIND_FREE, several VMs in place of vmid. An older controller refuses that.
+	Vmids         []int32 `protobuf:"varint,950,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Operation) Reset() {
@@ -564,6 +566,13 @@ func (x *Operation) GetAcceptsPreliminary() bool {
 		return x.AcceptsPreliminary
 	}
 	return false
+}
+
+func (x *Operation) GetVmids() []int32 {
+	if x != nil {
+		return x.Vmids
+	}
+	return nil
 }
 
 // PlanRequest holds the Spec.
@@ -1820,9 +1829,11 @@ type ClusterStatus struct {
 	// Why the last check of those has failed; empty if it has not.
 	AddOnsUnknown string `protobuf:"bytes,921,opt,name=add_ons_unknown,json=addOnsUnknown,proto3" json:"add_ons_unknown,omitempty"`
 	// Whether the cluster was created elsewhere (k3s.existing).
-	Existing      bool `protobuf:"varint,922,opt,name=existing,proto3" json:"existing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Existing bool `protobuf:"varint,922,opt,name=existing,proto3" json:"existing,omitempty"`
+	// The volumes that Kubernetes no longer has, and whose files are still on a disk or in a backup.
+	DeletedVolumes []*v1.VolumeStatus `protobuf:"bytes,950,rep,name=deleted_volumes,json=deletedVolumes,proto3" json:"deleted_volumes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
@@ -2105,6 +2116,13 @@ func (x *ClusterStatus) GetExisting() bool {
 		return x.Existing
 	}
 	return false
+}
+
+func (x *ClusterStatus) GetDeletedVolumes() []*v1.VolumeStatus {
+	if x != nil {
+		return x.DeletedVolumes
+	}
+	return nil
 }
 
 // RestoreRehearsal is the planner's answer to whether the newest snapshot could be restored if Kubernetes were down.
@@ -7907,7 +7925,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\x8a\x04\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa1\x04\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -7929,7 +7947,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\adespite\x18\xd4\x02 \x03(\tR\adespite\x12\x15\n" +
 	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
-	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\"\xea\x02\n" +
+	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\x12\x15\n" +
+	"\x05vmids\x18\xb6\a \x03(\x05R\x05vmids\"\xea\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -8047,7 +8066,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\t_evidence\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xd6\f\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\x9a\r\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -8091,7 +8110,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fdamaged_etcd\x18\x84\a \x01(\v2\x10.homelab.v1.NoteR\vdamagedEtcd\x12;\n" +
 	"\radd_on_faults\x18\x98\a \x03(\v2\x16.homelab.v1.AddOnFaultR\vaddOnFaults\x12'\n" +
 	"\x0fadd_ons_unknown\x18\x99\a \x01(\tR\raddOnsUnknown\x12\x1b\n" +
-	"\bexisting\x18\x9a\a \x01(\bR\bexisting\"\x88\x01\n" +
+	"\bexisting\x18\x9a\a \x01(\bR\bexisting\x12B\n" +
+	"\x0fdeleted_volumes\x18\xb6\a \x03(\v2\x18.homelab.v1.VolumeStatusR\x0edeletedVolumes\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -8792,183 +8812,184 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	122, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
 	122, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
 	128, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	122, // 45: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	122, // 46: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	119, // 47: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	129, // 48: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	110, // 49: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	11,  // 50: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	13,  // 51: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	116, // 52: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	27,  // 53: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	74,  // 54: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	130, // 55: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	11,  // 56: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	103, // 57: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	104, // 58: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	90,  // 59: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	25,  // 60: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	19,  // 61: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	105, // 62: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	21,  // 63: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	106, // 64: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	20,  // 65: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	122, // 66: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	116, // 67: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	119, // 68: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	26,  // 69: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	131, // 70: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	26,  // 71: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	132, // 72: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	116, // 73: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	119, // 74: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	133, // 75: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	134, // 76: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	116, // 77: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	116, // 78: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	112, // 79: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	28,  // 80: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	111, // 81: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	28,  // 82: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	116, // 83: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	40,  // 84: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	11,  // 85: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	26,  // 86: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	135, // 87: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	122, // 88: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	48,  // 89: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	130, // 90: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	136, // 91: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	137, // 92: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	122, // 93: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	107, // 94: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	137, // 95: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	137, // 96: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	122, // 97: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	116, // 98: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	55,  // 99: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	116, // 100: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	116, // 101: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	67,  // 102: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	60,  // 103: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	138, // 104: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	60,  // 105: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	116, // 106: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	116, // 107: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	116, // 108: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	60,  // 109: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	67,  // 110: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	116, // 111: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	116, // 112: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	116, // 113: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	67,  // 114: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	74,  // 115: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	74,  // 116: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	116, // 117: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	116, // 118: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	116, // 119: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	79,  // 120: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	79,  // 121: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	82,  // 122: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 123: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	116, // 124: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	82,  // 125: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	87,  // 126: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	116, // 127: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 128: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	116, // 129: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	139, // 130: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	90,  // 131: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	137, // 132: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	139, // 133: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 134: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	94,  // 135: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	122, // 136: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	120, // 137: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 138: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	140, // 139: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	116, // 140: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	116, // 141: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	24,  // 142: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	121, // 143: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	141, // 144: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 145: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 146: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 147: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 148: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	22,  // 149: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	29,  // 150: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	31,  // 151: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	101, // 152: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	33,  // 153: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	35,  // 154: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	37,  // 155: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	39,  // 156: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	42,  // 157: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	44,  // 158: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	46,  // 159: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	49,  // 160: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	51,  // 161: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	88,  // 162: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	91,  // 163: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	93,  // 164: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	96,  // 165: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	53,  // 166: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	56,  // 167: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	58,  // 168: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	61,  // 169: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	63,  // 170: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	65,  // 171: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	68,  // 172: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	70,  // 173: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	72,  // 174: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	75,  // 175: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	77,  // 176: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	80,  // 177: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	83,  // 178: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	85,  // 179: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	99,  // 180: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 181: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 182: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 183: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 184: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	23,  // 185: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	30,  // 186: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	32,  // 187: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	102, // 188: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	34,  // 189: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	36,  // 190: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	38,  // 191: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	41,  // 192: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	43,  // 193: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	45,  // 194: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	47,  // 195: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	50,  // 196: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	52,  // 197: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	89,  // 198: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	92,  // 199: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	95,  // 200: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	97,  // 201: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	54,  // 202: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	57,  // 203: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	59,  // 204: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	62,  // 205: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	64,  // 206: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	66,  // 207: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	69,  // 208: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	71,  // 209: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	73,  // 210: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	76,  // 211: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	78,  // 212: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	81,  // 213: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	84,  // 214: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	86,  // 215: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	100, // 216: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	181, // [181:217] is the sub-list for method output_type
-	145, // [145:181] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	123, // 45: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
+	122, // 46: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	122, // 47: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	119, // 48: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	129, // 49: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	110, // 50: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	11,  // 51: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	13,  // 52: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	116, // 53: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	27,  // 54: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	74,  // 55: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	130, // 56: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	11,  // 57: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	103, // 58: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	104, // 59: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	90,  // 60: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	25,  // 61: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	19,  // 62: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	105, // 63: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	21,  // 64: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	106, // 65: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	20,  // 66: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
+	122, // 67: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	116, // 68: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	119, // 69: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	26,  // 70: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	131, // 71: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	26,  // 72: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	132, // 73: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	116, // 74: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	119, // 75: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	133, // 76: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	134, // 77: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	116, // 78: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	116, // 79: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	112, // 80: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	28,  // 81: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	111, // 82: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	28,  // 83: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	116, // 84: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	40,  // 85: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	11,  // 86: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	26,  // 87: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	135, // 88: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	122, // 89: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	48,  // 90: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	130, // 91: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	136, // 92: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	137, // 93: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	122, // 94: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	107, // 95: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	137, // 96: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	137, // 97: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	122, // 98: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	116, // 99: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	55,  // 100: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	116, // 101: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	116, // 102: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	67,  // 103: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	60,  // 104: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	138, // 105: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	60,  // 106: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	116, // 107: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	116, // 108: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	116, // 109: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	60,  // 110: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	67,  // 111: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	116, // 112: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	116, // 113: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	116, // 114: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	67,  // 115: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	74,  // 116: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	74,  // 117: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	116, // 118: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	116, // 119: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	116, // 120: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	79,  // 121: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	79,  // 122: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	82,  // 123: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 124: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	116, // 125: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	82,  // 126: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	87,  // 127: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	116, // 128: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 129: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	116, // 130: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	139, // 131: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	90,  // 132: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	137, // 133: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	139, // 134: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 135: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	94,  // 136: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	122, // 137: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	120, // 138: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	108, // 139: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	140, // 140: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	116, // 141: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	116, // 142: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	24,  // 143: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	121, // 144: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	141, // 145: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 146: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 147: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 148: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 149: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	22,  // 150: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	29,  // 151: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	31,  // 152: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	101, // 153: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	33,  // 154: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	35,  // 155: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	37,  // 156: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	39,  // 157: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	42,  // 158: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	44,  // 159: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	46,  // 160: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	49,  // 161: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	51,  // 162: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	88,  // 163: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	91,  // 164: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	93,  // 165: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	96,  // 166: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	53,  // 167: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	56,  // 168: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	58,  // 169: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	61,  // 170: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	63,  // 171: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	65,  // 172: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	68,  // 173: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	70,  // 174: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	72,  // 175: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	75,  // 176: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	77,  // 177: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	80,  // 178: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	83,  // 179: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	85,  // 180: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	99,  // 181: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 182: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 183: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 184: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 185: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	23,  // 186: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	30,  // 187: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	32,  // 188: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	102, // 189: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	34,  // 190: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	36,  // 191: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	38,  // 192: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	41,  // 193: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	43,  // 194: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	45,  // 195: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	47,  // 196: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	50,  // 197: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	52,  // 198: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	89,  // 199: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	92,  // 200: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	95,  // 201: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	97,  // 202: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	54,  // 203: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	57,  // 204: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	59,  // 205: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	62,  // 206: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	64,  // 207: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	66,  // 208: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	69,  // 209: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	71,  // 210: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	73,  // 211: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	76,  // 212: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	78,  // 213: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	81,  // 214: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	84,  // 215: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	86,  // 216: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	100, // 217: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	182, // [182:218] is the sub-list for method output_type
+	146, // [146:182] is the sub-list for method input_type
+	146, // [146:146] is the sub-list for extension type_name
+	146, // [146:146] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
