@@ -243,7 +243,7 @@ func decideDestruction(p *planner, g *assess.Guest, what purpose) *Destruction {
 	if what != forRecreation || g.Target == nil {
 		d.Retained, d.RollbackDiskVMUUID = retainSystemDisk(p, g, what)
 	}
-	d.Loss = listLoss(p, g, what, d.Retained)
+	d.Loss = listLoss(p, g, d.Retained)
 	return d
 }
 
@@ -255,8 +255,8 @@ func deleteVM(p *planner, g *assess.Guest, l cluster.Removal, cause Cause, reaso
 }
 
 // listLoss lists what the destruction of the guest's VM takes with it (package loss). If the list includes a
-// person's data, it warns of that and has the guest confirmed by name. kept is the system disk, if that disk is retained.
-func listLoss(p *planner, g *assess.Guest, what purpose, retained *homelabv1.KeptDisk) *homelabv1.Loss {
+// person's data, it warns of that and has the guest confirmed by name. retained is the system disk, if that disk is retained.
+func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homelabv1.Loss {
 	l := loss.Of(g.VM, append(g.Disks().Outgoing(), retained.GetSlot())...)
 	lost := additionalLosses(g)
 	warn := func(text string) { p.note(g, blocker.Warning(text)) }
