@@ -136,7 +136,8 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 		}
 	}
 
-	if !slices.ContainsFunc(c.Main.Drives(), parse.Drive.IsCloudInit) {
+	drives := c.Main.Drives()
+	if !slices.ContainsFunc(drives, parse.Drive.IsCloudInit) && !slices.ContainsFunc(drives, parse.Drive.IsCopiedCloudInit) {
 		missing = append(missing, "a cloud-init drive")
 	}
 	if want := req.GetCdrom(); want != "" {
