@@ -29,11 +29,11 @@ type StepInput struct {
 // RecordStepStart returns what must be stored before a step is sent. Every further attempt then makes the same VM, placeholder VM or
 // interface, and the next run finishes what was interrupted.
 func (r *Run) RecordStepStart(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
-	writes, err := r.prepareStep(s, known, b)
+	writes, err := r.writesBeforeStep(s, known, b)
 	return append(writes, r.recordPendingCommands(s, known)...), err
 }
 
-func (r *Run) prepareStep(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
+func (r *Run) writesBeforeStep(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	if subject := action.Of(s.GetAction()).Subject; (subject != action.VM && subject != action.Cluster) || RenamesPlaceholder(s) {
 		return nil, nil
 	}

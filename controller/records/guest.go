@@ -372,7 +372,7 @@ type RollbackDiskVM struct {
 	VMID int32 `json:"vmid"`
 	// UUID is its smbios1 uuid, lower case.
 	UUID string `json:"uuid"`
-	// Name is the name in the rollback-disk VM's mark (see mark.Kept). Generation is the disk's generation.
+	// Name is the name in the rollback-disk VM's mark (see mark.RetainedDisk). Generation is the disk's generation.
 	Name       string `json:"name"`
 	Generation int32  `json:"generation"`
 	// ByUndo is true if another old disk has taken this one's place.

@@ -60,7 +60,7 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 		}
 	}
 	change.Settings = append(change.Settings, settingChanges(last, sp)...)
-	change.Settings = append(change.Settings, keyLines(keys, change)...)
+	change.Settings = append(change.Settings, describeChangedKeys(keys, change)...)
 	return change
 }
 

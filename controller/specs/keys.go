@@ -67,8 +67,8 @@ func guestKey(c spec.Change) string {
 	return strings.TrimPrefix(strings.TrimPrefix(c.Path, "guests.*."), "defaults.")
 }
 
-// keyLines returns a line for each changed key that reported does not explain yet. Items with the same change share a line.
-func keyLines(keys []spec.Change, reported *homelabv1.SpecChange) []*homelabv1.SettingChange {
+// describeChangedKeys returns a line for each changed key that reported does not explain yet. Items with the same change share a line.
+func describeChangedKeys(keys []spec.Change, reported *homelabv1.SpecChange) []*homelabv1.SettingChange {
 	var order []spec.Change
 	items := map[spec.Change][]string{}
 	for _, c := range keys {

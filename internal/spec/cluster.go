@@ -134,9 +134,9 @@ func readSnapshots(r *reader, n *yaml.Node, path string, s *Snapshots) {
 	m.reportUnknownKeys()
 }
 
-// inheritRoles gives each node the settings of its role. The node's own settings take
+// inheritRoleSettings gives each node the settings of its role. The node's own settings take
 // precedence.
-func inheritRoles(k *K3s, guests []guestEntry) {
+func inheritRoleSettings(k *K3s, guests []guestEntry) {
 	if k == nil {
 		return
 	}

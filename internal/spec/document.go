@@ -79,7 +79,7 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", describeKind(root), APIVersion)}}
 	}
 
-	dropped = droppedTags(data, root)
+	dropped = droppedYAMLTags(data, root)
 	root = respellKeys(root, "")
 	if int64(size)+r.inheritedBytes(root) > MaxBytes {
 		return nil, nil, tooLargeFault(name, " once defaults and the k3s settings are applied to each guest")

@@ -59,7 +59,7 @@ func parseText(name string, data []byte) (s *Spec, misread, faults Faults) {
 func (p *parser) parse() (*Spec, Faults) {
 	p.readTopLevel(p.spec.root)
 	placeGuests(p.reader, p.spec, p.guests)
-	inheritRoles(p.spec.K3s, p.guests)
+	inheritRoleSettings(p.spec.K3s, p.guests)
 
 	checkHosts(p.reader, p.spec)
 	checkTemplates(p.reader, p.spec)

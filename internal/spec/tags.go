@@ -11,8 +11,8 @@ import (
 // droppedMark does not quote the value, which may be a password.
 const droppedMark = "YAML drops the ! at the start of this value: put the whole value in quotes"
 
-// droppedTags returns the values of a Spec that have lost a !. What is under x- counts only where an alias uses it.
-func droppedTags(data []byte, root *yaml.Node) []yamlsyntax.DroppedTag {
+// droppedYAMLTags returns the values of a Spec that have lost a !. What is under x- counts only where an alias uses it.
+func droppedYAMLTags(data []byte, root *yaml.Node) []yamlsyntax.DroppedTag {
 	used := mappingAt(root)
 	for _, e := range entries(root) {
 		if !strings.HasPrefix(e.key.Value, "x-") {

@@ -23,7 +23,7 @@ import (
 )
 
 // The system disk of a recreated or deleted guest is retained for a while in a VM of its own. The name in that
-// VM's mark says whose disk it is and until when it is retained (mark.Kept), so it needs no record.
+// VM's mark says whose disk it is and until when it is retained (mark.RetainedDisk), so it needs no record.
 
 // RetainedDisk is an earlier system disk of a guest.
 type RetainedDisk struct {

@@ -77,7 +77,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return need{}
 	}
 
-	noteRestore(p, g)
+	noteLostVolumes(p, g)
 	switch {
 	case g.AwaitsTakeBack():
 		if reason := takeBackGuest(p, g); reason.Blocks() {

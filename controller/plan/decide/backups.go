@@ -22,8 +22,8 @@ func describeBackups(p *planner, claims []string) (lines string) {
 	return lines
 }
 
-// noteRestore says how a guest gets its lost volumes back from a backup. It precedes the notes that offer empty disks.
-func noteRestore(p *planner, g *assess.Guest) {
+// noteLostVolumes says how a guest gets its lost volumes back from a backup. It precedes the notes that offer empty disks.
+func noteLostVolumes(p *planner, g *assess.Guest) {
 	restore := p.RestoreBackupFix(g)
 	if !restore.Exists() {
 		return

@@ -224,7 +224,7 @@ func checkOperation(p *planner, g *assess.Guest, op assess.Operation) blocker.Re
 	case op.Is(assess.OpRecreate):
 		return blocker.Reason{} // checkDestruction lists all reasons at once
 	case op.Is(assess.OpStart):
-		return checkStart(p, g)
+		return checkStartPermitted(p, g)
 	}
 	return checkChangeable(p, g)
 }

@@ -162,7 +162,11 @@ func unjoinedNodes(p *planner) (names []string) {
 
 	for _, g := range p.guests {
 		wanted := g.Want.IsK3sNode() && !g.Want.IsStandby() && g.Situation != assess.HostDisabled
-		isNew := (!g.Record.Lifecycle().InCluster() || g.Record.Lifecycle().VM == records.VMDeleted) && !p.AwaitsRename(g) && !fact.IsYes(p.Node(g).GetReady())
+		life := g.Record.Lifecycle()
+		mustJoin := !life.InCluster() || life.VM == records.VMDeleted
+		hasReadyNode := fact.IsYes(p.Node(g).GetReady())
+		isNew := mustJoin && !hasReadyNode && !p.AwaitsRename(g)
+
 		inherits := slices.ContainsFunc(g.Want.NICs, func(nic spec.NIC) bool {
 			owner := p.DroppedAt(nic.Address.Addr().String())
 			return owner != "" && p.Deletes(owner)

@@ -239,7 +239,7 @@ func checkProtection(p *planner, g *assess.Guest) blocker.Reason {
 	return p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM)
 }
 
-// checkStopWithHost is checkChangeable without the protections.
+// checkStopWithHost returns why a guest cannot be stopped with its host: the host is unavailable, or the VM is locked or busy.
 func checkStopWithHost(g *assess.Guest) blocker.Reason {
 	return cmp.Or(g.Host.Blocked, g.CheckLockAndTasks(g.VM.GetTasks()))
 }

@@ -122,8 +122,8 @@ func noteFullEtcd(p *planner) {
 	p.noteFleet(reason)
 }
 
-// awaitWrites is joinNodes while etcd is full.
-func awaitWrites(p *planner, nodes []*assess.Guest) {
+// blockJoinsWhileEtcdFull records for each node why it is left alone until etcd accepts writes.
+func blockJoinsWhileEtcdFull(p *planner, nodes []*assess.Guest) {
 	for _, g := range nodes {
 		switch {
 		case p.isBlocked(g):

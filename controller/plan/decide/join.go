@@ -42,7 +42,7 @@ func joinNodes(p *planner, needs needs) {
 		p.noteFleet(p.Cluster.FailedConversion)
 	}
 	if p.Cluster.IsEtcdFull() {
-		awaitWrites(p, nodes)
+		blockJoinsWhileEtcdFull(p, nodes)
 		return
 	}
 
@@ -205,7 +205,7 @@ func hasOldClusterData(g *assess.Guest) bool {
 // servers are missing. It reports whether it did either.
 func awaitQuorum(p *planner, g *assess.Guest) bool {
 	switch {
-	case !g.Record.Lifecycle().InCluster(), p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStart(p, g).Blocks():
+	case !g.Record.Lifecycle().InCluster(), p.isBlocked(g) && !p.actsOn(g), !g.Responds() && !p.startsGuest(g), checkStartPermitted(p, g).Blocks():
 		return false
 	case g.Want.IsServer() && g.Host.CheckClock().Blocks():
 		return false // decideJoin reports it

@@ -344,7 +344,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 
 // checkSetAside returns what the cluster still has under a stray's name, and why that must stay.
 func checkSetAside(p *planner, g *assess.Guest) (cluster.Removal, blocker.Reason) {
-	if reason := checkStart(p, g); reason.Blocks() {
+	if reason := checkStartPermitted(p, g); reason.Blocks() {
 		return cluster.Removal{}, reason
 	}
 	if reason := p.Cluster.CheckJoin(); reason.Blocks() {

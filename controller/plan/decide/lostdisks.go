@@ -101,7 +101,7 @@ func warnOfEmptyDisks(p *planner, g *assess.Guest, slots []string) {
 		}
 	}
 
-	noteRestore(p, g)
+	noteLostVolumes(p, g)
 	p.note(g, blocker.Warning(text+describeBackups(p, claims)))
 	p.requireConfirmation(g.Name)
 }

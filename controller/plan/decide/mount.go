@@ -258,7 +258,7 @@ func moveFiles(p *planner, g *assess.Guest, moves []*homelabv1.Change) blocker.R
 		texts = append(texts, fmt.Sprintf("copies the files in %s to %s, verifies the copy, mounts the disk there and removes the originals", c.GetTo(), slot))
 	}
 
-	if reason := checkRestart(p, g, MoveFiles, RestartsK3s); reason.Blocks() {
+	if reason := checkUnrequestedRestart(p, g, MoveFiles, RestartsK3s); reason.Blocks() {
 		return reason
 	}
 	if d.Disrupts != NoDisruption {

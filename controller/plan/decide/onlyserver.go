@@ -56,7 +56,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 	age := human.Span(p.Now.Sub(snap.GetAt().AsTime()))
 	fromEarlier := remediation.Restore.To("if the server does not start, restore the snapshot from "+age+" ago", snap.GetName(), "--destroy", g.Name)
 
-	reason := cmp.Or(g.Blocked, checkStart(p, g))
+	reason := cmp.Or(g.Blocked, checkStartPermitted(p, g))
 	if !reason.Blocks() {
 		reason = startGuest(p, g)
 	}

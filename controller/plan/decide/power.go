@@ -15,7 +15,7 @@ import (
 // startIfPossible starts a stopped VM, or says why not.
 func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 	var f blocker.Reasons
-	f.Add(checkStart(p, g))
+	f.Add(checkStartPermitted(p, g))
 	if !followsNAS(p, g) {
 		f.Add(checkDisksUsable(g))
 	}
@@ -47,7 +47,7 @@ func decideBoot(p *planner, g *assess.Guest) bool {
 // awaitBoot waits for a running VM that has not booted yet. A slow boot never leads to a reset or a destruction.
 // It returns nil if it cannot wait.
 func awaitBoot(p *planner, g *assess.Guest) *Decision {
-	if obstacle := checkStart(p, g); obstacle.Blocks() {
+	if obstacle := checkStartPermitted(p, g); obstacle.Blocks() {
 		p.block(g, Boot, obstacle)
 		return nil
 	}

@@ -169,7 +169,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	case s.GetRestarts() && action.Of(s.GetAction()).NeedsPlaceholder: // its VM is stopped
 		return checkChangeable(p, g)
 	case s.GetRestarts():
-		return checkRestart(p, g, Restart, RestartsK3s)
+		return checkUnrequestedRestart(p, g, Restart, RestartsK3s)
 	}
 
 	what := forRecreation

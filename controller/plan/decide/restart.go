@@ -32,7 +32,7 @@ func restartGuests(p *planner, needs needs) {
 		if needed := n.restart.reason != "" || u.restarts(); !needed || p.startsGuest(g) || n.moves() {
 			continue
 		}
-		if reason := checkRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {
+		if reason := checkUnrequestedRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {
 			p.block(g, Restart, reason.WithPrefix("the restart is postponed ("+human.Join(", ", n.restart.reason, cmp.Or(u.reason, u.takeover))+"): "))
 			continue
 		}
@@ -62,7 +62,7 @@ func restartGuests(p *planner, needs needs) {
 func postponeWorkers(p *planner, needs needs, updates map[string]k3sUpdate) {
 	behind := slices.IndexFunc(p.Servers, func(s *assess.Guest) bool {
 		has := p.Node(s).GetVersion()
-		upgrades := action.Upgrades(updates[s.Name].changes) && !checkRestart(p, s, Restart, needs[s.Name].restart.disruption()).Blocks()
+		upgrades := action.Upgrades(updates[s.Name].changes) && !checkUnrequestedRestart(p, s, Restart, needs[s.Name].restart.disruption()).Blocks()
 		follows := needs[s.Name].recreate || upgrades
 		return has != "" && has != p.Spec.K3s.Version && !follows
 	})

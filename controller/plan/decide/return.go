@@ -46,8 +46,8 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 			if d := awaitBoot(p, g); d != nil {
 				d.Starts = true // it counts for the quorum even before it answers
 			}
-		case checkStart(p, g).Blocks():
-			p.block(g, Start, checkStart(p, g))
+		case checkStartPermitted(p, g).Blocks():
+			p.block(g, Start, checkStartPermitted(p, g))
 		case g.Record.Lifecycle().InCluster() && g.K3sDead() && !p.Desired.Operation.Is(assess.OpUpdate):
 			wakeGuest(p, g, RestartK3s, Interrupted, "the node stays in the cluster")
 		}

@@ -316,9 +316,9 @@ func checkChangeable(p *planner, g *assess.Guest) blocker.Reason {
 	return cmp.Or(g.Host.Blocked, p.CheckVMChange(g.Host.Name, g.VM))
 }
 
-// checkStart is checkChangeable, except that a running start task is no reason: a host that has just booted may be
-// starting the VM itself.
-func checkStart(p *planner, g *assess.Guest) blocker.Reason {
+// checkStartPermitted returns why the guest's VM must not be changed now. A running start task is no reason, because a host
+// that has just booted may be starting the VM itself.
+func checkStartPermitted(p *planner, g *assess.Guest) blocker.Reason {
 	busy := g.CheckLockAndTasks(assess.TasksBesidesStart(g.VM))
 	if p.Desired.Operation.Is(assess.OpStart) {
 		busy = g.CheckWakeable()
@@ -397,8 +397,9 @@ func checkPendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
 	return f.Reason()
 }
 
-// checkRestart is checkInterruption for a restart that nobody asked for by name. The guest must also be reachable.
-func checkRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
+// checkUnrequestedRestart returns why a guest must not be interrupted for a restart that nobody asked for by name.
+// The guest must also be reachable.
+func checkUnrequestedRestart(p *planner, g *assess.Guest, kind Kind, disrupts Disruption) blocker.Reason {
 	if !isReachable(p, g) {
 		return blocker.Skipped("the guest has not booted" + blocker.ReasonSuffix(g.Probe.GetBooted()))
 	}

@@ -177,7 +177,7 @@ func checkGuestUpdate(p *planner, g *assess.Guest, op assess.Operation, restarts
 	case op.InWindow() && len(pk.GetRemovals()) > 0:
 		return blocker.Refused("the update " + removalsText(pk) + ", which requires your confirmation").With(remediation.Update.To("to see the plan", g.Name))
 	case restarts:
-		return checkRestart(p, g, Install, StopsVM).WithPrefix("not updated: ")
+		return checkUnrequestedRestart(p, g, Install, StopsVM).WithPrefix("not updated: ")
 	}
 	return cmp.Or(checkChangeable(p, g), checkMayInterrupt(p, g)).WithPrefix("not updated: ")
 }
@@ -198,7 +198,7 @@ func recheckUpdate(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reaso
 	if s.GetAction() == homelabv1.Action_ACTION_INSTALL {
 		return checkChangeable(p, g)
 	}
-	return checkRestart(p, g, Install, RestartsK3s)
+	return checkUnrequestedRestart(p, g, Install, RestartsK3s)
 }
 
 // CheckForeignCordons returns why the controller does not update by itself now: a person, or a program such as kured, works on a Node.

@@ -104,15 +104,15 @@ func (r *Runner) sweepCalls() {
 		}
 
 		info, err := e.Info()
-		if err == nil && (time.Since(info.ModTime()) > 24*time.Hour || !r.isOutputAwaited(path)) {
+		if err == nil && (time.Since(info.ModTime()) > 24*time.Hour || !r.isOutputFileInUse(path)) {
 			_ = os.Remove(path)
 		}
 	}
 }
 
-// isOutputAwaited reports whether an output file may still be read. That is so if its program has a
+// isOutputFileInUse reports whether an output file may still be read. That is so if its program has a
 // record, or if the driver that started it is alive. The driver's PID is in the file name.
-func (r *Runner) isOutputAwaited(path string) bool {
+func (r *Runner) isOutputFileInUse(path string) bool {
 	if there, err := files.Exists(strings.TrimSuffix(path, filepath.Ext(path)) + ".run"); there || err != nil {
 		return true
 	}
