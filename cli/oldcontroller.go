@@ -65,5 +65,5 @@ func onlyJoins(p *homelabv1.Plan) bool {
 	for _, s := range p.GetSteps() {
 		joins[s.GetGuest()] = joins[s.GetGuest()] || action.Of(s.GetAction()).Joins
 	}
-	return !slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return !joins[s.GetGuest()] || show.Destroys(s) })
+	return !slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return !joins[s.GetGuest()] || action.Destroys(s) })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -177,7 +178,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 			ID: s.GetId(), Action: human.Word(s.GetAction(), "ACTION_"), Guest: s.GetGuest(), Host: s.GetHost(),
 			After: terminal.EmptyIfNil(s.GetAfter()), Reason: s.GetReason(), VMID: numberOrNull(s.GetVmid()), UUID: s.GetUuid(),
 			Image: s.GetImage(), Generation: s.GetGeneration(),
-			Through: s.GetThrough(), Destroys: show.Destroys(s), PlaceholderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.EmptyIfNil(s.GetSlots()),
+			Through: s.GetThrough(), Destroys: action.Destroys(s), PlaceholderVMID: numberOrNull(s.GetHolderVmid()), Slots: terminal.EmptyIfNil(s.GetSlots()),
 			ImageSHA256: s.GetImageSha256(), Storage: s.GetStorage(), Clone: cloneWord(s.GetClone()), TemplateVMID: numberOrNull(s.GetTemplateVmid()),
 		}
 		step.Deletes = s.GetDeletes()

@@ -72,7 +72,7 @@ func (pr Printer) mergeGroups(all []*group) []block {
 func (pr Printer) blockKey(g *group) string {
 	d := g.effect
 	switch {
-	case g.guest == "", d != nil && d.Chain, slices.ContainsFunc(g.steps, Destroys):
+	case g.guest == "", d != nil && d.Chain, slices.ContainsFunc(g.steps, action.Destroys):
 		return ""
 	case d != nil:
 		return d.Word + pr.changeLines(g)
@@ -239,7 +239,7 @@ func (pr Printer) showLine(l line) {
 // omitsStep reports whether a printed plan omits a step, because the guest's effect implies it.
 func (pr Printer) omitsStep(g *group, s *homelabv1.Step) bool {
 	switch {
-	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), Destroys(s):
+	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), action.Destroys(s):
 		return false
 	case s.GetAction() == homelabv1.Action_ACTION_START: // after other effects, the VM might as well stay stopped
 		return g.effect == words.Restart || g.effect == words.Recreate || g.effect == creation

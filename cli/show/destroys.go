@@ -11,18 +11,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Destroys reports whether a step destroys something permanently. The rollback of a half-built VM and the removal of
-// an image always do, even if the step's flag is not set.
-func Destroys(s *homelabv1.Step) bool {
-	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
-}
-
 // DestructiveSteps returns the steps of a plan that destroy something, keyed by the VM, template or file.
 func DestructiveSteps(p *homelabv1.Plan) map[string]*homelabv1.Step {
 	found := map[string]*homelabv1.Step{}
 	for _, s := range p.GetSteps() {
 		switch {
-		case !Destroys(s):
+		case !action.Destroys(s):
 		case IsImageStep(s):
 			found[fmt.Sprint("image ", s.GetHost(), " ", s.GetVmid(), " ", s.GetStorage(), " ", s.GetImage(), " ", s.GetImageSha256())] = s
 		default:

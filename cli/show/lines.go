@@ -14,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/link/oldtext"
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
@@ -71,7 +72,7 @@ func (l *Lines) ShowEvent(e *homelabv1.Event, changed bool) {
 func (l *Lines) isQuietStep(step *homelabv1.Step) bool {
 	preparesGuest := step.GetAction() == homelabv1.Action_ACTION_TEMPLATE || step.GetAction() == homelabv1.Action_ACTION_ALLOW
 	routine := step.GetGuest() != "" || preparesGuest || isDownload(step.GetAction())
-	return routine && !l.Printer.verbose && !Destroys(step)
+	return routine && !l.Printer.verbose && !action.Destroys(step)
 }
 
 // longStep is how long a quiet step runs before it gets a line, and the minimum time between its lines.

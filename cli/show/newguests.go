@@ -36,7 +36,7 @@ var routine = actionList(
 )
 
 func needsOwnLine(s *homelabv1.Step) bool {
-	return Destroys(s) || !slices.Contains(routine, s.GetAction())
+	return action.Destroys(s) || !slices.Contains(routine, s.GetAction())
 }
 
 func newGuestsOf(p *homelabv1.Plan, all []*group) newGuests {

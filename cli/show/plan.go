@@ -380,9 +380,9 @@ func lossText(s *homelabv1.Step) string {
 		return text
 	case s.GetAction() == homelabv1.Action_ACTION_FREE && s.GetHolderVmid() != 0: // the guest's own VM may be gone
 		return fmt.Sprintf("destroys VM %d", s.GetHolderVmid())
-	case Destroys(s) && s.GetVmid() != 0:
+	case action.Destroys(s) && s.GetVmid() != 0:
 		return fmt.Sprintf("destroys VM %d", s.GetVmid())
-	case Destroys(s):
+	case action.Destroys(s):
 		return "destroys"
 	}
 	return ""

@@ -63,8 +63,8 @@ func (pl *stagePlanner) yesConfirms(p *homelabv1.Plan) bool {
 // that the run did not wait for. --yes does not confirm such a plan in place of the plan that was shown.
 func (pl *stagePlanner) destroysUnannounced(p *homelabv1.Plan) bool {
 	return len(p.GetNext().GetRecreates()) > 0 || slices.ContainsFunc(slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), func(s *homelabv1.Step) bool {
-		unexpectedLoss := s.GetDestroys() && !pl.awaited[s.GetGuest()]
-		return unexpectedLoss || len(s.GetDeletes())+len(s.GetPackages().GetRemovals()) > 0
+		unexpectedLoss := action.Destroys(s) && !pl.awaited[s.GetGuest()]
+		return unexpectedLoss || action.DeletesObjects(s) || len(s.GetPackages().GetRemovals()) > 0
 	})
 }
 

@@ -40,15 +40,15 @@ func RemainingApproval(a *Approval, succeeded []*homelabv1.Step) *Approval {
 
 // NeedsApproval reports whether a step destroys something, or interrupts a guest or its pods.
 func NeedsApproval(s *homelabv1.Step) bool {
-	return isDestructive(s) || action.Of(s.GetAction()).Disruptive ||
+	return removesAnything(s) || action.Of(s.GetAction()).Disruptive ||
 		slices.Contains([]homelabv1.Action{
 			homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN,
 			homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT,
 		}, s.GetAction())
 }
 
-func isDestructive(s *homelabv1.Step) bool {
-	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys || len(s.GetDeletes()) > 0
+func removesAnything(s *homelabv1.Step) bool {
+	return action.Destroys(s) || action.DeletesObjects(s)
 }
 
 // effectKey identifies what a step does to which object. It omits the host of a guest's step, because the server that a
@@ -81,7 +81,7 @@ func UnapprovedSteps(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 // recreation needs the preview of the guest's destruction, and a step that destroys something needs its own.
 func isConfirmedRepair(s *homelabv1.Step, confirmed *Approval) bool {
 	switch {
-	case !slices.Contains(confirmed.GetRepairs(), s.GetGuest()), isDestructive(s):
+	case !slices.Contains(confirmed.GetRepairs(), s.GetGuest()), removesAnything(s):
 		return false
 	case action.Of(s.GetAction()).Repair != "":
 		return true

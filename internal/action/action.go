@@ -431,6 +431,13 @@ func Describe(s *homelabv1.Step) string {
 	return text + " on " + s.GetHost()
 }
 
+// Destroys reports whether a step destroys something permanently. The rollback of a half-built VM and the removal of
+// an image always do, even if the step's flag is not set.
+func Destroys(s *homelabv1.Step) bool { return s.GetDestroys() || Of(s.GetAction()).AlwaysDestroys }
+
+// DeletesObjects reports whether a step makes k3s delete Kubernetes objects.
+func DeletesObjects(s *homelabv1.Step) bool { return len(s.GetDeletes()) > 0 }
+
 // ThroughServer reports whether the step acts on the cluster through one of its servers.
 func (i Info) ThroughServer() bool { return i.Subject == Cluster || i.Subject == Etcd }
 

@@ -80,7 +80,7 @@ func newPlanView(a selection, offer proposal) *planView {
 	v.Later = planGroups(later)
 	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
 		v.Steps++
-		if isDestructive(step) {
+		if action.Destroys(step) {
 			v.Destroys++
 		}
 	}
@@ -217,7 +217,7 @@ func planGroups(p *homelabv1.Plan) []planGroup {
 		if lost := action.Losses(step); len(lost) > 0 {
 			text = human.Join("; ", text, "destroys "+strings.Join(lost, ", "))
 		}
-		g.Steps = append(g.Steps, planStep{words.StepName(step), text, isDestructive(step)})
+		g.Steps = append(g.Steps, planStep{words.StepName(step), text, action.Destroys(step)})
 		steps[name] = append(steps[name], step)
 	}
 
@@ -237,8 +237,4 @@ func notesOfOtherSpecs(p *homelabv1.Plan) []*homelabv1.Note {
 		return nil
 	}
 	return p.GetNext().GetPreview().GetNotes()
-}
-
-func isDestructive(s *homelabv1.Step) bool {
-	return s.GetDestroys() || action.Of(s.GetAction()).AlwaysDestroys
 }
