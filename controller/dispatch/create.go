@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/spec"
@@ -40,7 +41,7 @@ func newCreator(r *run, guests *guestRecords, progress *progress, images *images
 }
 
 // allAgentsSupport reports whether each host that a VM could migrate to has an ability, as far as the hosts were seen.
-func (c *creator) allAgentsSupport(can func(*homelabv1.Observation) bool) bool {
+func (c *creator) allAgentsSupport(can capability.Capability) bool {
 	return !slices.ContainsFunc(c.run.sp.HostNames(), func(name string) bool {
 		o := c.run.state.Hosts[name].Observation
 		return o != nil && !can(o)
@@ -57,7 +58,7 @@ func (c *creator) storeGuestRecord(ctx context.Context, s *homelabv1.Step, b rec
 	}
 
 	ownNetworkData := c.getsOwnNetworkData(g, old)
-	if ownNetworkData && c.allAgentsSupport((*homelabv1.Observation).GetDhcpByMac) {
+	if ownNetworkData && c.allAgentsSupport(capability.DHCPByMAC) {
 		b.UUID = mark.WithDHCPByMAC(b.UUID)
 	}
 	b.UUID = cmp.Or(c.progress.newUUIDs.get(g.Name), b.UUID)
@@ -90,7 +91,7 @@ func (c *creator) storeGuestRecord(ctx context.Context, s *homelabv1.Step, b rec
 // getsOwnNetworkData reports whether a guest's next VM gets our network data. That renames no interface, and something in the
 // cluster may rely on eth0. So a guest that had Proxmox's data keeps it, until a person asks for its recreation.
 func (c *creator) getsOwnNetworkData(g *spec.Guest, rec records.Guest) bool {
-	if !c.allAgentsSupport((*homelabv1.Observation).GetWritesNetworkData) || c.run.sp.NeedsEthNames(g) {
+	if !c.allAgentsSupport(capability.WritesNetworkData) || c.run.sp.NeedsEthNames(g) {
 		return false
 	}
 	old := fleet.VMOf(c.run.state.Hosts[rec.Host], rec)

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -249,7 +250,7 @@ func (r *resolver) giveAddress(g *guest, nic int, p *pool, taken map[netip.Addr]
 	case h.Obs == nil:
 		r.skipGuest(g, blocker.Skipped("no address is assigned yet, because the host must first check that the address is free\n"+h.whyUnavailable.Text))
 		return
-	case !h.Obs.GetReportsNetworks():
+	case !h.Supports(capability.ReportsNetworks):
 		r.skipGuest(g, assess.ExplainOldAgent(h.Name, "to check that an address is free").With(byHand()))
 		return
 	case r.Unprobed[h.Name] != "":

@@ -11,6 +11,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/bridge"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -222,7 +223,7 @@ func (r *resolver) askForSubnet(n *spec.Network) {
 		switch {
 		case h.Obs == nil:
 			has = append(has, h.whyUnavailable.Text)
-		case !h.Obs.GetReportsNetworks():
+		case !h.Supports(capability.ReportsNetworks):
 			has = append(has, oldAgentText(h)+" ("+h.upgradeAgentFix().Line()+")")
 		default:
 			has = append(has, h.Name+" has "+addressList(h))
@@ -295,7 +296,7 @@ func (r *resolver) chooseBridges(h *host) {
 			none = noCandidate(fmt.Sprintf("the host has %s in VLAN %s, but network %s is not in that VLAN", other[0].subnet, vlan, name),
 				remediation.Edit(path, vlan, "if the network is in that VLAN, set "+path+" to "+vlan))
 		}
-		if !h.Obs.GetReportsNetworks() {
+		if !h.Supports(capability.ReportsNetworks) {
 			none = noCandidate(oldAgentText(h), h.upgradeAgentFix())
 		}
 		h.chooseOnlyCandidate(key, r.bridgesFor(h, n), "bridges for network "+name, none)

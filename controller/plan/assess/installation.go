@@ -9,6 +9,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -62,7 +63,7 @@ const (
 // agent uninstalls k3s.
 func (g *Guest) KeepsInstallation() bool {
 	inSpec := g.SpecEntry != nil && g.SpecEntry.K3s != nil
-	return inSpec && g.Host != nil && slices.Contains(g.Host.Obs.GetCapabilities(), homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION)
+	return inSpec && g.Host != nil && g.Host.Supports(capability.KeepsInstallation)
 }
 
 // LostFiles returns the user's files in k3s's folders that a new system disk would not have.

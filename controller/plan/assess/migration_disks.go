@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -235,7 +236,7 @@ func (r *Migration) EjectsCloudInit() bool { return slices.ContainsFunc(r.local,
 // mustEject reports whether a drive is our own cloud-init drive, and its new storage cannot import it.
 func (r *Migration) mustEject(d *homelabv1.Drive) bool {
 	own := isCloudInit(d) && !r.g.Adopted() && parse.IsOwnCloudInitSlot(d.GetSlot())
-	agentsCan := r.g.Host.Obs.GetReplacesCloudInit() && r.g.Target.Obs.GetReplacesCloudInit()
+	agentsCan := r.g.Host.Supports(capability.ReplacesCloudInit) && r.g.Target.Supports(capability.ReplacesCloudInit)
 	if !own || !agentsCan || d.GetInSnapshot() {
 		return false
 	}

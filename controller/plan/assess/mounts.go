@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
@@ -83,7 +84,7 @@ func (ds Disks) MountChanges(have Mounts, unsure func(slot string) bool) (change
 
 // CheckMountSupport refuses a guest with mounts on a host whose agent is too old for them.
 func CheckMountSupport(g *Guest) blocker.Reason {
-	if g.Host.Obs.GetMountsDisks() || !slices.ContainsFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Mount != "" }) {
+	if g.Host.Supports(capability.MountsDisks) || !slices.ContainsFunc(g.Want.DataDisks, func(d spec.DataDisk) bool { return d.Mount != "" }) {
 		return blocker.Reason{}
 	}
 	return ExplainOldAgent(g.Host.Name, "to mount data disks")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -30,7 +31,7 @@ func CheckSource(st *State, h *inventory.Host, i *ImageChoice, f *blocker.Reason
 
 // CheckManifests refuses manifests that are too large for the agent of a server's host.
 func CheckManifests(st *State, g *Guest) blocker.Reason {
-	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Obs.GetTakesLargeManifests() || !k3s.ManifestsAreLarge(st.Spec.K3s.Manifests) {
+	if st.Spec.K3s == nil || !g.Want.IsServer() || g.Host.Supports(capability.TakesLargeManifests) || !k3s.ManifestsAreLarge(st.Spec.K3s.Manifests) {
 		return blocker.Reason{}
 	}
 	return ExplainOldAgent(g.Host.Name, "for manifests of this size")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -103,7 +104,7 @@ func (a *Account) FitsAfterBoot(h *inventory.Host, m Memory) bool {
 
 // reclaimableMemory returns the memory that Proxmox can reclaim from the guest, the host's other VMs and the plan's guests.
 func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
-	if !h.Obs.GetFollowsQmStart() {
+	if !h.Supports(capability.FollowsQmStart) {
 		return 0
 	}
 	return m.Balloon + space.TotalBalloonBytes(h.Obs.GetVms(), m.VMID) + a.memory[h.Name].balloons

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -87,7 +88,7 @@ func adoptOlderCopy(p *planner, g *assess.Guest) blocker.Reason {
 	if g.Situation != assess.Foreign {
 		f.Add(g.Blocked)
 	}
-	if !g.Host.Obs.GetTakesBack() {
+	if !g.Host.Supports(capability.TakesBack) {
 		f.Add(assess.ExplainOldAgent(g.Host.Name, "to adopt an older copy"))
 	}
 	if g.Record.UUID != g.VM.GetUuid() && len(p.Fleet.Unseen) > 0 {

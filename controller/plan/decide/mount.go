@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -150,7 +151,7 @@ func mountAtBoot(p *planner, g *assess.Guest) {
 	case len(changes) == 0:
 	case reason.Blocks():
 		p.note(g, reason)
-	case g.Host.Obs.GetMountsDisks():
+	case g.Host.Supports(capability.MountsDisks):
 		boot.Mounts = changes
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/requirement"
@@ -254,7 +255,7 @@ func checkHostSupportsChange(p *planner, g *assess.Guest, c *homelabv1.Change) b
 			p.capacity.CheckMoreMemory(g, &all)
 		}
 	case setting.CloudInit, setting.Packages:
-		if !g.Host.Obs.GetInstallsPackages() {
+		if !g.Host.Supports(capability.InstallsPackages) {
 			all.Add(assess.ExplainOldAgent(g.Host.Name, "to install packages"))
 		}
 	case setting.Pool:
@@ -496,7 +497,7 @@ func checkDiskVMRename(p *planner, at inventory.Place) blocker.Reason {
 		return blocker.Refused("the Spec does not list that host")
 	case h.Blocked.Blocks():
 		return blocker.Skipped("that host cannot be changed now")
-	case !h.Obs.GetTakesBack():
+	case !h.Supports(capability.TakesBack):
 		return assess.ExplainOldAgent(h.Name, "to rename that VM")
 	}
 	return p.CheckVMChange(at.Host, at.VM)

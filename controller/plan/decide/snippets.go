@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -61,7 +62,7 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 		stored := slices.Contains(s.GetSnippets(), beside(file)) || slices.Contains(s.GetHookScripts(), beside(file))
 		return slices.Contains(vm.GetSnippets(), beside(work.Volume)) && !stored
 	}
-	writesEach := work.VMHost.Obs.GetWritesNetworkData() // an older agent acts only if the user-data is missing
+	writesEach := work.VMHost.Supports(capability.WritesNetworkData) // an older agent acts only if the user-data is missing
 	incomplete := writesEach && (lacks(mark.MetaDataOf) || lacks(mark.NetworkDataOf))
 	has := slices.Contains(s.GetSnippets(), file) && !incomplete
 
@@ -78,7 +79,7 @@ func placeSnippet(p *planner, g *assess.Guest, vm *homelabv1.VirtualMachine, wor
 		p.noteOn(g.Name, work.VMHost.Name, blocker.Warning(fmt.Sprintf("the VM cannot start on %s, because its snippet storage %s is not active", work.VMHost.Name, name)).With(
 			remediation.Manual("enable the storage for that host in Proxmox")))
 		return
-	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Obs.GetPlacesSnippets() || slices.Contains(s.GetHookScripts(), file):
+	case s.GetShared() || !fact.IsYes(s.GetHookScriptsKnown()) || !work.VMHost.Supports(capability.PlacesSnippets) || slices.Contains(s.GetHookScripts(), file):
 		return
 	case !writesEach && lacks(mark.NetworkDataOf):
 		p.noteOn(g.Name, work.VMHost.Name, assess.ExplainOldAgent(work.VMHost.Name, "to write the cloud-init network data").As(blocker.Warning).WithPrefix("the VM cannot start on this host: "))
@@ -111,7 +112,7 @@ func isSnippetLeftBehind(p *planner, g *assess.Guest, h *inventory.Host, volid s
 
 // checkNetworkData refuses to migrate a VM with our network data to a host whose agent would not write that snippet.
 func checkNetworkData(p *planner, g *assess.Guest, f *blocker.Reasons) {
-	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Generation) != "" && !g.Target.Obs.GetWritesNetworkData() {
+	if mark.OwnNetworkData(g.VM.GetSnippets(), p.Desired.Fleet, g.Generation) != "" && !g.Target.Supports(capability.WritesNetworkData) {
 		f.Add(assess.ExplainOldAgent(g.Target.Name, "to write the cloud-init network data"))
 	}
 }
@@ -123,7 +124,7 @@ func provideSnippetStorage(p *planner, g *assess.Guest) {
 	start := cmp.Or(
 		p.lastDecision(g, func(d *Decision) bool { return d.Starts && (!d.Guest.NotStopped() || d.Disrupts == StopsVM) }),
 		p.lastDecision(g, func(d *Decision) bool { return d.Kind == Change }))
-	if start == nil || start.Creation != nil || p.policy.heal || !start.Outcome().Host.Obs.GetAllowsContent() {
+	if start == nil || start.Creation != nil || p.policy.heal || !start.Outcome().Host.Supports(capability.AllowsContent) {
 		return
 	}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/pve/mark"
@@ -276,7 +277,7 @@ func (t *teardown) removeHostKeys(h *inventory.Host) {
 		}
 	}
 
-	if len(files.Keys) > 0 && h.Obs.GetSweeps() {
+	if len(files.Keys) > 0 && h.Supports(capability.Sweeps) {
 		t.add(Decision{Kind: RemoveHostKeys, Cause: Requested, Details: Details{Host: h, FileCleanup: &files, Needs: destructionsOnHost(h, t.removes)}})
 	}
 }

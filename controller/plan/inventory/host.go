@@ -15,6 +15,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/space"
@@ -109,6 +110,9 @@ func (h *Host) checkUsable(paused string) blocker.Reason {
 
 // InService reports whether the host is expected to answer: it is neither disabled nor removed.
 func (h *Host) InService() bool { return h.Want.Enabled && !h.Removed }
+
+// Supports reports whether the host was observed, and its agent has a capability.
+func (h *Host) Supports(c capability.Capability) bool { return c(h.Obs) }
 
 // CheckClock returns a refusal if the host's clock is too far off for etcd work.
 func (h *Host) CheckClock() blocker.Reason {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/setting"
@@ -117,7 +118,7 @@ func (r Requirement) MetBy(o *homelabv1.Observation) *homelabv1.Fact {
 		listed = true
 	case PCIMapping, USBMapping, DirectoryMapping:
 		has = slices.Contains(o.GetMappings(), mappingPrefixes[r.Kind]+r.Name)
-		listed = o.GetPlacesSnippets() // older agents list no mappings
+		listed = capability.ReportsMappings(o)
 		fault = "has no entry"
 	case HookScript:
 		has, listed = findHookScript(o, r.Name)
