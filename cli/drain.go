@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
 func drainCommand(env *command.Env) *cobra.Command {
@@ -51,7 +52,7 @@ interrupted, run it again.` + operationExits,
 
 // showDrained tells the user that the host can be switched off, and how to continue afterwards.
 func showDrained(ctx context.Context, env *command.Env, host string) {
-	status, _ := env.Status(ctx, false, false) // without a status, the advice assumes a single Spec
+	status, _ := env.Status(ctx, rpc.Cached) // without a status, the advice assumes a single Spec
 	env.Printf("\nYou can switch off or reboot %s now.\n", host)
 	if status.GetSpecState().GetOneOfSeveral() {
 		env.Printf("To start the guests of all Specs again: hlctl hosts undrain %s\n", host)

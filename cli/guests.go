@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/logs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 )
 
@@ -44,7 +45,7 @@ The table shows all Specs. JSON has only the Spec applied last, or the one in --
 Exit code 0, whatever it shows.`,
 		Example: "  hlctl guests\n  hlctl guests show k3s-1\n  hlctl guests recreate k3s-1\n  ssh ubuntu@$(hlctl guests ip k3s-1)",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := env.Status(cmd.Context(), true, true)
+			resp, err := env.Status(cmd.Context(), rpc.ProbeGuests)
 			if err != nil {
 				return err
 			}
@@ -91,7 +92,7 @@ all addresses as a list.`,
 }
 
 func findGuest(ctx context.Context, env *command.Env, name string) (*controllerv1.GuestStatus, error) {
-	resp, err := env.Status(ctx, true, true)
+	resp, err := env.Status(ctx, rpc.ProbeGuests)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -91,7 +92,7 @@ Exit code 0, whatever it shows.`,
   hlctl images fetch noble -f homelab.yaml    # download it before it is needed
   hlctl images prune --dry-run                # what could be deleted`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := env.Status(cmd.Context(), true, false)
+			resp, err := env.Status(cmd.Context(), rpc.ObserveHosts)
 			if err != nil {
 				return err
 			}

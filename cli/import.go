@@ -151,7 +151,7 @@ func importVMs(env *command.Env, cmd *cobra.Command, do importOptions) error {
 // fetchInventory asks Proxmox's API if the flags name one, else the controller.
 func fetchInventory(ctx context.Context, env *command.Env, do importOptions) (importer.Inventory, error) {
 	if do.api.URL == "" {
-		status, err := env.Status(ctx, true, false)
+		status, err := env.Status(ctx, rpc.ObserveHosts)
 		return importer.FleetInventory(status), err
 	}
 	read, err := do.api.Read(ctx, env, env.SSHOptions(do.login))

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/logs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
 func k3sCommand(env *command.Env) *cobra.Command {
@@ -35,7 +36,7 @@ servers can fail.
 Exit code 3 if the k3s API does not respond.`,
 			Example: "  hlctl k3s status\n  hlctl k3s status -o json | jq '.nodes[] | select(.ready != true)'",
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				resp, err := env.Status(cmd.Context(), true, true)
+				resp, err := env.Status(cmd.Context(), rpc.ProbeGuests)
 				if err != nil {
 					return err
 				}
@@ -62,7 +63,7 @@ minutes. Below 10 ms is good. Above 500 ms, k3s is likely to fail.
 Exit code 3 if the k3s API does not respond.`,
 			Example: "  hlctl k3s members\n  hlctl k3s members -o json | jq -r '.[] | select(.guest == \"\") | .id'",
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				resp, err := env.Status(cmd.Context(), true, true)
+				resp, err := env.Status(cmd.Context(), rpc.ProbeGuests)
 				if err != nil {
 					return err
 				}

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/cli/trust"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
@@ -67,7 +68,7 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 		Example: "  hlctl status\n  hlctl status --watch\n  hlctl status -o json | jq '.problems[] | select(.cause == null)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for {
-				resp, err := env.Status(cmd.Context(), true, true)
+				resp, err := env.Status(cmd.Context(), rpc.ProbeGuests)
 				if err != nil {
 					return err
 				}

@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -106,7 +107,7 @@ func TestStatusNamesANewerPatchAndNeverWaitsForIt(t *testing.T) {
 		if o := c.apply(t.Context(), []byte(text), "", true); o.err != nil {
 			t.Fatal(o.err)
 		}
-		return must(c.watcher.Status(t.Context(), true, true)).GetCluster().GetNewerPatch()
+		return must(c.watcher.Status(t.Context(), rpc.ProbeGuests)).GetCluster().GetNewerPatch()
 	}
 
 	patchWith("v1.35.0+k3s1, checkUpdates: false")

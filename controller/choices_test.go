@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -50,7 +51,7 @@ func TestAssignedValuesAreStoredWithSpecAndStayFixed(t *testing.T) {
 		t.Errorf("written = %v, want %v", string(written), shortSpec)
 	}
 	expect.Contains(t, string(resolved), "  web-2:\n    host: pve2\n    image: noble\n")
-	g := must(c.watcher.Status(t.Context(), false, false)).GetGuests()
+	g := must(c.watcher.Status(t.Context(), rpc.Cached)).GetGuests()
 	if len(g) != 3 {
 		t.Fatalf("guests = %v, want 3 of them", g)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
@@ -109,7 +110,7 @@ func TestHealBacksOffAfterFailedRun(t *testing.T) {
 	c.apply(t.Context(), text, "", true).mustBeComplete(t)
 	round := func() {
 		sp := must(c.LastSpec(t.Context()))
-		w, err := c.ReadState(t.Context(), sp, true, true)
+		w, err := c.ReadState(t.Context(), sp, rpc.ProbeGuests)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -65,7 +66,7 @@ func (f *fakeFleet) mustBeRolledBack(t *testing.T, c *testController) {
 
 func (r *testController) problemList(t *testing.T) problem.List {
 	t.Helper()
-	return problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now())
+	return problem.Of(must(r.watcher.Status(t.Context(), rpc.ProbeGuests)), r.Now())
 }
 
 func TestHostUpdateThatFailsBeforeItsRebootRestoresService(t *testing.T) {

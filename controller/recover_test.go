@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -181,7 +182,7 @@ func TestGuestOnAHostThatTheSpecLeavesAloneIsNotCreatedAgain(t *testing.T) {
 			first.kill()
 			f.deleteControllerState()
 			second := f.startController()
-			must(second.watcher.Status(t.Context(), true, false))
+			must(second.watcher.Status(t.Context(), rpc.ObserveHosts))
 
 			o := second.apply(t.Context(), []byte(strings.Replace(c.text, "vmid: 202", "vmid: 203", 1)), "", true)
 			notes := fmt.Sprint(o.plan.GetNotes())

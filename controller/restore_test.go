@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -26,7 +27,7 @@ func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 	f.withLock(func() { f.unansweredProbes = 1000 })
 	c.kill()
 	c = f.startController()
-	cluster := must(c.watcher.Status(t.Context(), true, true)).GetCluster()
+	cluster := must(c.watcher.Status(t.Context(), rpc.ProbeGuests)).GetCluster()
 	if got := cluster.GetVoterCount().GetAll(); got != 4 {
 		t.Errorf("servers = %d, want 4", got)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/reconcile"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -20,7 +21,7 @@ import (
 func (r *testController) reconcileOnce(t *testing.T) {
 	t.Helper()
 	for _, one := range must(r.Specs(t.Context())).Managed() {
-		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.ReadState(t.Context(), one.Complete, true, true)))
+		r.reconciler.Reconcile(t.Context(), one.Complete, must(r.ReadState(t.Context(), one.Complete, rpc.ProbeGuests)))
 		r.reconciler.Wait()
 	}
 }
@@ -58,7 +59,7 @@ func failsDoctor(p problem.Problem) bool {
 // problems returns the ids of the problems that are more than a remark.
 func (r *testController) problems(t *testing.T) (ids []string) {
 	t.Helper()
-	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
+	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), rpc.ProbeGuests)), r.Now()) {
 		if failsDoctor(p) {
 			ids = append(ids, string(p.ID()))
 		}
@@ -185,7 +186,7 @@ func TestGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 
 	f.stopAgent("pve3")
 	c.reconcileOnce(t)
-	if goal := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().GetGoal(); !strings.Contains(goal.GetWaits(), "pve3") {
+	if goal := must(c.watcher.Status(t.Context(), rpc.ProbeGuests)).GetSpecState().GetGoal(); !strings.Contains(goal.GetWaits(), "pve3") {
 		t.Fatalf("goal = %v, want it to wait for pve3", goal)
 	}
 	records := must(c.Store.Export(t.Context()))

@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -51,7 +52,7 @@ func TestGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	sp := must(c.LastSpec(t.Context()))
-	outdated := must(c.ReadState(t.Context(), sp, true, true))
+	outdated := must(c.ReadState(t.Context(), sp, rpc.ProbeGuests))
 	f.offerKernel("pve2")
 	c = f.runAndKillAt(t, c, updateOf("pve2"), "after host_download/pve2")
 	c.reconciler.Reconcile(t.Context(), sp, outdated)
@@ -112,7 +113,7 @@ func TestFailedGoalShowsNoGuestOutput(t *testing.T) {
 	f.offerKernel("web-1")
 	f.fail = func(*homelabv1.Step) error { return errors.New("apt has failed. The end of its log:\ns3cret") }
 	c.sendApply(t.Context(), updateOf())
-	state := must(c.watcher.Status(t.Context(), true, true)).GetSpecState().String()
+	state := must(c.watcher.Status(t.Context(), rpc.ProbeGuests)).GetSpecState().String()
 	expect.Contains(t, state, "apt has failed")
 	expect.Absent(t, state, "s3cret")
 }

@@ -11,6 +11,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
@@ -55,7 +56,7 @@ func TestUndoRestoresOldDiskAndCanBeUndone(t *testing.T) {
 
 	c.runOperation(t, opRecreate, "k3s-1").mustBeComplete(t)
 	wantDisks("of generation 2", "the photos")
-	w, err := c.watcher.Status(t.Context(), true, false)
+	w, err := c.watcher.Status(t.Context(), rpc.ObserveHosts)
 	if err != nil {
 		t.Fatalf("watcher.Status: %v", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -275,7 +276,7 @@ func (u *faultedUpdate) wasNotified(word string) bool {
 // firstAdvice returns the first fix from doctor that changes something, or the zero Fix.
 func (r *testController) firstAdvice(t *testing.T) remediation.Fix {
 	t.Helper()
-	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), true, true)), r.Now()) {
+	for _, p := range problem.Of(must(r.watcher.Status(t.Context(), rpc.ProbeGuests)), r.Now()) {
 		if !failsDoctor(p) {
 			continue
 		}

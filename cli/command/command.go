@@ -154,10 +154,9 @@ func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, c
 	return client.Ask(ctx, func(ctx context.Context, req Q, _ ...grpc.CallOption) (*R, error) { return call(*c, ctx, req) }, req)
 }
 
-// Status asks the controller for the state of the fleet. With fresh, the controller observes the hosts first. With
-// probe, it also probes the guests.
-func (env *Env) Status(ctx context.Context, fresh, probe bool) (*controllerv1.StatusResponse, error) {
-	return Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: fresh, Looks: probe})
+// Status asks the controller for the state of the fleet.
+func (env *Env) Status(ctx context.Context, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
+	return Ask(ctx, env, client.Controller.Status, depth.Request())
 }
 
 // CommandLine returns what to type for another command that is about the same Spec as this one.

@@ -15,6 +15,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -113,7 +114,7 @@ func newHostsCommand(env *command.Env, wait readiness) *cobra.Command {
 The exit code is 0, whatever the state of the hosts.`,
 		Example: "  hlctl hosts\n  hlctl hosts -o json | jq -r '.[] | select(.state != \"online\") | .name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := env.Status(cmd.Context(), false, false)
+			resp, err := env.Status(cmd.Context(), rpc.Cached)
 			if err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -71,7 +72,7 @@ func checkNoRun(status *controllerv1.StatusResponse) error {
 
 // checkStillPaused returns an error unless the pause still holds and no run is in progress.
 func (h *runPause) checkStillPaused(ctx context.Context) error {
-	now, err := h.env.Status(ctx, false, false)
+	now, err := h.env.Status(ctx, rpc.Cached)
 	if err != nil {
 		return err
 	}

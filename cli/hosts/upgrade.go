@@ -17,6 +17,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/version"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -152,7 +153,7 @@ func (u *upgrade) run(ctx context.Context) error {
 	}
 	u.pkg.Version = wanted.Version
 
-	status, err := u.env.Status(ctx, true, false)
+	status, err := u.env.Status(ctx, rpc.ObserveHosts)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/sys/wait"
@@ -105,7 +106,7 @@ func (u *upgrade) whyNotReady(ctx context.Context, h *hostUpgrade, program strin
 	if why := u.whyControllerNotReady(ctx, h, program); why != "" {
 		return why
 	}
-	status, err := u.env.Status(ctx, true, false)
+	status, err := u.env.Status(ctx, rpc.ObserveHosts)
 	if err != nil {
 		return human.FirstLine(err.Error())
 	}

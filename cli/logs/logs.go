@@ -19,6 +19,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/guestos/journal"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 )
 
@@ -100,7 +101,7 @@ func (q *query) addFlags(cmd *cobra.Command) {
 
 // clusterGuests returns the guests of the cluster, except those that the Spec wants stopped.
 func (q *query) clusterGuests(ctx context.Context) ([]string, error) {
-	resp, err := q.Status(ctx, true, true)
+	resp, err := q.Status(ctx, rpc.ProbeGuests)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +136,7 @@ func (q *query) followErrors(ctx context.Context) (map[string]error, error) {
 	if !q.follow {
 		return nil, nil
 	}
-	resp, err := q.Status(ctx, true, true)
+	resp, err := q.Status(ctx, rpc.ProbeGuests)
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (
 		return nil, err
 	}
 	if chosen.Temporary() {
-		return s.Watcher.TemporaryStatus(ctx, chosen, req.GetFresh(), req.GetLooks())
+		return s.Watcher.TemporaryStatus(ctx, chosen, rpc.DepthOf(req))
 	}
 
 	resp, err := s.readStatus(ctx, req)
@@ -85,9 +85,9 @@ func (s *Service) readStatus(ctx context.Context, req *controllerv1.StatusReques
 		return s.Watcher.FullStatus(ctx)
 	}
 
-	resp, err := s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+	resp, err := s.Watcher.Status(ctx, rpc.DepthOf(req))
 	if err == nil && s.Watcher.RefreshArchivesAfterLoss(ctx) {
-		return s.Watcher.Status(ctx, req.GetFresh(), req.GetLooks())
+		return s.Watcher.Status(ctx, rpc.DepthOf(req))
 	}
 	return resp, err
 }

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/gossip"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -82,7 +83,7 @@ func (s *Service) guestAgent(ctx context.Context, name string) (*homelabv1.Guest
 	rec, ok := guests[name]
 	if !ok || rec.UUID == "" {
 		// The store may have been lost. The mark on the VM still identifies the guest.
-		w, err := s.Fleet.ReadState(ctx, sp, true, true)
+		w, err := s.Fleet.ReadState(ctx, sp, rpc.ProbeGuests)
 		if err != nil {
 			return nil, "", nil, err
 		}

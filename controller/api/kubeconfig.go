@@ -10,6 +10,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -25,7 +26,7 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "no Spec with a k3s section was applied yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
 	}
 
-	w, err := s.Fleet.ReadState(ctx, sp, true, true)
+	w, err := s.Fleet.ReadState(ctx, sp, rpc.ProbeGuests)
 	if err != nil {
 		return nil, err
 	}

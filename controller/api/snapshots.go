@@ -143,7 +143,7 @@ func (s *Service) findSnapshot(ctx context.Context, sp *spec.Spec, op *assess.Op
 // inspectUnmanaged reads the k3s of the servers outside the Spec that run in VMs, and checks the names of --despite. A viewer
 // cannot make an agent run anything in such a VM.
 func (s *Service) inspectUnmanaged(ctx context.Context, sp *spec.Spec, op *assess.Operation) (map[string]*homelabv1.K3SLook, error) {
-	w, err := s.Fleet.ReadState(ctx, sp, false, false) // findSnapshot has just observed the hosts
+	w, err := s.Fleet.ReadState(ctx, sp, rpc.Cached) // findSnapshot has just observed the hosts
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -28,7 +29,7 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 
 	resp := new(controllerv1.WhyResponse)
 	if sp != nil && sp.Guests[name] != nil {
-		w, err := s.Fleet.ReadState(ctx, sp, true, true)
+		w, err := s.Fleet.ReadState(ctx, sp, rpc.ProbeGuests)
 		if err != nil {
 			return nil, err
 		}

@@ -16,6 +16,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -195,14 +196,14 @@ func (f *Fleet) ObserveWithRecords(ctx context.Context, sp *spec.Spec, mem Store
 	return w
 }
 
-// ReadState returns the state of all hosts for a stored Spec, which is nil before the first apply. With fresh, it observes
-// the hosts now. With probes, it also probes the guests from inside, and stores their histories.
-func (f *Fleet) ReadState(ctx context.Context, sp *spec.Spec, fresh, probes bool) (State, error) {
+// ReadState returns the state of all hosts for a stored Spec, which is nil before the first apply. If it probes
+// the guests, it also stores their histories.
+func (f *Fleet) ReadState(ctx context.Context, sp *spec.Spec, depth rpc.Depth) (State, error) {
 	mem, err := f.ReadRecords(ctx, sp)
 	if err != nil {
 		return State{}, err
 	}
-	if probes && sp != nil {
+	if depth == rpc.ProbeGuests && sp != nil {
 		return f.ObserveWithRecords(ctx, sp, mem, f.targetsBeside(ctx, sp), true), ctx.Err()
 	}
 
@@ -210,7 +211,7 @@ func (f *Fleet) ReadState(ctx context.Context, sp *spec.Spec, fresh, probes bool
 	if probe, ok := f.external.Load(mem.SpecID()); ok {
 		w.external, _ = probe.(*homelabv1.K3SLook)
 	}
-	if fresh {
+	if depth >= rpc.ObserveHosts {
 		w.Hosts = f.Observer.Observe(ctx, f.Targets(ctx, sp))
 	} else {
 		w.Hosts = f.Observer.Cached(ctx, f.Targets(ctx, sp))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
@@ -37,14 +38,14 @@ func (w *Watcher) checkClusters(ctx context.Context, views []view, addOnsAge, ho
 
 // FullStatus is a fresh Status that also reads what is otherwise read rarely: the inside of the clusters, and the backup storages.
 func (w *Watcher) FullStatus(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	views, _, err := w.observeStatus(ctx, true, true)
+	views, _, err := w.observeStatus(ctx, rpc.ProbeGuests)
 	if err == nil && w.checkClusters(ctx, views, 0, 0) {
-		_, err = w.Status(ctx, true, true) // the guests show the disks of the new folders
+		_, err = w.Status(ctx, rpc.ProbeGuests) // the guests show the disks of the new folders
 	}
 	if err != nil {
 		return nil, err
 	}
 
 	w.listArchives(ctx, 0, requestedListTimeout)
-	return w.Status(ctx, true, true)
+	return w.Status(ctx, rpc.ProbeGuests)
 }

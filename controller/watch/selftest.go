@@ -6,17 +6,18 @@ import (
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/status"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
 // TemporaryStatus is Status with only the Spec of hlctl selftest. It publishes nothing, so what the test breaks raises no alarm.
-func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, fresh, probeGuests bool) (*controllerv1.StatusResponse, error) {
+func (w *Watcher) TemporaryStatus(ctx context.Context, one *specs.Spec, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, err
 	}
 	began := w.fleet.Now()
-	views, err := w.observeSpecs(ctx, []*specs.Spec{one}, fresh, probeGuests)
+	views, err := w.observeSpecs(ctx, []*specs.Spec{one}, depth)
 	if err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -31,17 +32,16 @@ type view struct {
 	newest    status.NewestSnapshot
 }
 
-// Status returns the status of the fleet, and publishes it. With fresh, it observes the hosts now. With probeGuests, it also
-// probes the guests from inside.
-func (w *Watcher) Status(ctx context.Context, fresh, probeGuests bool) (*controllerv1.StatusResponse, error) {
-	_, s, err := w.observeStatus(ctx, fresh, probeGuests)
+// Status returns the status of the fleet, and publishes it.
+func (w *Watcher) Status(ctx context.Context, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
+	_, s, err := w.observeStatus(ctx, depth)
 	return s, err
 }
 
 // Latest returns the status that was published last, or nil before the first check. Nobody may change it.
 func (w *Watcher) Latest() *controllerv1.StatusResponse { return w.latest.Load() }
 
-func (w *Watcher) observeStatus(ctx context.Context, fresh, probeGuests bool) ([]view, *controllerv1.StatusResponse, error) {
+func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth) ([]view, *controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -52,7 +52,10 @@ func (w *Watcher) observeStatus(ctx context.Context, fresh, probeGuests bool) ([
 	if len(all) == 0 {
 		all = []*specs.Spec{set.Default}
 	}
-	views, err := w.observeSpecs(ctx, all, fresh || w.fleet.Observer.HasUncheckedHosts(), probeGuests)
+	if w.fleet.Observer.HasUncheckedHosts() {
+		depth = max(depth, rpc.ObserveHosts)
+	}
+	views, err := w.observeSpecs(ctx, all, depth)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,6 +68,7 @@ func (w *Watcher) observeStatus(ctx context.Context, fresh, probeGuests bool) ([
 		return nil, nil, err
 	}
 
+	probeGuests := depth == rpc.ProbeGuests
 	w.storeOutcomes(ctx, views, probeGuests && s.GetRun() == 0)
 	w.firstSeen.update(s, w.fleet.Now())
 	if probeGuests || w.latest.Load() != nil { // before the first check, the guests are unknown
@@ -92,13 +96,14 @@ func (w *Watcher) storeOutcomes(ctx context.Context, views []view, ofUpdates boo
 
 // observeSpecs returns the view of each Spec. It checks them all at once, so that a guest which hangs delays the
 // status only once.
-func (w *Watcher) observeSpecs(ctx context.Context, all []*specs.Spec, fresh, probeGuests bool) ([]view, error) {
+func (w *Watcher) observeSpecs(ctx context.Context, all []*specs.Spec, depth rpc.Depth) ([]view, error) {
+	probeGuests := depth == rpc.ProbeGuests
 	views := make([]view, len(all))
 	var g errgroup.Group
 	for i, one := range all {
 		g.Go(func() (err error) {
 			views[i].spec = one
-			views[i].state, err = w.fleet.ReadState(ctx, one.Complete, fresh, probeGuests)
+			views[i].state, err = w.fleet.ReadState(ctx, one.Complete, depth)
 			if err != nil {
 				return err
 			}

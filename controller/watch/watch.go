@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -144,7 +145,7 @@ func (w *Watcher) Check(ctx context.Context) error {
 }
 
 func (w *Watcher) check(ctx context.Context) ([]view, error) {
-	views, s, err := w.observeStatus(ctx, true, true)
+	views, s, err := w.observeStatus(ctx, rpc.ProbeGuests)
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +208,7 @@ func (w *Watcher) ObserveHosts(ctx context.Context, names []string) {
 func (w *Watcher) observeKnownHosts(ctx context.Context, names []string) {
 	w.fleet.Observer.Observe(ctx, slices.DeleteFunc(w.fleet.Targets(ctx, nil), func(t fleet.Target) bool { return names != nil && !slices.Contains(names, t.Name) }))
 	if w.storeObservation(ctx, nil) && w.hostsChanged() {
-		_, _ = w.Status(ctx, false, false) // it publishes the change; the next check reports an error
+		_, _ = w.Status(ctx, rpc.Cached) // it publishes the change; the next check reports an error
 	}
 }
 
