@@ -12,7 +12,7 @@ import (
 func TestOrphanThatMayBeADataDiskIsMarkedToKeep(t *testing.T) {
 	t.Parallel()
 	guests := map[string]records.Guest{
-		"k3s-2": {Name: "k3s-2", Host: "pve2", VMID: 202, Placeholder: records.PlaceholderVM{VMID: 210}, DataDisks: []records.Disk{{Slot: "scsi1"}}},
+		"k3s-2": {Name: "k3s-2", Host: "pve2", VMID: 202, AcrossVMs: records.AcrossVMs{Placeholder: records.PlaceholderVM{VMID: 210}}, DataDisks: []records.Disk{{Slot: "scsi1"}}},
 		"k3s-3": {Name: "k3s-3", Host: "pve3", VMID: 203},
 	}
 	no := &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO}

@@ -94,8 +94,7 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 	// The MACs stay, because DHCP leases and reservations depend on them.
 	return Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: newUUID, Generation: generation,
-		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, Placeholder: rec.Placeholder, RollbackDiskVM: rec.RollbackDiskVM, RetainedHostKeys: rec.RetainedHostKeys, RetainedSystems: rec.RetainedSystems,
-		EtcdMembers: rec.EtcdMembers, OldNode: rec.OldNode, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
+		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, AcrossVMs: rec.AcrossVMs, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
 	}, nil
 }
 
@@ -104,8 +103,7 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 func nextGeneration(old Guest, now time.Time) Guest {
 	next := Guest{
 		Name: old.Name, Host: old.Host, VMID: old.VMID, FormerVMIDs: old.FormerVMIDs, UUID: old.UUID, Generation: old.Generation + 1,
-		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems,
-		CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
+		MACs: old.MACs, MemoryBytes: old.MemoryBytes, Addresses: old.Addresses, AcrossVMs: old.AcrossVMs, CDROM: old.CDROM, CDROMSHA256: old.CDROMSHA256,
 		Applied: old.Applied, Found: old.Found, SavedConfig: old.SavedConfig, SavedAt: old.SavedAt, Volumes: old.Volumes, Began: now, Recreating: old.Recreating,
 		Cordoned: old.Cordoned, CordonManaged: old.CordonManaged, // the Node of the only server stays
 		EarlierDisks: old.EarlierDisks, BackupsDismissed: old.BackupsDismissed,

@@ -25,6 +25,8 @@ import (
 type Guest struct {
 	// Name is the guest's name in the Spec.
 	Name string `json:"name"`
+	AcrossVMs
+
 	// Host is the VM's current host. MovedFrom is its host before a migration, and stays set until the new host's
 	// agent is seen to have access to the guest.
 	Host      string `json:"host"`
@@ -57,8 +59,6 @@ type Guest struct {
 	OwnNetworkData bool `json:"ownNetworkData,omitempty"`
 	// Joined is true once the guest was seen as a node of the cluster.
 	Joined bool `json:"joined,omitempty"`
-	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
-	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// SQLite is true if the server kept the cluster's data in SQLite when it was last seen.
 	SQLite bool `json:"sqlite,omitempty"`
 	// ClusterDiscarded is true if the guest was a node when its cluster was discarded, and may still have that cluster's k3s.
@@ -104,15 +104,6 @@ type Guest struct {
 	Mounts map[string]string `json:"mounts,omitempty"`
 	// BackupsDismissed is when a person said that the backups of its VM have ended on purpose.
 	BackupsDismissed time.Time `json:"backupsDismissed,omitzero"`
-	// Placeholder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
-	// are seen back on the guest's VM.
-	Placeholder PlaceholderVM `json:"holder,omitzero"`
-	// RollbackDiskVM is the VM that was last assigned to retain the system disk. It is recorded before the move.
-	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
-	// RetainedHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
-	RetainedHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
-	// RetainedSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
-	RetainedSystems map[int32]System `json:"keptSystems,omitempty"`
 	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.
 	Disk DiskOrigin `json:"disk,omitzero"`
 	// EarlierDisks has the last Disk of each earlier generation that had one. A backup of that generation contains this disk.
@@ -158,8 +149,6 @@ type Guest struct {
 	// cordon still comes from that drain. After a drain by an older agent it does not.
 	Cordoned      bool `json:"cordoned,omitempty"`
 	CordonManaged bool `json:"cordonManaged,omitempty"`
-	// OldNode holds what others had set on its Node, from before that is deleted until the next Node has it.
-	OldNode *NodeSettings `json:"oldNode,omitempty"`
 	// BackAt is when the guest came back from a restart or an update. It is cleared after the soak.
 	BackAt time.Time `json:"backAt,omitzero"`
 	// SavedConfig is the VM's configuration as it was before its last destruction,
@@ -167,6 +156,23 @@ type Guest struct {
 	SavedConfig string    `json:"savedConfig,omitempty"`
 	SavedAt     time.Time `json:"savedAt,omitzero"`
 	Volumes     []string  `json:"volumes,omitempty"`
+}
+
+// AcrossVMs holds what a guest keeps whenever its VM is replaced, even by a VM with another identity.
+type AcrossVMs struct {
+	// Placeholder is the placeholder VM that receives the data disks. It is recorded before the move, and cleared when the disks
+	// are seen back on the guest's VM.
+	Placeholder PlaceholderVM `json:"holder,omitzero"`
+	// RollbackDiskVM is the VM that was last assigned to retain the system disk. It is recorded before the move.
+	RollbackDiskVM RollbackDiskVM `json:"keeper,omitzero"`
+	// RetainedHostKeys are the public SSH host keys of the retained system disks, by the disk's generation.
+	RetainedHostKeys map[int32][]string `json:"keptHostKeys,omitempty"`
+	// RetainedSystems are the names on those disks, by generation. They differ from the guest's after a rename, or with another image.
+	RetainedSystems map[int32]System `json:"keptSystems,omitempty"`
+	// EtcdMembers are the names that the server's etcd member has had in the fleet's cluster, the latest last.
+	EtcdMembers []string `json:"etcdMembers,omitempty"`
+	// OldNode holds what others had set on its Node, from before that is deleted until the next Node has it.
+	OldNode *NodeSettings `json:"oldNode,omitempty"`
 }
 
 // AsCreated returns g with the recorded values of all settings that only a recreation changes. Until the guest

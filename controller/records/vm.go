@@ -49,8 +49,7 @@ func (f MarkedVM) Record(sp *spec.Spec, old Guest) Guest {
 	rec := Guest{
 		Name: f.Guest, Host: f.Host, VMID: vm.GetVmid(), UUID: vm.GetUuid(), Generation: f.Generation,
 		MACs: vm.GetMacs(), MemoryBytes: vm.GetMemoryBytes(), Addresses: vm.GetAddresses(),
-		Placeholder: old.Placeholder, RollbackDiskVM: old.RollbackDiskVM, RetainedHostKeys: old.RetainedHostKeys, RetainedSystems: old.RetainedSystems, EtcdMembers: old.EtcdMembers, OldNode: old.OldNode,
-		FormerVMIDs: old.FormerVMIDs,
+		AcrossVMs: old.AcrossVMs, FormerVMIDs: old.FormerVMIDs,
 	}
 
 	if sp.Guests[f.Guest] != nil {
