@@ -38,7 +38,7 @@ LOCAL_PATH         := bin/.local-path-provisioner-$(LOCAL_PATH_VERSION)
 
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
-	release-check e2e-releases e2e-slow dist-check-all \
+	release-check release-parts e2e-releases e2e-slow dist-check-all \
 	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
@@ -197,6 +197,10 @@ system_tests = test/run.sh $(1) --format testname --packages ./test/e2e -- -tags
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
 
+# A share of e2e-system, for a machine of its own. % is the first letter of the tests' names.
+e2e-system-%: build releases $(NFPM) $(GOTESTSUM)
+	@$(call system_tests,$@,-run '^Test[$*]' -skip '$(release_check)')
+
 kubernetes-programs: build $(CRICTL) $(LOCAL_PATH)
 	test/deps.sh kubernetes
 	go build -tags grpcnotrace,kubernetes -ldflags '-s -w' -o bin/kubernetes/ ./test/kubernetes/...
@@ -227,6 +231,8 @@ ci:
 # The checks that CI skips. Each part is a target, so that an interrupted run can be continued.
 release_parts := sweep e2e-faults-A-Q e2e-faults-R e2e-faults-S-Z e2e-releases e2e-slow \
 	e2e-kubernetes-A-S e2e-kubernetes-T-Z e2e-kubernetes-rolling e2e-kubernetes-quick-start dist-check-all
+release-parts:
+	@echo $(release_parts)
 release-check: export NO_SKIPS = 1
 release-check: test-deps
 	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts)

@@ -11,6 +11,10 @@ permissions:
 
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [quick, race, packages, system-A-Q, system-R, system-S-Z]
     runs-on: ubuntu-24.04
     timeout-minutes: 75
     # The tests need Debian's packages and root. They create namespaces and mounts, and rely on init to reap daemons.
@@ -31,5 +35,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: make ci
+      - run: .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}
         working-directory: homelab

@@ -37,4 +37,5 @@ jobs:
       - run: make "$TARGET"
         env:
           TARGET: ${{ inputs.target }}
+          NO_SKIPS: 1
         working-directory: homelab

@@ -24,6 +24,4 @@ jobs:
       - run: make nightly
 
   release-check:
-    uses: ./.github/workflows/long.yml
-    with:
-      target: release-check
+    uses: ./.github/workflows/release-check.yml

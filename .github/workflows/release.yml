@@ -12,9 +12,7 @@ jobs:
     uses: ./.github/workflows/checks.yml
 
   release-check:
-    uses: ./.github/workflows/long.yml
-    with:
-      target: release-check
+    uses: ./.github/workflows/release-check.yml
 
   publish:
     needs: [checks, release-check]
