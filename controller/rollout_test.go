@@ -111,3 +111,22 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	f.mustRun("guests recreate k3s-3 --yes")
 	f.withLock(func() { expect.Equal(t, "version", f.nodes["k3s-3"].GetVersion(), next) })
 }
+
+func TestApplyThatLeavesWorkIsPartial(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleet(t, 4)
+	f.mustRun("guests stop k3s-4 --yes")
+	f.editSpecFile("v1.35.0+k3s1", "v1.35.1+k3s1")
+	f.withLock(func() {
+		for _, server := range []string{"k3s-1", "k3s-2", "k3s-3"} {
+			f.nodes[server].Version = "v1.35.1+k3s1"
+		}
+	})
+
+	code, out := f.hlctl(t.Context(), "apply", "-f", "homelab.yaml", "--yes")
+	expect.Equal(t, "exit code of\n"+out, code, 3)
+	expect.Contains(t, out, "some work needs another apply")
+
+	f.mustRun("apply -f homelab.yaml --yes")
+	f.mustRun("plan -f homelab.yaml")
+}

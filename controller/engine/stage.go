@@ -172,6 +172,10 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 	sr.specs.recordResult()
 	sr.window.recordWindowUsed(p)
 	next := sr.goal.Advance(sr.result(w, p, complete))
+	isApply := sr.req.Options.Op == nil && !sr.req.Options.Heal
+	if isApply && complete && next == nil && len(p.GetSteps()) > 0 {
+		sr.reportRemainingWork(w)
+	}
 	sr.completeRun(ctx, w, nil, next)
 	return next
 }
