@@ -32,6 +32,25 @@ func TestNodesThatGetMoreMemoryMustFitTogether(t *testing.T) {
 	}
 }
 
+func TestNewGuestWaitsForTheGuestThatMakesRoom(t *testing.T) {
+	f := newFleet(t, 1)
+	f.Hosts["pve1"].MemoryBytes = 16 << 30
+	text := head + lan + "guests:\n  vm: {count: %d, memory: %s}\n"
+	f.apply(fmt.Sprintf(text, 1, "12G"))
+	f.Spec, _ = f.resolve(fmt.Sprintf(text, 2, "6G"))
+
+	postponed := f.PlanWith(func(want *assess.Desired) { want.NoRestart = true })
+	expect.Equal(t, "creations with --no-restart", stepsOf(postponed, homelabv1.Action_ACTION_CREATE), 0)
+
+	var after []string
+	for _, s := range f.Plan().GetSteps() {
+		if s.GetAction() == homelabv1.Action_ACTION_CREATE {
+			after = s.GetAfter()
+		}
+	}
+	expect.Contains(t, fmt.Sprint(after), "boot/pve1/vm-1")
+}
+
 func TestFixForSafetyLimitStaysShortInLargeCount(t *testing.T) {
 	f := newFleet(t, 3)
 	for _, h := range f.Hosts {

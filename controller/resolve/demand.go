@@ -11,7 +11,8 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 )
 
-// reserveCapacity reserves what a guest will need on its host to be created, moved, started or enlarged.
+// reserveCapacity reserves what a guest will need on its host to be created, moved, started or enlarged. It releases
+// the memory that the guest gives up.
 func (r *resolver) reserveCapacity(h *host, g *guest) {
 	if awaitsAdoption := g.earlier.vm == nil && g.earlier.vmHost == h.Name; awaitsAdoption {
 		return
@@ -19,6 +20,10 @@ func (r *resolver) reserveCapacity(h *host, g *guest) {
 	if assess.TakesMemory(g.Guest) {
 		r.account.ReserveMemory(h.Host, r.memoryOn(h, g))
 	}
+	if g.earlier.vmHost == h.Name {
+		r.account.ReleaseMemory(h.Host, capacity.Surplus(g.earlier.vm, g.Memory.Bytes))
+	}
+
 	need := capacity.StorageBytes{}
 	if isNew := r.addDisks(need, h, g); isNew {
 		r.account.ReserveNewVM(h.Host, new(r.newVM(h, g)))

@@ -32,7 +32,7 @@ func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 	free := r.account.Free(h.Host, m)
 	if shareTooSmall := g.Memory.Percent > 0 && need < capacity.MinShare; need > free || shareTooSmall {
 		need = max(need, capacity.MinShare)
-		all = append(all, fmt.Sprintf("%s of memory needed, %s free (%s)", human.Size(need), human.SizeBelow(max(free, 0), need), r.account.MemoryText(h.Host, m)))
+		all = append(all, fmt.Sprintf("%s of memory needed, %s free%s (%s)", human.Size(need), human.SizeBelow(max(free, 0), need), h.besideText(), r.account.MemoryText(h.Host, m)))
 	}
 
 	if image := r.imageChoice(g.Image); image != nil {
@@ -66,6 +66,18 @@ func (r *resolver) unmetNeeds(h *host, g *guest) []string {
 		}
 	}
 	return slices.Concat(all, r.unmetBridgeNeeds(h, g), r.unmetStorageNeeds(h, g))
+}
+
+// besideText names the guests of the Spec that already have VMs on the host.
+func (h *host) besideText() string {
+	var names []string
+	for _, g := range h.existing {
+		names = append(names, g.Name)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " beside " + human.Abbreviate(names, 3)
 }
 
 // hostKeys returns the keys that a guest needs of its host.

@@ -193,6 +193,14 @@ func TestPlansOnRealisticHosts(t *testing.T) {
 			name: "beside a guest that grows", memory: []int64{16, 12}, before: web, text: lan + "guests: {web: {memory: 12G}, db: {memory: 8G}}",
 			steps: "db@pve2 web@pve1", omits: "REFUSED",
 		},
+		{
+			name: "in the memory of a guest that shrinks", memory: one, before: lan + "guests: {web: {count: 1, memory: 12G}}",
+			text: lan + "guests: {web: {count: 2, memory: 6G}}", steps: "web-1@pve1 web-2@pve1", omits: "REFUSED",
+		},
+		{
+			name: "the size at which one more fits", memory: one, before: lan + "guests: {web: {count: 1, memory: 12G}}",
+			text: lan + "guests: {web: {count: 2, memory: 12G}}", says: "all guests fit with guests.web.memory: 7GiB\n",
+		},
 		{name: "growth within a GiB", memory: one, before: lan + "guests: {web: {disk: 8704M}}", text: lan + "guests: {web: {disk: 9G}}", steps: "web@pve1"},
 		{
 			name: "shared storage counts once", memory: three, text: lan + "guests: {db: {count: 3, disk: 80G}}", steps: "db-1@pve1", says: "guests.db.disk: 33GiB",

@@ -72,8 +72,9 @@ func (n number) editFix() remediation.Fix {
 	return remediation.Edit(key, value, key+": "+value)
 }
 
-// lowestNumbers returns the numbers that can be lowered without a change to a guest that exists, at their lowest. Those
-// that matter most come first. Several servers matter least where they cannot have a host each.
+// lowestNumbers returns the numbers that can be lowered, at their lowest. A guest that exists only gives up memory, at most
+// half of it, and only to new guests of its own entry. The numbers that matter most come first.
+// Several servers matter least where they cannot have a host each.
 func (r *resolver) lowestNumbers() []number {
 	var cpus, counts, memory, disks, crowded []number
 	for i := 0; i < len(r.guests); {
@@ -107,6 +108,9 @@ func (r *resolver) lowestNumbers() []number {
 			cpus = append(cpus, number{entry, cpusKey, int64(first.CPUs), 1, 1})
 			memory = append(memory, number{entry, memoryKey, first.Memory.Bytes, spec.SmallMemory, spec.GiB})
 			disks = append(disks, number{entry, diskKey, first.Disk, spec.SmallDisk, spec.GiB})
+		} else if existing < entryGuests && alike {
+			half := first.earlier.vm.GetMemoryBytes() / 2 / spec.GiB * spec.GiB
+			memory = append(memory, number{entry, memoryKey, first.Memory.Bytes, max(half, spec.SmallMemory), spec.GiB})
 		}
 	}
 

@@ -64,6 +64,20 @@ func (cp *Capacity) ReserveMoreMemory(g *Guest) {
 	}
 }
 
+// ReleaseSurplus lets new guests use the memory that a guest gives up.
+func (cp *Capacity) ReleaseSurplus(g *Guest) { cp.account.ReleaseMemory(g.Host, g.SurplusMemory()) }
+
+// SurplusMemory returns the bytes that the guest's VM has beyond the Spec's size.
+func (g *Guest) SurplusMemory() int64 { return capacity.Surplus(g.VM, g.Want.Memory.Bytes) }
+
+// ReserveAgain returns a copy of a missing guest that its host has refused, with what the host lacks now. If the host lacks
+// nothing, it reserves for the guest.
+func (cp *Capacity) ReserveAgain(g *Guest) *Guest {
+	again := *g
+	cp.reserveForGuest(&again)
+	return &again
+}
+
 // UncommittedMemory returns the bytes that a host has left if every guest reaches its limit.
 func (cp *Capacity) UncommittedMemory(h *inventory.Host) int64 { return cp.account.Uncommitted(h) }
 

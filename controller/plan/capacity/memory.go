@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/capability"
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -15,6 +16,7 @@ const MinShare = 256 << 20
 type reservedMemory struct {
 	bytes, balloons int64
 	expected        int64 // for stopped guests of other Specs
+	released        int64 // by guests that shrink
 }
 
 // Memory is what one guest asks of a host. All sizes are in bytes.
@@ -52,7 +54,7 @@ func (a *Account) Uncommitted(h *inventory.Host) int64 {
 }
 
 func (a *Account) unpromisedMemory(h *inventory.Host, m Memory) int64 {
-	return h.Obs.GetMemoryBytes() - hostReserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expectedMemory(h, m) + m.Has
+	return h.Obs.GetMemoryBytes() - hostReserve(h, m) - h.Obs.GetGuestsMemoryBytes() - a.memory[h.Name].bytes - a.expectedMemory(h, m) + a.releasedMemory(h, m) + m.Has
 }
 
 // ReserveForOtherPlan withholds memory from new guests, for a VM that another plan will start.
@@ -69,11 +71,33 @@ func (a *Account) expectedMemory(h *inventory.Host, m Memory) int64 {
 	return a.memory[h.Name].expected
 }
 
+// ReleaseMemory gives new guests the memory that a guest on the host gives up before they are created.
+func (a *Account) ReleaseMemory(h *inventory.Host, bytes int64) {
+	taken := a.memory[h.Name]
+	taken.released += bytes
+	a.memory[h.Name] = taken
+}
+
+func (a *Account) releasedMemory(h *inventory.Host, m Memory) int64 {
+	if m.Exists {
+		return 0
+	}
+	return a.memory[h.Name].released
+}
+
+// Surplus returns the memory that a host counts for a VM beyond the wanted bytes. Zero bytes stand for a percentage, which never shrinks.
+func Surplus(vm *homelabv1.VirtualMachine, wanted int64) int64 {
+	if wanted == 0 || !space.CountsMemory(vm) {
+		return 0
+	}
+	return max(vm.GetMemoryBytes()-wanted, 0)
+}
+
 // Free returns the memory that a host can give a guest now, without ballooning.
 func (a *Account) Free(h *inventory.Host, m Memory) int64 {
 	free := a.unpromisedMemory(h, m) + idleMemory(h, m)
 	if available := h.Obs.GetMemoryUse().GetAvailableBytes(); available > 0 {
-		return min(free, available-a.memory[h.Name].bytes-a.expectedMemory(h, m)+m.Has)
+		return min(free, available-a.memory[h.Name].bytes-a.expectedMemory(h, m)+a.releasedMemory(h, m)+m.Has)
 	}
 	return free
 }
@@ -114,7 +138,9 @@ func (a *Account) reclaimableMemory(h *inventory.Host, m Memory) int64 {
 func (a *Account) ReserveMemory(h *inventory.Host, m Memory) {
 	if more := m.Needs - m.Has; more > 0 {
 		taken := a.memory[h.Name]
-		a.memory[h.Name] = reservedMemory{taken.bytes + more, taken.balloons + min(m.Balloon, more), taken.expected}
+		taken.bytes += more
+		taken.balloons += min(m.Balloon, more)
+		a.memory[h.Name] = taken
 	}
 }
 
@@ -126,7 +152,7 @@ func (a *Account) MemoryText(h *inventory.Host, m Memory) string {
 	}
 	return "of " + human.Size(h.Obs.GetMemoryBytes()) + UsedFor("the host", hostReserve(h, m)) +
 		UsedFor("other programs", a.unpromisedMemory(h, m)+idleMemory(h, m)-a.Free(h, m)) +
-		UsedFor(others, h.Obs.GetGuestsMemoryBytes()-m.Has-idleMemory(h, m)) + UsedFor("stopped guests of other Specs", a.expectedMemory(h, m)) +
+		UsedFor(others, h.Obs.GetGuestsMemoryBytes()-m.Has-idleMemory(h, m)-a.releasedMemory(h, m)) + UsedFor("stopped guests of other Specs", a.expectedMemory(h, m)) +
 		UsedFor("guests of this plan", a.memory[h.Name].bytes)
 }
 
@@ -153,7 +179,7 @@ func (a *Account) MemoryWarning(h *inventory.Host) string {
 	}
 
 	reserved := hostReserve(h, Memory{})
-	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes
+	promised := h.Obs.GetGuestsMemoryBytes() + a.memory[h.Name].bytes - a.memory[h.Name].released
 	used := promised - idleMemory(h, old) - a.reclaimableMemory(h, old)
 	switch isDefault := reserved != hostReserve(h, old); {
 	case isDefault && used > total-reserved:

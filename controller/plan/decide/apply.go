@@ -30,6 +30,7 @@ func decideApply(p *planner) {
 		mountNow(p, g)
 	}
 	migrateGuests(p, needs)
+	createInReleasedMemory(p, needs)
 
 	startDroppedVoters(p)
 	dropped := deleteDeadServers(p, p.Deletions())
@@ -56,6 +57,7 @@ func decideApply(p *planner) {
 type need struct {
 	recreate bool
 	migrate  bool
+	room     bool // it has no VM, and its host has no room for one now
 	restart  restartNeed
 	// newK3s is true if the guest's k3s is unhealthy and the Spec has other settings, which may fix it.
 	newK3s bool
@@ -65,7 +67,7 @@ type need struct {
 
 func (n need) any() bool {
 	restarts := n.restart.reason != "" || n.restart.start || len(n.restart.offline) > 0
-	return n.moves() || n.newK3s || n.follow != "" || restarts
+	return n.moves() || n.room || n.newK3s || n.follow != "" || restarts
 }
 
 // needs holds the guests that have a need, by name.
@@ -89,6 +91,8 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		}
 	case g.Blocked.Blocks():
 		p.block(g, Nothing, g.Blocked)
+	case mayFitLater(g):
+		return need{room: true}
 	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:
 		createGuest(p, g)
 	case g.Want.IsStandby():

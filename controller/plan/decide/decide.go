@@ -13,7 +13,7 @@
 // Each other file has the rules, operations and checks of one subject:
 //
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
-//   - The life of a VM: create, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
+//   - The life of a VM: create, room, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, backups, oldstorages.
 //   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.

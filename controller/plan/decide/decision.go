@@ -262,6 +262,8 @@ type Creation struct {
 	Slots        []string // the data disks that come from the placeholder VM, and are not created
 	// OtherImage is true if Reason says which file of the image the guest gets, and why.
 	OtherImage bool
+	// AwaitsMemory is true if the VM fits only after other guests of its host have shrunk.
+	AwaitsMemory bool
 	// New is set for a guest that is created from nothing, if it says all that Reason says.
 	New *homelabv1.NewGuest
 }

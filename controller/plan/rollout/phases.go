@@ -28,7 +28,8 @@ const (
 	restartWorker // workers whose k3s changes come last, because no worker may be newer than a server
 	followServer
 	fileMove
-	migration // after all repairs, so that a failed move holds up none
+	migration    // after all repairs, so that a failed move holds up none
+	lateCreation // after the restarts that make room for it
 	drain
 	snapshot
 	defrag
@@ -76,6 +77,8 @@ func phaseOf(d *decide.Decision) phase {
 	switch k := d.Kind; {
 	case d.Recovery == decide.AfterRecovery:
 		return afterRecovery
+	case k == decide.Create && d.Creation.AwaitsMemory:
+		return lateCreation
 	case k == decide.Soak && d.Precedes == decide.Recreate:
 		return soakBeforeRecreation
 	case k == decide.Soak:
