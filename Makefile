@@ -275,7 +275,7 @@ soak: soak-random soak-life
 soak-random: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'RandomFaultsLoseNoData|NeverViolateSafetyRules|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'FirstFixOfStatus' -rapid.checks 100000
-	go test -count 1 -timeout 60m ./controller/plan -run 'SpecChangesAreApplied' -rapid.checks 50000
+	go test -count 1 -timeout 60m ./controller/plan -run 'SpecChangesAreApplied|OneApplyDoes' -rapid.checks 50000
 	go test -tags grpcnotrace,soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/link/gossip
 
 # 1,000 random events in 20 labs, with new seeds.

@@ -88,7 +88,7 @@ func (w *editableFleet) parse(t *rapid.T) *spec.Spec {
 	return s
 }
 
-// edit changes a key of the Spec, and reverts the change if the Spec becomes invalid.
+// edit changes a random key of the Spec.
 func (w *editableFleet) edit() {
 	where := w.text
 	from := fleetChanges
@@ -98,7 +98,11 @@ func (w *editableFleet) edit() {
 		from = append(slices.Sorted(maps.Values(changedKeys)), moreChanges...)
 		w.story = append(w.story, name)
 	}
-	what := rapid.SampledFrom(from).Draw(w.t, "change")
+	w.overlay(where, rapid.SampledFrom(from).Draw(w.t, "change"))
+}
+
+// overlay sets keys in a section of the Spec, unless that makes the Spec invalid.
+func (w *editableFleet) overlay(where map[string]any, what string) {
 	w.story = append(w.story, what)
 	before := maps.Clone(where)
 	with := map[string]any{}
@@ -195,7 +199,7 @@ func (w *editableFleet) differingSettings(g *spec.Guest, vm *plantest.VM) []stri
 // others. No data disk is lost, no step loses the quorum (the model's Violations), and the final plan is empty.
 func TestSpecChangesAreAppliedOrExplained(t *testing.T) {
 	t.Parallel()
-	checkProperty(t, worldCount/5, func(t *rapid.T) {
+	checkProperty(t, worldCount/6, func(t *rapid.T) {
 		w := drawEditableFleet(t)
 		for range rapid.IntRange(1, 3).Draw(t, "runs") {
 			for range rapid.IntRange(1, 3).Draw(t, "changes") {

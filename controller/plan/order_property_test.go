@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -51,6 +52,7 @@ func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 	last := map[string]string{}
 	away := map[string]string{}
 	back := map[string]string{}
+	soaks := map[string]int{} // a soak ends an outage, and the guest may have another one later
 	checkHostsOfMoves(t, p)
 
 	for _, s := range p.GetSteps() {
@@ -82,11 +84,15 @@ func checkOrder(t *rapid.T, w *plantest.World, p *homelabv1.Plan) {
 		if stopsTogether {
 			continue
 		}
-		if interrupts(s) && away[guest] == "" && (w.Votes(guest) || s.GetMemberId() != "") {
-			away[guest] = id
+		outage := fmt.Sprint(guest, " (outage ", soaks[guest]+1, ")")
+		if interrupts(s) && away[outage] == "" && (w.Votes(guest) || s.GetMemberId() != "") {
+			away[outage] = id
 		}
 		if interrupts(s) || action.Of(s.GetAction()).Joins {
-			back[guest] = id
+			back[outage] = id
+		}
+		if s.GetAction() == homelabv1.Action_ACTION_SOAK {
+			soaks[guest]++
 		}
 	}
 

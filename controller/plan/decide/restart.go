@@ -16,7 +16,7 @@ func restartGuests(p *planner, needs needs) {
 	warnOfVIP(p)
 	updates := map[string]k3sUpdate{}
 	for _, g := range p.guests {
-		if n := needs[g.Name]; !n.recreate && !n.migrate {
+		if !needs[g.Name].recreate {
 			if u := updateK3s(p, g, needs); u.restarts() {
 				updates[g.Name] = u
 			}
@@ -28,8 +28,12 @@ func restartGuests(p *planner, needs needs) {
 	upgrades := false
 	for _, g := range p.guests {
 		n := needs[g.Name]
+		if n.migrate { // its k3s is updated in turn with the others, but its VM restarts during the move
+			n.restart = restartNeed{}
+		}
+
 		u := updates[g.Name]
-		if needed := n.restart.reason != "" || u.restarts(); !needed || p.startsGuest(g) || n.moves() {
+		if needed := n.restart.reason != "" || u.restarts(); !needed || p.startsGuest(g) || n.recreate {
 			continue
 		}
 		if reason := checkUnrequestedRestart(p, g, Restart, n.restart.disruption()); reason.Blocks() {

@@ -36,7 +36,7 @@ func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outco
 		return errStep
 	}
 	for node, other := range w.Nodes {
-		if other != m && !w.isK3sUp(other.VM) && !w.guest(other.VM.Guest).IsStandby() {
+		if restartsBeside := s.GetRestarts() && other != m; restartsBeside && !w.isK3sUp(other.VM) && !w.guest(other.VM.Guest).IsStandby() {
 			w.recordViolation("step %s restarts k3s while %s is down", s.GetId(), node)
 		}
 	}

@@ -45,6 +45,9 @@ func (hc *healthChecks) orderTask(q *queue, t *Task) {
 	if t.HealthCheck != nil {
 		hc.awaitDueChecks(q, t)
 	}
+	if t.Kind == decide.AwaitWorkloads {
+		t.Guest = q.currentGuest(t.Guest) // it may have moved since its k3s was restarted
+	}
 	if t.Kind == decide.VerifyCluster {
 		t.await(q.last[t.Via.Name], Done)
 		t.Via = q.currentGuest(t.Via)

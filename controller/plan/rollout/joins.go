@@ -3,7 +3,7 @@ package rollout
 import "github.com/homeiac/homelab/controller/plan/decide"
 
 // joins chains the joins of servers, because etcd accepts one new member at a time. Workers join side by side, once the
-// cluster exists and the last update of its k3s has ended.
+// cluster exists, answers, and the last update of its k3s has ended.
 type joins struct {
 	servers, agents   point // what the next server, and every worker, waits for
 	interruptionsOver bool
@@ -36,6 +36,8 @@ func (j *joins) orderTask(q *queue, t *Task) {
 		if t.Rejoin != "" {
 			j.servers = point{t, Done}
 		}
+	case t.Restarting != nil && t.Guest.Want.IsServer() && len(q.st.Quorum.Voters) <= 2: // Kubernetes is down meanwhile
+		j.agents = point{t, Done}
 	case t.Restarting != nil && t.Restarting.K3s != "":
 		j.agents = point{t, Updated}
 	case t.Kind == decide.Init, t.Kind == decide.Restore:
