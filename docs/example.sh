@@ -14,8 +14,15 @@ name: home
 networks:
   lan: {range: $net.20-$net.49}
 guests:
-  server: {count: 3, k3s: {role: server}}
-  worker: {count: 3, memory: 8G, k3s: {role: agent}}
+  server:
+    count: 3
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]  # for persistent volumes
+    k3s: {role: server}
+  worker:
+    count: 3
+    memory: 8GiB
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
+    k3s: {role: agent}
 SPEC
 
 apply() {

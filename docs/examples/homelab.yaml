@@ -76,7 +76,7 @@ guests:
     firmware: ovmf
     machine: q35
     dataDisks:
-      - {slot: scsi1, storage: bulk, size: 200GiB, mount: /srv/bulk}   # kept when the guest is recreated or deleted
+      - {slot: scsi1, storage: bulk, size: 200GiB, mount: /srv/bulk}   # kept when the guest is recreated or deleted. For local volumes, give each node one at /var/lib/rancher/k3s/storage
     cloudInit: {packages: [nfs-common]}
     pci: ["0000:b3:00.0,pcie=1"]
     onUnhealthy: report          # has data: only report problems

@@ -14,12 +14,17 @@ networks:
   lan: {range: 192.0.2.20-192.0.2.49}  # free addresses outside your DHCP pool
 
 guests:
-  server: {count: 1, k3s: {role: server}}
+  server:
+    count: 1
+    k3s: {role: server}
+    # A data disk keeps a node's local volumes when its VM is recreated.
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
   gpu:
     host: pve1  # the host that has the GPU
     cpus: 4
     memory: 8GiB
     disk: 64GiB
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
     machine: q35
     pci: ["0000:01:00,pcie=1"]  # the address from lspci -D, without its function
     timeouts: {cloudInit: 30m}  # the driver is compiled at the first boot

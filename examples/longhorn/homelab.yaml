@@ -18,6 +18,8 @@ guests:
     dataDisks:
       # The replicas survive when a VM is recreated.
       - {size: 100GiB, mount: /var/lib/longhorn}
+      # So do the local volumes of claims that name no storage class.
+      - {size: 32GiB, mount: /var/lib/rancher/k3s/storage}
     # Volumes need time to detach before a restart, and to be rebuilt after it.
     timeouts: {drain: 10m, verify: 2h}
     cloudInit:

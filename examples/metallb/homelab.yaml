@@ -10,8 +10,15 @@ networks:
   lan: {range: 192.0.2.20-192.0.2.49}  # free addresses outside your DHCP pool
 
 guests:
-  server: {count: 1, k3s: {role: server}}
-  worker: {count: 2, k3s: {role: agent}}
+  server:
+    count: 1
+    k3s: {role: server}
+    # A data disk keeps a node's local volumes when its VM is recreated.
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
+  worker:
+    count: 2
+    k3s: {role: agent}
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
 
 k3s:
   config:

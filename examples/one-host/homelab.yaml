@@ -9,11 +9,13 @@ networks:
   lan: {range: 192.0.2.20-192.0.2.49}  # free addresses outside your DHCP pool
 
 guests:
-  server: {count: 1, k3s: {role: server}}
+  server:
+    count: 1
+    k3s: {role: server}
+    # A data disk keeps a node's local volumes when its VM is recreated.
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
   worker:
     count: 1
     memory: 8GiB
     k3s: {role: agent}
-    dataDisks:
-      # The local-path volumes of this node survive when its VM is recreated.
-      - {size: 50GiB, mount: /var/lib/rancher/k3s/storage}
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]

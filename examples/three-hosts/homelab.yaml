@@ -10,8 +10,16 @@ networks:
   lan: {range: 192.0.2.20-192.0.2.49}  # free addresses outside your DHCP pool
 
 guests:
-  server: {count: 3, k3s: {role: server}}
-  worker: {count: 3, memory: 8GiB, k3s: {role: agent}}
+  server:
+    count: 3
+    k3s: {role: server}
+    # A data disk keeps a node's local volumes when its VM is recreated.
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
+  worker:
+    count: 3
+    memory: 8GiB
+    k3s: {role: agent}
+    dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
 
 k3s:
   endpoint: {vip: 192.0.2.50}  # a free address outside the range
