@@ -63,7 +63,7 @@ func (d *drill) editNetwork(edit fixDoc) {
 	expect.NoError(d.t, "ReadFile", err)
 	edited := strings.Replace(string(text), d.net+".20-"+d.net+".49", d.net+".5-"+d.net+".8", 1)
 	if key := strings.TrimPrefix(edit.Key, "networks.lan."); key != "range" {
-		edited = strings.Replace(string(text), "range:", key+": "+edit.Value+", range:", 1)
+		edited = strings.Replace(string(text), "range:", key+": "+edit.Value+"\n    range:", 1)
 	}
 	mustWrite(d.t, d.spec, edited)
 }

@@ -76,9 +76,9 @@ func newDrill(t *testing.T, row disaster) *drill {
 	expect.NoError(t, "ReadFile", err)
 	_, text, _ := strings.Cut(string(guide), "# homelab.yaml\n")
 	text, _, _ = strings.Cut(text, "```")
-	defaults := fmt.Sprintf("defaults: {sshKeys: [%q], timeouts: {soak: 1s}}\n", strings.TrimSpace(d.read("pki/id_ed25519.pub")))
+	text = withDefaults(text, fmt.Sprintf("sshKeys: [%q]", strings.TrimSpace(d.read("pki/id_ed25519.pub"))), "timeouts: {soak: 1s}")
 	d.spec = filepath.Join(t.TempDir(), "homelab.yaml")
-	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net)+defaults)
+	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net))
 
 	d.mustApply(d.spec, 0)
 	d.addVolume("server-1", "worker-1", "photos", drillFolder)

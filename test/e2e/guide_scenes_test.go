@@ -2,9 +2,13 @@
 
 package e2e
 
-import "strings"
+import (
+	"strings"
 
-// standIn replaces a command of the guide that needs make, or a shell on a real host.
+	"github.com/homeiac/homelab/internal/k3s"
+)
+
+// standIn replaces a command of the guide that needs make, a terminal, a running pod, the internet, or a shell on a real host.
 type standIn struct {
 	command  string // its beginning
 	testedBy string
@@ -15,8 +19,20 @@ func (g *guideReader) standIns() []standIn {
 	l := g.l
 	nothing := func() {}
 	const overSSH = "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"
+	const noPods = "the reader, because nothing runs in the lab's pods"
 	return []standIn{
 		{"make ", "test.TestDistMakeInstallAndUninstall", nothing},
+		{"hlctl init", "cli/setup.TestInitAsksForMissingValuesOnATerminal", func() {
+			g.typeAndSee(g.here.Replace("hlctl init home --controller pve1@192.0.2.11 --from-hosts root@192.0.2.11"), "")
+		}},
+		{"kubectl --context home wait ", noPods, nothing},
+		{"kubectl --context home rollout ", noPods, nothing},
+		{"kubectl --context home exec ", noPods, func() {
+			l.addVolumeIn("default", "server-1", "worker-1", "hello", k3s.StorageDir+"/pvc-hello_default_hello")
+		}},
+		{"hlctl notify add ", "a receiver on this machine", func() {
+			g.typeAndSee("hlctl notify add 'ntfy://"+l.notificationReceiver()+"'", "")
+		}},
 		{"hlctl hosts add root@192.0.2.11", overSSH, func() { // the lab's fleet replaces the one of init
 			g.must(`rm -r .config/homelab/*; cp ../hlctl.yaml .config/homelab; cp ../pki/ca.pem .config/homelab/root-ca.pem`)
 			g.restoreSavedKeys()
@@ -47,12 +63,13 @@ func (g *guideReader) restoreSavedKeys() {
 func (g *guideReader) scenes() map[string]func() {
 	l := g.l
 	return map[string]func(){
+		"5. Back up the volume": g.runBackupJob,
 		"Your existing VMs": func() {
 			l.qm("pve2", "create", "117", "--name", "media", "--memory", "512", "--scsi0", "local-lvm:4", "--net0", "virtio,bridge=vmbr0")
 		},
 		"Repair a guest": func() {
 			l.fault("guest-crash", "server-2")
-			g.await("hlctl status", func(out string) bool { return strings.Contains(out, "hlctl apply") })
+			g.await("hlctl status", func(out string) bool { return strings.Contains(out, "hlctl guests start server-2") })
 		},
 		"Patch guests and hosts in a rolling update": func() {
 			l.fault("updates", "worker-1", "kernel")
@@ -65,6 +82,19 @@ func (g *guideReader) scenes() map[string]func() {
 			g.restoreSavedKeys()
 		},
 		"The controller is lost": func() { l.fault("controller-kill", "controller-1") },
+	}
+}
+
+// runBackupJob does what the quick start has the reader do in Proxmox: it adds the storage nas, and backs up both VMs.
+func (g *guideReader) runBackupJob() {
+	l := g.l
+	l.shareStorage()
+	const config = "hosts/pve1/root/etc/pve/storage.cfg"
+	mustWrite(l.t, l.path(config), l.read(config)+"\tnodes pve1\n") // the later hosts have no mount
+
+	g.must("hlctl volumes") // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
+	for _, vmid := range []string{"200", "201"} {
+		g.must("ssh -F .ssh/config root@" + l.net + ".1 vzdump " + vmid + " --storage nas")
 	}
 }
 

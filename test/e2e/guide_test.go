@@ -148,14 +148,8 @@ func (g *guideReader) save(block string) {
 	t := g.l.t
 	first, text, _ := strings.Cut(g.here.Replace(block), "\n")
 	name, how, _ := strings.Cut(strings.TrimPrefix(first, "# "), ": ")
-	if name == "/etc/homelab/controller.yaml" {
-		g.l.configure("controller", "controller-1", strings.Replace(text, "ntfy.sh/my-secret-topic", g.l.notificationReceiver(), 1))
-		g.l.awaitOnline("pve1", "pve2", "pve3")
-		return
-	}
-
 	if how == "" && strings.HasPrefix(text, "apiVersion: homelab/") {
-		text += "defaults: {timeouts: {soak: 1s}}\n"
+		text = withDefaults(text, "timeouts: {soak: 1s}")
 	}
 	file := filepath.Join(g.dir, name)
 	if how != "" {
@@ -174,6 +168,16 @@ func (g *guideReader) save(block string) {
 	if name == workflowFile {
 		g.runWorkflow(text)
 	}
+}
+
+// withDefaults adds lines to the section defaults of a Spec, and adds the section if it is missing.
+func withDefaults(spec string, lines ...string) string {
+	const key = "\ndefaults:\n"
+	section := key + "  " + strings.Join(lines, "\n  ") + "\n"
+	if strings.Contains(spec, key) {
+		return strings.Replace(spec, key, section, 1)
+	}
+	return spec + section
 }
 
 // removeKeys deletes the keys that have no value in a change.
@@ -232,5 +236,7 @@ func TestGuideWorkflowPassesActionlint(t *testing.T) {
 func (a *apiServer) acceptsTheGuidesApplication(t *testing.T) {
 	r := a.run("k3s kubectl apply --validate=strict -o name -f -", guideFile(t, "hello.yaml"))
 	r.mustExit(t, 0)
-	expect.DeepEqual(t, "objects", strings.Fields(r.stdout), []string{"deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello"})
+	expect.DeepEqual(t, "objects", strings.Fields(r.stdout), []string{
+		"persistentvolumeclaim/hello", "deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello",
+	})
 }

@@ -25,8 +25,14 @@ func TestVolumesAndNodeSettingsAreNeverLostSilently(t *testing.T) {
 
 // addVolume creates the claim apps/NAME, with the file data in its folder on a node.
 func (l *lab) addVolume(server, node, name, folder string) {
+	l.addVolumeIn("apps", server, node, name, folder)
+}
+
+// addVolumeIn is addVolume for any namespace.
+func (l *lab) addVolumeIn(namespace, server, node, name, folder string) {
 	affinity := "{required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [" + node + "]}]}]}}"
-	volume := fmt.Sprintf("{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-%s}, spec: {claimRef: {namespace: apps, name: %[1]s}, local: {path: %s}, nodeAffinity: %s}}", name, folder, affinity)
+	volume := fmt.Sprintf("{apiVersion: v1, kind: PersistentVolume, metadata: {name: pvc-%s}, spec: {claimRef: {namespace: %s, name: %s}, local: {path: %s}, nodeAffinity: %s}}",
+		name, namespace, name, folder, affinity)
 	l.inGuest(node, fmt.Sprintf("mkdir -p %s && echo rows >%[1]s/data", folder))
 	l.inGuest(server, "echo '"+volume+"' | k3s kubectl create -f -")
 }

@@ -29,11 +29,16 @@ const (
 // The GiB that the worker uses, for meminfo.sh.
 const fitsTheServer, exceedsTheServer = "1", "6"
 
-// siteSettings replaces the line k3s of the guide's Spec.
-const siteSettings = `images: {debian: {url: "file:/run/site/lab/files/lab.img"}}
-defaults: {image: debian, user: debian, sshKeys: [%q], timeouts: {soak: 5s}}
-k3s:
-  region: home
+// siteDefaults replaces the first line of the section defaults in the guide's Spec.
+const siteDefaults = `images: {debian: {url: "file:/run/site/lab/files/lab.img"}}
+defaults:
+  image: debian
+  user: debian
+  sshKeys: [%q]
+  timeouts: {soak: 5s}`
+
+// siteK3s replaces the line with the region.
+const siteK3s = `region: home
   version: %s
   source: {script: /run/site/lab/files/install-stand-in.sh, binary: /run/site/lab/files/stand-in, images: /run/site/lab/files/app.tar}`
 
@@ -67,7 +72,8 @@ func useQuickStart(t *testing.T) *cluster {
 	adapt := strings.NewReplacer(
 		"192.0.2.20-192.0.2.49", serverAddress+"-10.77.0.109",
 		"size: 32G", "size: 1G", // a stage fills one
-		"k3s: {region: home}", fmt.Sprintf(siteSettings, c.must("cat", "lab/pki/id_ed25519.pub"), oldVersion),
+		"defaults:", fmt.Sprintf(siteDefaults, c.must("cat", "lab/pki/id_ed25519.pub")),
+		"region: home", fmt.Sprintf(siteK3s, oldVersion),
 	)
 	c.writeFile("homelab.yaml", adapt.Replace(c.findInDocs("guide/quick-start.md", "# homelab.yaml\n[^`]+")))
 	return c
