@@ -386,6 +386,8 @@ func TestRemovedDataDiskIsRecognisedByItsMount(t *testing.T) {
 		{name: "the guest left the Spec", applied: []string{db(2, data, logs), "  web: {}\n", "  web: {}\n"}, then: db(2, logs, data), want: "scsi2 scsi1"},
 		{name: "only the disk left", applied: []string{db(2, data), db(2), db(2)}, then: db(2, grown), want: "scsi1"},
 		{name: "another folder gets another disk", applied: []string{db(2, data), db(2)}, then: db(2, logs), want: "scsi2"},
+		{name: "only the mount changes", applied: []string{db(2, data)}, then: db(2, logs), want: "scsi1"},
+		{name: "mount and size both differ", applied: []string{db(2, grown)}, then: db(2, "{size: 16G, mount: /logs}")},
 		{name: "a rename meanwhile", applied: []string{old(db(2, data, logs)), old(db(1, data, logs))}, then: strings.Replace(db(2, logs, data), "count", "was: old, count", 1), want: "scsi2 scsi1"},
 		{name: "lost records", applied: []string{db(2, data), db(1, data)}, lost: true, then: db(2, data), want: "scsi1"},
 		{name: "lost records and two candidates", applied: []string{db(2, data), db(1, data)}, lost: true, then: db(2, grown, logs)},

@@ -74,8 +74,10 @@ func (r *resolver) chooseSlots(g *guest) {
 		}
 		return slices.ContainsFunc(retained, returns) || r.mayHaveGrown(g, d, all) || slices.ContainsFunc(unknown, resembles)
 	})
+	onePair := len(open) == 1 && len(had) == 1
+	hasOtherMount := onePair && had[0].Mount != "" && g.DataDisks[open[0]].Mount != ""
 	switch {
-	case len(open) == 1 && len(had) == 1 && (len(unknown) == 0 || !unclear): // its size or its mount has changed
+	case onePair && !hasOtherMount && (len(unknown) == 0 || !unclear): // the disk has grown, and no mount says that it is another
 		g.choice.Slots[open[0]] = had[0].Slot
 		return
 	case r.Tentative:
@@ -241,6 +243,6 @@ func (r *resolver) askForSlots(g *guest, had []spec.DataDisk) {
 		disks[i] = strings.TrimSpace(fmt.Sprintf("%s %s %s", d.Slot, spec.FormatSize(d.Size), d.Mount))
 	}
 	line, _ := r.Spec.Line("guests." + g.Name + ".dataDisks")
-	r.addQuestion(fmt.Sprintf("cannot match the data disks of %s to the Spec; the VM has %s\n  set dataDisks under guests.%[1]s, each with its slot, in %[3]s:%d",
+	r.addQuestion(fmt.Sprintf("cannot match the data disks of %s to the Spec; the VM has %s\n  set dataDisks under guests.%[1]s, each with its slot, in %[3]s:%d\n  to add a disk, list the existing disks as well",
 		g.Name, strings.Join(disks, ", "), r.Spec.File, line), "")
 }
