@@ -66,10 +66,13 @@ func (d *Dotenv) UnusedKeys() []string {
 
 // recordUse records whether the value of a key is in the Spec.
 func (d *Dotenv) recordUse(key string, used bool) {
-	if d.used != nil { // nil without a file
+	if d.isFromFile() {
 		d.used[key] = used
 	}
 }
+
+// isFromFile reports whether init was given a .env file.
+func (d *Dotenv) isFromFile() bool { return d.used != nil }
 
 // HasKnownKey reports whether the file has a value for any known key.
 func (d *Dotenv) HasKnownKey() bool {
@@ -121,6 +124,7 @@ name: %s
 	networks := w.putNetworks(d, hosts, f)
 	w.putHosts(d, hosts, odd, f)
 	user := w.putDefaults(d, w.putImages(d), networks)
+	w.putHeal(d)
 	w.putRegion(fleet, d, hosts, f)
 	w.putGuests(d, hosts, f)
 	w.putExistingCluster(d, user, f)
@@ -260,8 +264,8 @@ func isImageURL(u *url.URL) bool {
 	return u.User == nil && u.Hostname() != ""
 }
 
-// putDefaults writes the defaults that the .env file has, and returns the guests' login user. networks is the number of networks that
-// are set in the Spec.
+// putDefaults writes the defaults of the .env file or else the repair policy, and returns the guests' login user. networks is the
+// number of networks that are set in the Spec.
 func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	type line struct {
 		known      bool
@@ -310,6 +314,10 @@ func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	d.recordUse("VM_DISK_SIZE", size != "")
 	put("VM_DISK_SIZE", size, "disk: "+cmp.Or(size, spec.FormatSize(spec.DefaultDisk)), note)
 
+	if !d.isFromFile() { // users of the earlier Python tool expect a recreation
+		lines = append(lines, line{true, "onUnhealthy: " + string(spec.PolicyRepair), "start or reset a broken VM before recreating it"})
+	}
+
 	if len(lines) > 0 {
 		w.commented = !slices.ContainsFunc(lines, func(l line) bool { return l.known })
 		w.put(0, true, "defaults:", "for every guest")
@@ -319,6 +327,15 @@ func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 		w.endSection()
 	}
 	return cmp.Or(user, "ubuntu")
+}
+
+// putHeal writes a comment that shows automatic repair, which is only gentle with the policy that putDefaults writes.
+func (w *specText) putHeal(d *Dotenv) {
+	if d.isFromFile() {
+		return
+	}
+	w.put(0, false, "heal: "+string(spec.HealAuto), "uncomment to repair guests without an apply")
+	w.endSection()
 }
 
 func startsCluster(d *Dotenv, hosts []EnvHost, f *Found) bool {

@@ -80,7 +80,11 @@ func readScene(archive *txtar.Archive) *scene {
 
 func (s *scene) text(t testing.TB) []byte {
 	t.Helper()
-	d := firstspec.ParseDotenv(s.env)
+	d := &firstspec.Dotenv{}
+	if s.env != nil {
+		d = firstspec.ParseDotenv(s.env)
+	}
+
 	f, err := s.from.inspectHosts(t.Context(), d, func(string) {})
 	if err != nil {
 		return nil

@@ -55,8 +55,8 @@ only probed on port 6443 (k3s). If any host cannot be read, nothing is created.
 The Spec is the same as with --from-hosts. Without --controller, the controller is
 on HOST. The exit code is 3 if a host was skipped, or the token cannot see everything.
 
---from-env FILE imports the .env file of the earlier Python tool that homelab replaces.
-See docs/reference/existing.md. Unknown keys are neither shown nor written.`,
+With --from-env, unknown keys are neither shown nor written.
+See docs/reference/existing.md.`,
 		Example: `  hlctl init
   hlctl init home --controller pve1@192.0.2.11
   hlctl init --from-api https://192.0.2.11:8006
