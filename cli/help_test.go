@@ -136,7 +136,7 @@ func TestEachHelpFitsTheTerminalAndBreaksNoCommand(t *testing.T) {
 // destructiveCommands are the commands that delete, replace or revoke something.
 var destructiveCommands = []string{
 	"destroy", "recover", "guests delete", "guests recreate", "guests undo", "hosts remove", "images prune",
-	"k3s remove", "k3s rejoin", "k3s restore", "k3s snapshot rm",
+	"k3s remove", "k3s rejoin", "k3s restore", "k3s snapshot rm", "notify remove",
 	"dashboard revoke", "token revoke", "trust revoke", "trust rotate-ca", "trust rotate-gossip",
 }
 

@@ -60,8 +60,8 @@ type Controller struct {
 	engine     *engine.Engine
 	planner    *request.Planner
 	reconciler *reconcile.Reconciler
-	metrics    *gauges.Metrics          // nil without a metrics listener
-	notifier   *notify.Notifier         // nil without notification services
+	metrics    *gauges.Metrics // nil without a metrics listener
+	notifier   *notify.Notifier
 	heartbeat  *notify.Heartbeat        // nil without its URL
 	mqtt       *homeassistant.Publisher // nil without a broker
 	watcher    *watch.Watcher
@@ -146,15 +146,15 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	if c.notifier, err = notify.New(cfg.Notify); err != nil {
 		return nil, err
 	}
-	if n := c.notifier; n != nil {
-		n.Fleet = c.Name
-		n.Log = log
-		n.Now = func() time.Time { return c.Now() }
-		n.Go = c.runInBackground
+	c.notifier.Fleet = c.Name
+	c.notifier.Log = log
+	c.notifier.Now = func() time.Time { return c.Now() }
+	c.notifier.Go = c.runInBackground
+	c.heartbeat = notify.NewHeartbeat(cfg.Notify, log, c.runInBackground)
+	for _, fault := range c.notifier.Faults() {
+		log.Warn("notification URL skipped", "reason", fault)
 	}
-	if c.heartbeat, err = notify.NewHeartbeat(cfg.Notify, log, c.runInBackground); err != nil {
-		return nil, err
-	}
+
 	if c.mqtt, err = homeassistant.New(cfg.MQTT, c.Name, key, latest, log); err != nil {
 		return nil, err
 	}
@@ -201,6 +201,7 @@ func (c *Controller) addFacts(ctx context.Context, s *controllerv1.StatusRespons
 	}
 	s.SilentControllers = c.unreachableControllers()
 	s.HeartbeatFailed = c.heartbeat.WhyFailing()
+	s.NotifyFaults = c.notifier.Faults()
 	s.Backups, err = c.backups.Status(ctx)
 	return err
 }
@@ -230,6 +231,7 @@ func (c *Controller) Run(ctx context.Context) (err error) {
 	defer st.Close()
 	defer c.Agents.Close()
 	c.Store = st
+	c.notifier.URLs = st.NotifyURLs
 	c.engine.Metrics = c.metrics
 
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))

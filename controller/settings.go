@@ -71,7 +71,7 @@ func (s *savedSettings) readFiles(section backup.Section, paths map[string]*stri
 func (s *savedSettings) checkFiles(section backup.Section) (err error) {
 	switch section {
 	case backup.SectionNotify:
-		err = s.cfg.Notify.CheckFiles()
+		err = s.cfg.Notify.CheckHeartbeatFile()
 	case backup.SectionMQTT:
 		err = s.cfg.MQTT.CheckFiles()
 	case backup.SectionMetrics:

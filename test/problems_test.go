@@ -67,6 +67,7 @@ func TestAllConsumersAgree(t *testing.T) {
 			f.Status.Cluster.VipAnswers = fact.Nof("")
 		}, "vip-silent critical"},
 		{"two servers share a host", func(f *fleetState) { f.Guest(2).Host = "pve1" }, "servers-on-one-host warning"},
+		{"a notification URL is invalid", func(f *fleetState) { f.Status.NotifyFaults = []string{"notify.urls: entry 1: unknown service"} }, "notify-url-invalid warning"},
 		{"a guest was stopped on purpose", func(f *fleetState) { f.Stop(2) }, "guest-stopped info"},
 		{"a host was drained", func(f *fleetState) { f.Drain(2) }, "host-drained info"},
 		{"hlctl destroy runs", func(f *fleetState) { f.Run(1, 2, 3, 4, 5); f.Crash(1, 2, 4, 5) }, "cluster-down info"},
@@ -265,6 +266,13 @@ func (m *noticeStore) Change(_ context.Context, change func(*store.Notices)) (st
 	return m.Notices, nil
 }
 
+// noStoredURLs is an empty table of notification URLs.
+type noStoredURLs struct{ notify.URLs }
+
+func (noStoredURLs) All(context.Context) (map[string]store.NotifyURL, error) {
+	return map[string]store.NotifyURL{}, nil
+}
+
 // inNotifications returns all that are sent, because each state has one at most.
 func inNotifications(t *testing.T, s *fleetStatus) string {
 	sent := make(chan string, 100)
@@ -280,6 +288,7 @@ func inNotifications(t *testing.T, s *fleetStatus) string {
 	}
 	var sending sync.WaitGroup
 	n.Log = slog.New(slog.DiscardHandler)
+	n.URLs = noStoredURLs{}
 	n.Now = time.Now
 	n.Go = func(f func(context.Context)) { sending.Go(func() { f(t.Context()) }) }
 	n.HandleObservation(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)

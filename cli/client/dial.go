@@ -34,6 +34,7 @@ var readOnlyCalls = []string{
 	controllerv1.ControllerService_ListAudit_FullMethodName,
 	controllerv1.ControllerService_ListTokens_FullMethodName,
 	controllerv1.ControllerService_ListSessions_FullMethodName,
+	controllerv1.ControllerService_ListNotifyUrls_FullMethodName,
 	controllerv1.ControllerService_Trust_FullMethodName,
 }
 

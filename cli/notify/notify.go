@@ -19,17 +19,19 @@ type resultDoc struct {
 // Command returns hlctl notify.
 func Command(env *command.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "notify", Short: "Test notifications",
-		Long: `notify tests the notifications that the controller sends when something fails. The
-recipients are set in the controller's configuration: see docs/reference/monitoring.md.`,
-		Example: "  hlctl notify test",
+		Use: "notify", Short: "Set up notifications",
+		Long:    "notify manages the URLs that are notified of problems. Only admins may use it.",
+		Example: "  hlctl notify ls",
 	}
+	cmd.AddCommand(addCommand(env), listCommand(env), removeCommand(env), testCommand(env))
+	return cmd
+}
 
-	cmd.AddCommand(&cobra.Command{
+func testCommand(env *command.Env) *cobra.Command {
+	return &cobra.Command{
 		Use: "test", Short: "Send a test message", Args: cobra.NoArgs,
-		Long: `test sends one message to each service in the controller's configuration, even during
-quiet hours. It also requests the heartbeat URL and logs in to the MQTT broker. The exit
-code is 1 if any of these fails.`,
+		Long: `test sends one message to each URL, even during quiet hours. It also requests the
+heartbeat URL and logs in to the MQTT broker. The exit code is 1 if any of these fails.`,
 		Example: "  hlctl notify test",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			resp, err := command.Ask(cmd.Context(), env, client.Controller.TestNotifications, &controllerv1.TestNotificationsRequest{})
@@ -63,6 +65,5 @@ code is 1 if any of these fails.`,
 			}
 			return err
 		},
-	})
-	return cmd
+	}
 }

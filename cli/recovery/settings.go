@@ -12,6 +12,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/internal/backup"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/durable"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -72,6 +73,11 @@ func (s settings) has(section backup.Section) bool {
 	return slices.Contains(s.kept, section) || slices.Contains(s.restored.Enabled(), section)
 }
 
+// sendsNotifications reports whether the new controller has a notification URL, in its settings or in the backup's records.
+func (r *recovery) sendsNotifications() bool {
+	return r.settings.has(backup.SectionNotify) || len(r.backups.contents.NotifyIDs) > 0
+}
+
 // showSettings says in the plan which settings are restored, and which are not.
 func (r *recovery) showSettings() {
 	s := r.settings
@@ -92,8 +98,8 @@ func (r *recovery) showSettings() {
 // showSettingsResult says what a person has to change outside the fleet.
 func (r *recovery) showSettingsResult() {
 	s := r.settings.restored
-	if !r.settings.has(backup.SectionNotify) {
-		r.printWrapped("", "Notifications are off. To enable them, add notify to %s on the controller's host. See docs/reference/monitoring.md", onhost.ControllerConfig)
+	if !r.sendsNotifications() {
+		r.printWrapped("", "Notifications are off. %v", remediation.AddNotifyURL.To("To enable them", "URL"))
 	}
 
 	moved := s.Address != r.ip.String()

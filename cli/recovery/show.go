@@ -146,7 +146,7 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 			r.printNextCommand(doc, "hosts add root@"+ipOf(h.address)+" --replace", "if "+h.name+" is reinstalled")
 		}
 	}
-	if r.settings.has(backup.SectionNotify) || r.settings.has(backup.SectionMQTT) {
+	if r.sendsNotifications() || r.settings.has(backup.SectionMQTT) {
 		r.printNextCommand(doc, "notify test", "checks that the new controller reaches you")
 	}
 

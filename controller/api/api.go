@@ -42,7 +42,7 @@ type Service struct {
 	Chooser       *choose.Chooser
 	Watcher       *watch.Watcher
 	Backups       *backups.Backups
-	Notifier      *notify.Notifier         // nil without notification services
+	Notifier      *notify.Notifier
 	Heartbeat     *notify.Heartbeat        // nil without its URL
 	MQTT          *homeassistant.Publisher // nil without a broker
 	// Life ends when the controller shuts down. Go runs a function in the background until then.
@@ -93,24 +93,6 @@ func (s *Service) readStatus(ctx context.Context, req *controllerv1.StatusReques
 }
 
 var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", remediation.Version.See())
-
-// TestNotifications sends a test message to each notification service, requests the heartbeat's URL, and logs in to the MQTT broker.
-func (s *Service) TestNotifications(ctx context.Context, _ *controllerv1.TestNotificationsRequest) (*controllerv1.TestNotificationsResponse, error) {
-	var results []*controllerv1.NotificationResult
-	if s.Notifier != nil {
-		results = s.Notifier.Test(ctx)
-	}
-	if s.Heartbeat != nil {
-		results = append(results, s.Heartbeat.Test(ctx))
-	}
-	if s.MQTT != nil {
-		results = append(results, s.MQTT.Test(ctx))
-	}
-	if len(results) == 0 {
-		return nil, errdefs.Errorf(errdefs.ErrNotFound, "controller %s has no notifications configured; add this to controller.yaml: notify: {urls: [\"ntfy://ntfy.sh/TOPIC\"]}", s.Name)
-	}
-	return &controllerv1.TestNotificationsResponse{Results: results}, nil
-}
 
 // Version returns the controller's version. hlctl calls it before anything else.
 func (s *Service) Version(ctx context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {

@@ -53,14 +53,15 @@ func (b *Backups) collectDraft(ctx context.Context) (*draft, error) {
 	hosts, hostsErr := st.Hosts.All(ctx)
 	records, recordsErr := st.Backups.RecordsDigest(ctx, selftest)
 	clusters, clustersErr := b.fleet.Clusters(ctx)
-	if err := cmp.Or(trustErr, issuingErr, hostsErr, recordsErr, clustersErr); err != nil {
+	urls, urlsErr := st.NotifyURLs.All(ctx)
+	if err := cmp.Or(trustErr, issuingErr, hostsErr, recordsErr, clustersErr, urlsErr); err != nil {
 		return nil, err
 	}
 
 	clusters = slices.DeleteFunc(clusters, func(c fleet.Cluster) bool { return c.ID == selftest.ID })
 	d := &draft{selftest: selftest, snapshots: snapshotCandidates(clusters, b.snapshotCopies(ctx)), contents: backup.Contents{
 		Fleet: b.fleet.Name, Roots: trust.GetRoots(), Revocations: trust.GetRevocations(), GossipKeys: trust.GetGossipKeys(),
-		Agents: map[string]string{}, Spec: backup.Spec{Name: applied.File, Text: applied.Text},
+		Agents: map[string]string{}, Spec: backup.Spec{Name: applied.File, Text: applied.Text}, NotifyIDs: slices.Sorted(maps.Keys(urls)),
 	}}
 	for _, ca := range issuing {
 		d.contents.IssuingCAs = append(d.contents.IssuingCAs, ca.Certificates...)

@@ -61,6 +61,7 @@ type Store struct {
 	StepTimes    StepTimeTable
 	Audit        *AuditTable
 	Notices      NoticeTable
+	NotifyURLs   NotifyURLTable
 	Tokens       TokenTable
 	Certificates CertificateTable
 	Trust        TrustTable
@@ -127,6 +128,7 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		StepTimes:    StepTimeTable{d},
 		Audit:        &AuditTable{db: d},
 		Notices:      NoticeTable{d},
+		NotifyURLs:   NotifyURLTable{d},
 		Tokens:       TokenTable{d},
 		Certificates: CertificateTable{d},
 		Trust:        TrustTable{d},

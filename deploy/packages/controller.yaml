@@ -26,7 +26,7 @@
 # Where hosts without a certificate enrol.
 #enrolPort: 8402
 #gossipPort: 7946 # another one than the agent's on the same host: 7947
-# Who is told when something fails, see docs/reference/monitoring.md; nobody by default.
+# Notification URLs besides those of hlctl notify add, and quiet hours; see docs/reference/monitoring.md.
 #notify: {urls: ["ntfy://ntfy.sh/TOPIC"], quiet: "22:00-07:00"}
 # For Home Assistant, see docs/reference/monitoring.md.
 #mqtt: {broker: "mqtt://192.0.2.20", username: homelab, passwordFile: /var/lib/hl-controller/mqtt.password}

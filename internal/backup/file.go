@@ -65,6 +65,8 @@ type Contents struct {
 	SpecNames []string `json:"specNames,omitempty"`
 	// Settings are those of the controller that wrote the backup. An older controller left it nil.
 	Settings *Settings `json:"settings,omitempty"`
+	// NotifyIDs are the ids of the notification URLs in Records. An older controller left it empty.
+	NotifyIDs []string `json:"notifyIDs,omitempty"`
 	// Records are the keys and values of the controller's store.
 	Records map[string][]byte `json:"-"`
 	// Snapshot describes the first etcd snapshot, and is nil if the backup has none. Tokens belong to it.

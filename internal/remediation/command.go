@@ -61,6 +61,7 @@ const (
 	Trust      Command = "trust"
 	Tokens     Command = "token ls"
 	Sessions   Command = "dashboard sessions"
+	NotifyURLs Command = "notify ls"
 )
 
 // The commands that change something without a plan.
@@ -75,6 +76,7 @@ const (
 	Recover      Command = "recover"
 	Dashboard    Command = "dashboard"
 	NotifyTest   Command = "notify test"
+	AddNotifyURL Command = "notify add"
 	CreateToken  Command = "token create"
 	AddUser      Command = "trust add"
 	RenewTrust   Command = "trust renew"
@@ -86,7 +88,7 @@ const (
 func (c Command) IsReadOnly() bool {
 	return slices.Contains([]Command{
 		Plan, Status, Why, Guests, GuestLogs, Hosts, Orphans, K3sStatus, K3sMembers, K3sLogs, Snapshots, Kubeconfig, FollowRun,
-		Runs, ShowRun, ShowSpec, Validate, Version, Backups, Trust, Tokens, Sessions,
+		Runs, ShowRun, ShowSpec, Validate, Version, Backups, Trust, Tokens, Sessions, NotifyURLs,
 	}, c)
 }
 

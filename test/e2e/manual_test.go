@@ -40,6 +40,8 @@ var (
 	endless = regexp.MustCompile(`--follow|--watch|^hlctl dashboard( -f| --no-browser| --port|$)`)
 	// addsAccess are the commands that add a certificate, or use an added one.
 	addsAccess = regexp.MustCompile(`trust add|--config ci/`)
+	// addsURL finds a command that would send a message to a real service.
+	addsURL = regexp.MustCompile(`notify add \S+`)
 	// confirmation finds the flags that a command asks for when nobody can answer its question.
 	confirmation = regexp.MustCompile(`(?:confirm with|confirm its name:|confirmed by name:\s+hlctl .*) (--(?:yes|new-spec).*)`)
 )
@@ -189,16 +191,18 @@ func referenceCommandsWork(l *lab) {
 	// What the examples name, and what it is in this lab.
 	here := strings.NewReplacer(
 		"192.0.2.", l.net+".", "noble", "lab", "/media/usb", ".config/homelab", "/usb/", ".config/homelab/", "--port 8480", "--port 0", " 17", " 1", " --yes", "",
-		"revoke ID", "revoke $(session)", "7zq2mfx4kd3a", "$(session)", "1a2b3c4d5e6f", "$(token)", "3f2a9c41d07e", "$(serial)",
+		"revoke ID", "revoke $(session)", "7zq2mfx4kd3a", "$(session)", "ntfy-1a2b3c4d5e6f", "$(notifyid)", "1a2b3c4d5e6f", "$(token)", "3f2a9c41d07e", "$(serial)",
 		"--name before-cleanup", "--name another", "token create pve4", "token create pve9", "token create pve1", "token create pve8",
 		"trial.yaml", "homelab.yaml", "--spec trial", "--spec homelab",
 		"undo k3s-4", "undo web", "hlctl guests adopt media", "hlctl import 117 --write; hlctl guests adopt nas -f homelab.yaml",
 		"hlctl init ", "cd $(mktemp -d -p .); echo NODE_1=pve1 >.env; HOME=$PWD hlctl init ",
 	)
 
+	addsOurReceiver := "notify add 'ntfy://added@" + l.notificationReceiver() + "'"
+
 	commands := manualCommands(t)
 	for _, line := range commands {
-		res := r.sh(here.Replace(line))
+		res := r.sh(addsURL.ReplaceAllString(here.Replace(line), addsOurReceiver))
 		t.Logf("%.1f s: %s", res.took.Seconds(), line)
 		if res.exit != 0 && !confirmation.MatchString(res.stderr) && (res.exit != 2 || !strings.HasPrefix(line, "hlctl plan")) {
 			t.Errorf("%s: want success or a request for confirmation\n%s", line, res)
@@ -271,5 +275,5 @@ func (r *reader) prepareExamples() {
 	r.must(`cp ` + spec + ` applied.yaml; cp applied.yaml homelab.yaml; echo uptime >script.sh
 hlctl apply -f homelab.yaml --yes; hlctl k3s snapshot --name before-cleanup --yes; hlctl guests recreate web --yes --destroy web
 value() { printf '#!/bin/sh\nhlctl %s -o json | sed -n "s/.*\\"%s\\": \\"\\(.*\\)\\".*/\\1/p" | tail -1\n' "$2" "$3" >path/$1; chmod +x path/$1; }
-value session 'dashboard --invite viewer' id; value token 'token create pve7' id; value serial trust serial`)
+value session 'dashboard --invite viewer' id; value token 'token create pve7' id; value serial trust serial; value notifyid 'notify ls' id`)
 }

@@ -35,8 +35,13 @@ func TestRecoverRestoresTheSettings(t *testing.T) {
 	}))
 	defer service.Close()
 
-	l.fault("controller-kill", "controller-1")
+	// The new URL causes a backup by itself.
 	before := newest()
+	l.mustSay(l.hlctl("notify", "add", "ntfy://"+l.notificationReceiver()), 0)
+	l.eventually("a backup of the added URL", func() (bool, string) { return newest() != before, before })
+
+	l.fault("controller-kill", "controller-1")
+	before = newest()
 	mustWrite(t, l.path("controllers/controller-1/beat"), service.URL+"/s3cret\n")
 	mustWrite(t, l.path("controllers/controller-1/token"), strings.Repeat("a", 32))
 	replaceInFile(t, l.path("controllers/controller-1/controller.yaml"), "\nadvertise:", fmt.Sprintf(`
@@ -58,7 +63,7 @@ advertise:`, service.URL, l.net))
 	defer taken.Close()
 
 	t.Log(l.mustSay(l.hlctl(args...), 0, "the backup's settings for notifications, metrics and the dashboard", "The dashboard is at "+l.net+".220:8480"))
-	l.mustSay(l.hlctl("notify", "test"), 0, "generic: ok", "heartbeat: ok")
+	l.mustSay(l.hlctl("notify", "test"), 0, "generic: ok", "ntfy: ok", "heartbeat: ok")
 	l.mustSay(l.hlctl("dashboard", "--invite", "viewer"), 0, "https://"+l.net+".220:8480")
 	secret := h.path("/var/lib/hl-controller/restored-heartbeat.url")
 	info, err := os.Stat(secret)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,18 +25,11 @@ type Config struct {
 	HeartbeatFile string `yaml:"heartbeatFile"`
 }
 
-// IsEnabled reports whether any service is configured.
-func (c Config) IsEnabled() bool { return len(c.URLs)+len(c.URLFiles) > 0 }
-
 // Check makes the paths absolute, and adds an error to f for each wrong setting. The errors never quote a URL.
+// An invalid URL is no error here, because it must not stop the controller. See Notifier.Faults.
 func (c *Config) Check(f *config.File) {
 	for i := range c.URLFiles {
 		f.ResolvePaths(&c.URLFiles[i])
-	}
-	for i, u := range c.URLs {
-		if _, err := newService(u); err != nil {
-			f.Errorf("notify.urls", "entry %d: %v", i+1, err)
-		}
 	}
 
 	if _, err := parseQuiet(c.Quiet); err != nil {
@@ -49,16 +41,14 @@ func (c *Config) Check(f *config.File) {
 		f.Errorf("notify.heartbeatFile", "must be the path of a file that contains the URL; to set the URL directly, use notify.heartbeat")
 	case c.Heartbeat != "" && c.HeartbeatFile != "":
 		f.Errorf("notify.heartbeatFile", "conflicts with notify.heartbeat; set only one of them")
-	case c.Heartbeat != "" && !isHTTP(c.Heartbeat):
-		f.Errorf("notify.heartbeat", "%v", errHeartbeatURL)
 	}
 	f.ResolvePaths(&c.HeartbeatFile)
 }
 
-// CheckFiles returns an error if one of the files cannot be used.
-func (c Config) CheckFiles() error {
-	if _, err := c.services(); err != nil {
-		return err
+// CheckHeartbeatFile returns an error if the heartbeat's file is set, and cannot be used.
+func (c Config) CheckHeartbeatFile() error {
+	if c.HeartbeatFile == "" {
+		return nil
 	}
 	_, err := c.heartbeatURL()
 	return err
@@ -73,9 +63,13 @@ func isHTTP(text string) bool {
 
 // heartbeatURL returns the URL of Heartbeat or HeartbeatFile, or "" if neither is set.
 func (c Config) heartbeatURL() (string, error) {
+	if c.Heartbeat != "" && !isHTTP(c.Heartbeat) {
+		return "", errdefs.Errorf(errdefs.ErrInvalid, "notify.heartbeat: %w", errHeartbeatURL)
+	}
 	if c.HeartbeatFile == "" {
 		return c.Heartbeat, nil
 	}
+
 	text, err := textfile.Read(c.HeartbeatFile)
 	if err != nil {
 		return "", errdefs.Errorf(errdefs.ErrInvalid, "notify.heartbeatFile: %w", err)
@@ -87,31 +81,38 @@ func (c Config) heartbeatURL() (string, error) {
 	return address, nil
 }
 
-// services returns the services of URLs and URLFiles.
-func (c Config) services() ([]service, error) {
-	urls := slices.Clone(c.URLs)
-	for _, file := range c.URLFiles {
-		text, err := textfile.ReadRaw(file)
+// readServices returns the services of URLs and URLFiles, and a fault for each entry that cannot be used. Viewers see the
+// faults, so they do not even quote the path of a file: it may be a URL under the wrong key.
+func (c Config) readServices() (services []service, faults []string) {
+	add := func(place, text string) {
+		s, err := newService(text)
 		if err != nil {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "notify.urlFiles: %w", err)
-		}
-		for line := range strings.Lines(string(text)) {
-			line = strings.TrimSpace(line)
-			if line != "" && line[0] != '#' {
-				urls = append(urls, line)
-			}
+			faults = append(faults, fmt.Sprintf("%s: %v", place, err))
+		} else if indexOf(services, s.id) < 0 {
+			s.configured = true
+			services = append(services, s)
 		}
 	}
 
-	var list []service
-	for i, u := range urls {
-		s, err := newService(u)
-		if err != nil {
-			return nil, errdefs.Errorf(errdefs.ErrInvalid, "notify: URL %d: %w", i+1, err)
-		}
-		list = append(list, s)
+	for i, u := range c.URLs {
+		add(fmt.Sprintf("notify.urls: entry %d", i+1), u)
 	}
-	return list, nil
+
+	for i, file := range c.URLFiles {
+		place := fmt.Sprintf("notify.urlFiles: entry %d", i+1)
+		text, err := textfile.ReadRaw(file)
+		if err != nil {
+			faults = append(faults, place+": the file is missing or unreadable")
+			continue
+		}
+		for n, line := range strings.Split(string(text), "\n") {
+			line = strings.TrimSpace(line)
+			if line != "" && line[0] != '#' {
+				add(fmt.Sprintf("%s, line %d", place, n+1), line)
+			}
+		}
+	}
+	return services, faults
 }
 
 // quietHours is a part of the day, in minutes since midnight. It may span midnight.

@@ -43,13 +43,14 @@ type Heartbeat struct {
 	failure error
 }
 
-// NewHeartbeat returns a heartbeat, or nil if none is configured. background runs its requests.
-func NewHeartbeat(cfg Config, log *slog.Logger, background func(func(context.Context))) (*Heartbeat, error) {
+// NewHeartbeat returns a heartbeat, or nil if there is no valid URL; Notifier.Faults reports an invalid one. background runs the
+// requests.
+func NewHeartbeat(cfg Config, log *slog.Logger, background func(func(context.Context))) *Heartbeat {
 	address, err := cfg.heartbeatURL()
 	if err != nil || address == "" {
-		return nil, err
+		return nil
 	}
-	return &Heartbeat{to: service{kind: "heartbeat", url: address}, log: log, background: background}, nil
+	return &Heartbeat{to: service{kind: "heartbeat", url: address}, log: log, background: background}
 }
 
 // Beat starts a request if one is due. Call it after each successful observation.

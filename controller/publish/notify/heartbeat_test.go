@@ -19,11 +19,8 @@ func heartbeatTo(t *testing.T, answer http.HandlerFunc) (*Heartbeat, *strings.Bu
 	server := httptest.NewServer(answer)
 	t.Cleanup(server.Close)
 	log := new(strings.Builder)
-	h, err := NewHeartbeat(Config{Heartbeat: server.URL + "/api/push/s3cret?status=up"}, slog.New(slog.NewTextHandler(log, nil)),
+	h := NewHeartbeat(Config{Heartbeat: server.URL + "/api/push/s3cret?status=up"}, slog.New(slog.NewTextHandler(log, nil)),
 		func(f func(context.Context)) { f(t.Context()) })
-	if err != nil {
-		t.Fatal(err)
-	}
 	return h, log
 }
 
@@ -82,10 +79,7 @@ func TestFailingHeartbeatIsReportedWithoutItsURL(t *testing.T) {
 }
 
 func TestWrongHeartbeatIsRefusedWithoutItsURL(t *testing.T) {
-	for _, text := range []string{
-		"heartbeat: 127.0.0.1/s3cret", "heartbeat: http://127.0.0.1/s3cret%", "heartbeatFile: http://127.0.0.1/s3cret",
-		"heartbeat: http://127.0.0.1/s3cret\nheartbeatFile: a",
-	} {
+	for _, text := range []string{"heartbeatFile: http://127.0.0.1/s3cret", "heartbeat: http://127.0.0.1/s3cret\nheartbeatFile: a"} {
 		var c Config
 		f := config.Parse("controller.yaml", []byte(text), &c)
 		c.Check(f)

@@ -27,6 +27,8 @@ const (
 	// maxAge and maxQueued bound the unsent notices.
 	maxAge    = 7 * 24 * time.Hour
 	maxQueued = 200
+
+	testText = "This is a test notification."
 )
 
 // Notices is the table of the store that holds incidents and unsent notices.
@@ -35,64 +37,71 @@ type Notices interface {
 	Change(ctx context.Context, change func(*store.Notices)) (store.Notices, error)
 }
 
-// Notifier sends notifications. A nil Notifier sends none.
+// Notifier sends notifications.
 type Notifier struct {
 	// Fleet is the prefix of each text.
 	Fleet string
+	URLs  URLs
 	Log   *slog.Logger
 	Now   func() time.Time
 	// Go runs a function in the background. Its context ends with the controller.
 	Go func(func(context.Context))
 
-	services []service
-	quiet    quietHours
-	sending  atomic.Bool
+	configured []service
+	faults     []string
+	quiet      quietHours
+	sending    atomic.Bool
 
 	mu   sync.Mutex
 	last *store.Notices // as last read from the store; nil before the first update
 }
 
-// New returns a notifier, or nil if no service is configured. The caller must set the exported fields.
+// New returns a notifier that skips the invalid URLs of cfg. The caller must set the exported fields.
 func New(cfg Config) (*Notifier, error) {
-	if !cfg.IsEnabled() {
-		return nil, nil
+	services, faults := cfg.readServices()
+	if _, err := cfg.heartbeatURL(); err != nil {
+		faults = append(faults, err.Error())
 	}
-	services, err := cfg.services()
-	if err != nil {
-		return nil, err
-	}
+
 	q, err := parseQuiet(cfg.Quiet)
-	return &Notifier{services: services, quiet: q}, err
+	return &Notifier{configured: services, faults: faults, quiet: q}, err
 }
+
+// Faults says what is wrong with each invalid URL of the configuration, without quoting the URL.
+func (n *Notifier) Faults() []string { return n.faults }
 
 // HandleObservation compares the problems of an observed status with the open incidents.
 func (n *Notifier) HandleObservation(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
-	if n != nil {
-		problems := problem.Of(s, n.Now())
-		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
-			return incidentChanges(open, s, problems, at)
-		})
-	}
+	problems := problem.Of(s, n.Now())
+	n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
+		return incidentChanges(open, s, problems, at)
+	})
 }
 
 // HandleRunEnd reports a failed run, and the next run that succeeds.
 func (n *Notifier) HandleRunEnd(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
-	if n != nil {
-		n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
-			return incidentChangesAfterRun(open, r, at)
-		})
-	}
+	n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
+		return incidentChangesAfterRun(open, r, at)
+	})
 }
 
-// updateIncidents stores the incidents that begin and end, and sends the notices that are due. It uses the store only if
-// something has changed.
+// updateIncidents stores the incidents that begin and end, and sends the notices that are due. It writes to the store only if
+// something has changed. Without a service it begins no incident, so that the first service learns of the present problems.
 func (n *Notifier) updateIncidents(ctx context.Context, st Notices, changes func(open map[string]store.Incident, at time.Time) []change) {
+	services, err := n.loadServices(ctx)
+	if err != nil {
+		n.Log.Warn("notification URLs not read", "error", err)
+	}
+	if len(services) == 0 {
+		return
+	}
+
 	at := n.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
 	if n.last == nil || len(changes(n.last.Open, at)) > 0 {
-		last, err := st.Change(ctx, func(s *store.Notices) { n.applyChanges(s, changes(s.Open, at), at) })
+		last, err := st.Change(ctx, func(s *store.Notices) { applyChanges(s, changes(s.Open, at), services, at) })
 		if err != nil {
 			n.Log.Warn("notifications not stored", "error", err)
 			return
@@ -100,16 +109,16 @@ func (n *Notifier) updateIncidents(ctx context.Context, st Notices, changes func
 		n.last = &last
 	}
 
-	if len(n.dueNotices(*n.last, at)) > 0 && n.sending.CompareAndSwap(false, true) {
+	if len(n.dueNotices(*n.last, services, at)) > 0 && n.sending.CompareAndSwap(false, true) {
 		n.Go(func(ctx context.Context) {
 			defer n.sending.Store(false)
-			n.sendDueNotices(ctx, st)
+			n.sendDueNotices(ctx, st, services)
 		})
 	}
 }
 
 // applyChanges records the changes, and queues a notice for each service.
-func (n *Notifier) applyChanges(s *store.Notices, changes []change, at time.Time) {
+func applyChanges(s *store.Notices, changes []change, services []service, at time.Time) {
 	for _, c := range changes {
 		s.Open[c.key] = c.now
 		if c.ends {
@@ -118,7 +127,7 @@ func (n *Notifier) applyChanges(s *store.Notices, changes []change, at time.Time
 		if c.text == "" {
 			continue
 		}
-		for _, to := range n.services {
+		for _, to := range services {
 			s.Last++
 			s.Queue = append(s.Queue, store.Notice{ID: s.Last, To: to.id, Text: c.text, Urgent: c.now.Urgent, At: at})
 		}
@@ -129,10 +138,10 @@ func (n *Notifier) applyChanges(s *store.Notices, changes []change, at time.Time
 }
 
 // dueNotices returns the notices that can be sent to our services now.
-func (n *Notifier) dueNotices(s store.Notices, at time.Time) []store.Notice {
+func (n *Notifier) dueNotices(s store.Notices, services []service, at time.Time) []store.Notice {
 	var list []store.Notice
 	for _, q := range s.Queue {
-		ours := slices.ContainsFunc(n.services, func(to service) bool { return to.id == q.To })
+		ours := indexOf(services, q.To) >= 0
 		if ours && !at.Before(s.BlockedUntil[q.To]) && (q.Urgent || !n.quiet.contains(at)) {
 			list = append(list, q)
 		}
@@ -142,10 +151,10 @@ func (n *Notifier) dueNotices(s store.Notices, at time.Time) []store.Notice {
 
 // sendDueNotices sends the notices that are due. It reserves their services, so that other controllers do not send to them
 // meanwhile.
-func (n *Notifier) sendDueNotices(ctx context.Context, st Notices) {
+func (n *Notifier) sendDueNotices(ctx context.Context, st Notices, services []service) {
 	var mine []store.Notice
 	reserved := n.changeNotices(ctx, st, func(s *store.Notices) {
-		mine = n.dueNotices(*s, n.Now())
+		mine = n.dueNotices(*s, services, n.Now())
 		for _, q := range mine {
 			s.BlockedUntil[q.To] = n.Now().Add(claimTime)
 		}
@@ -161,7 +170,7 @@ func (n *Notifier) sendDueNotices(ctx context.Context, st Notices) {
 		if failed[q.To] || ctx.Err() != nil || n.Now().After(until) {
 			continue // the next update sends this notice
 		}
-		to := n.services[slices.IndexFunc(n.services, func(s service) bool { return s.id == q.To })]
+		to := services[indexOf(services, q.To)]
 		if err := n.send(ctx, to, q.Text); err != nil {
 			n.Log.Warn("notification not sent, it is kept", "error", err)
 			failed[q.To] = true
@@ -205,18 +214,27 @@ func (n *Notifier) send(ctx context.Context, to service, text string) error {
 	}
 }
 
-// Test sends a test message to each service, and returns the results.
-func (n *Notifier) Test(ctx context.Context) []*controllerv1.NotificationResult {
-	results := make([]*controllerv1.NotificationResult, len(n.services))
+// Test sends a test message to each service, and returns the results. Each invalid URL of the configuration counts as a failure.
+func (n *Notifier) Test(ctx context.Context) ([]*controllerv1.NotificationResult, error) {
+	services, err := n.loadServices(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	results := make([]*controllerv1.NotificationResult, len(services))
 	var all sync.WaitGroup
-	for i, to := range n.services {
+	for i, to := range services {
 		all.Go(func() {
 			results[i] = &controllerv1.NotificationResult{Service: to.kind}
-			if err := n.send(ctx, to, "This is a test notification."); err != nil {
+			if err := n.send(ctx, to, testText); err != nil {
 				results[i].Error = err.Error()
 			}
 		})
 	}
 	all.Wait()
-	return results
+
+	for _, fault := range n.faults {
+		results = append(results, &controllerv1.NotificationResult{Service: "unknown", Error: "controller.yaml: " + fault})
+	}
+	return results, nil
 }

@@ -2,7 +2,6 @@ package notify
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -18,9 +17,9 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/config"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/present/problem/problemtest"
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // receiver takes messages as an ntfy server does.
@@ -63,6 +62,7 @@ type memoryStore struct {
 	mu      sync.Mutex
 	notices store.Notices
 	changes int
+	urls    memoryURLs
 }
 
 func (m *memoryStore) Change(_ context.Context, change func(*store.Notices)) (store.Notices, error) {
@@ -97,6 +97,7 @@ func newRig(t *testing.T, st *memoryStore, cfg Config) *rig {
 	}
 	r := &rig{Notifier: n, now: noon, st: st}
 	n.Fleet, n.Log, n.Now = "home", slog.New(slog.DiscardHandler), func() time.Time { return r.now }
+	n.URLs = &st.urls
 	n.Go = func(f func(context.Context)) { r.later = append(r.later, f) }
 	return r
 }
@@ -208,7 +209,8 @@ func TestNotificationTestNamesFailingService(t *testing.T) {
 	up := new(receiver)
 	down := &receiver{down: true}
 	n := newRig(t, new(memoryStore), Config{URLs: []string{ntfy(t, up), ntfy(t, down)}})
-	results := n.Test(t.Context())
+	results, err := n.Test(t.Context())
+	expect.NoError(t, "Test", err)
 	if len(results) != 2 {
 		t.Fatalf("results = %v, want 2 of them", results)
 	}
@@ -259,43 +261,42 @@ func wantNoSecret(t *testing.T, err error) {
 	}
 }
 
-func TestInvalidConfig(t *testing.T) {
-	for text, want := range map[string]string{
-		`notify: {urls: ["pigeon://hunter2@loft"]}`:               `c.yaml:1: notify.urls: entry 1: unknown service "pigeon"`,
-		"notify:\n  urls:\n  - hunter2":                           "c.yaml:2: notify.urls: entry 1: the URL must have the form SERVICE://",
-		`notify: {urls: ["ntfy://ntfy.sh/x"], quiet: "at night"}`: `c.yaml:1: notify.quiet: "at night" is not a time range`,
-	} {
-		c := struct{ Notify Config }{}
-		f := config.Parse("c.yaml", []byte(text), &c)
-		c.Notify.Check(f)
-		err := f.Err()
-		if err == nil {
-			t.Fatalf("%s: got no error, want one", text)
-		}
-		if got := err.Error(); !strings.Contains(got, want) {
-			t.Errorf("%s: error = %q, want it to contain %q", text, got, want)
-		}
-		if got := err.Error(); strings.Contains(got, "hunter2") {
-			t.Errorf("%s: error = %q, want it not to contain %q", text, got, "hunter2")
-		}
-	}
+func TestInvalidQuietHoursAreAnError(t *testing.T) {
+	c := struct{ Notify Config }{}
+	f := config.Parse("c.yaml", []byte(`notify: {quiet: "at night"}`), &c)
+	c.Notify.Check(f)
+	expect.ErrorText(t, "Check", f.Err(), `c.yaml:1: notify.quiet: "at night" is not a time range`)
+}
 
+func TestInvalidURLsOfTheConfigurationAreSkippedAndReported(t *testing.T) {
+	listed := new(receiver)
+	filed := new(receiver)
 	file := filepath.Join(t.TempDir(), "urls")
-	if _, err := New(Config{URLFiles: []string{file}}); !errors.Is(err, errdefs.ErrInvalid) {
-		t.Errorf("a file that is missing: %v", err)
-	}
+	expect.NoError(t, "WriteFile", os.WriteFile(file, []byte("# my phone\nhunter2\n\n"+ntfy(t, filed)+"\n"), 0o600))
+	text := fmt.Sprintf(`{urls: ["pigeon://hunter2@loft", %q, "ntfy://hunter2@127.0.0.1", "hunter2/x://y"],
+urlFiles: ["ntfy://127.0.0.1/hunter2", %q], heartbeat: 127.0.0.1/hunter2}`, ntfy(t, listed), file)
 
-	if err := os.WriteFile(file, []byte("# my phone\nntfy://ntfy.sh/x\n\ndiscord://token@id\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n, err := New(Config{URLFiles: []string{file}})
-	if err != nil {
-		t.Fatalf("New: %v", err)
-	}
-	if len(n.services) != 2 {
-		t.Errorf("services = %v, want 2 of them", n.services)
-	}
-	if n, err := New(Config{}); n != nil || err != nil {
-		t.Errorf("New without URLs = %v, %v; want nil, nil", n, err)
+	var cfg Config
+	f := config.Parse("c.yaml", []byte(text), &cfg)
+	cfg.Check(f)
+	expect.NoError(t, "Check", f.Err())
+	n := newRig(t, new(memoryStore), cfg)
+
+	faults := strings.Join(n.Faults(), "\n")
+	expect.Equal(t, "number of faults", len(n.Faults()), 6)
+	expect.Contains(t, faults, `notify.urls: entry 1: unknown service "pigeon"`, "notify.urls: entry 3: the URL is not valid for ntfy",
+		"notify.urls: entry 4: the URL must have the form", "notify.urlFiles: entry 1: the file is missing", "notify.urlFiles: entry 2, line 2: ", "notify.heartbeat: ")
+	expect.Absent(t, faults, "hunter2")
+
+	n.observeAfter(t, 0, 2)
+	mustHaveReceived(t, listed, began)
+	mustHaveReceived(t, filed, began)
+}
+
+func TestIncompleteURLIsRefusedWithoutAPanic(t *testing.T) {
+	for _, text := range []string{"pushbullet://", "rocketchat://host", "rocketchat://host/a", "join://", "discord://", "slack://", "teams+https://"} {
+		if _, err := newService(text); err == nil {
+			t.Errorf("newService(%q): got no error, want one", text)
+		}
 	}
 }

@@ -11,28 +11,56 @@ import (
 
 	"github.com/nicholas-fedor/shoutrrr"
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
+
+	"github.com/homeiac/homelab/controller/store"
 )
+
+// servicesPage documents the URL of each service.
+const servicesPage = "https://shoutrrr.nickfedor.com"
 
 // service is a receiver of notifications.
 type service struct {
-	// kind is the scheme of the URL, such as ntfy, for messages. id identifies the service in the store without
-	// revealing the URL.
+	// kind is the scheme of the URL, such as ntfy, for messages. id identifies the service without revealing the URL.
 	kind, id string
 	url      string
+	// configured is true if the controller's configuration has the URL. stored is zero unless the store has it.
+	configured bool
+	stored     store.NotifyURL
 }
 
+// newService checks a URL without contacting its service. The error does not quote the URL.
 func newService(text string) (service, error) {
-	kind, _, ok := strings.Cut(text, "://")
-	kind, _, _ = strings.Cut(kind, "+") // generic+https
-	if _, err := url.Parse(text); err != nil || !ok {
-		return service{}, fmt.Errorf("the URL must have the form SERVICE://...; see https://shoutrrr.nickfedor.com")
+	text, err := toServiceURL(text)
+	if err != nil {
+		return service{}, err
 	}
-	// Check only the scheme here, because some services connect as soon as they are created.
+
+	u, err := url.Parse(text)
+	if err != nil || !strings.HasPrefix(strings.ToLower(text), u.Scheme+"://") {
+		return service{}, fmt.Errorf("the URL must have the form https://... or SERVICE://...; see %s", servicesPage)
+	}
+	kind, _, _ := strings.Cut(u.Scheme, "+") // generic+https
 	if _, err := new(router.ServiceRouter).NewService(kind); err != nil {
-		return service{}, fmt.Errorf("unknown service %q; see https://shoutrrr.nickfedor.com", kind)
+		return service{}, fmt.Errorf("unknown service %q; see %s", kind, servicesPage)
 	}
+	if kind != "matrix" && !isAccepted(text) { // Matrix logs in as soon as its URL is read
+		return service{}, fmt.Errorf("the URL is not valid for %s; see %s", kind, servicesPage)
+	}
+
 	sum := sha256.Sum256([]byte(text))
 	return service{kind: kind, id: kind + "-" + hex.EncodeToString(sum[:6]), url: text}, nil
+}
+
+// isAccepted reports whether the library can read a URL. Some of its services panic if a part of the URL is missing.
+func isAccepted(text string) bool {
+	defer func() { _ = recover() }()
+	_, err := shoutrrr.CreateSender(text)
+	return err == nil
+}
+
+// indexOf returns the position of the service with an id, or -1.
+func indexOf(services []service, id string) int {
+	return slices.IndexFunc(services, func(s service) bool { return s.id == id })
 }
 
 // send sends a text. The error does not contain the URL or a part of it.

@@ -55,6 +55,10 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_DeleteSnapshots_FullMethodName: adminChanges,
 	agentv1.AgentService_DeleteSnapshot_FullMethodName:            controllerChanges,
 
+	controllerv1.ControllerService_AddNotifyUrl_FullMethodName:    adminChanges,
+	controllerv1.ControllerService_ListNotifyUrls_FullMethodName:  adminReads,
+	controllerv1.ControllerService_RemoveNotifyUrl_FullMethodName: adminChanges,
+
 	controllerv1.ControllerService_GetSpec_FullMethodName:      adminChanges,
 	controllerv1.ControllerService_CreateBackup_FullMethodName: adminChanges,
 	controllerv1.ControllerService_ListBackups_FullMethodName:  readers,

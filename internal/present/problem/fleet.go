@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -66,6 +67,12 @@ func (j *judge) judgeFleet() {
 	if why := s.GetHeartbeatFailed(); why != "" {
 		fix := remediation.Manual("check the monitoring service and the heartbeat URL in controller.yaml").Then(remediation.NotifyTest)
 		j.add(HeartbeatFailed, fleet, fix, "The controller cannot send its heartbeat").Detail = why
+	}
+	if faults := s.GetNotifyFaults(); len(faults) > 0 {
+		p := j.add(NotifyURLInvalid, fleet, startController, "The controller skips %s in controller.yaml", countWithNoun(len(faults), "invalid URL"))
+		p.Detail = strings.Join(faults, "; ")
+		p.Fix.Purpose = "correct or remove each entry, then restart the controller"
+		p.Else = hlctlFix("to add a notification URL without that file", remediation.AddNotifyURL, "URL")
 	}
 
 	j.judgeSelftest(s.GetSelftest())

@@ -40,6 +40,11 @@ var Kinds = []KindInfo{
 		Fix:     "fix the URL or the monitoring service, then run `hlctl notify test`",
 	},
 	{
+		Kind: NotifyURLInvalid, Check: CheckController, Severity: Warning,
+		Meaning: "The controller skips an invalid notification or heartbeat URL in `controller.yaml`",
+		Fix:     "correct or remove the URL, and restart the controller",
+	},
+	{
 		Kind: NoHosts, Check: CheckHosts, Severity: Warning, Delay: longDelay,
 		Meaning: "The controller has not found any host agent", Fix: "`hlctl hosts add`",
 	},

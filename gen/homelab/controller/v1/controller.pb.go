@@ -2531,6 +2531,8 @@ type StatusResponse struct {
 	Selftest *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
 	// Why this controller's heartbeat has failed several times in a row, without its URL; empty if it arrives, or if there is none.
 	HeartbeatFailed string `protobuf:"bytes,360,opt,name=heartbeat_failed,json=heartbeatFailed,proto3" json:"heartbeat_failed,omitempty"`
+	// What is wrong with each notification URL in this controller's configuration, without the URL. Empty from older controllers.
+	NotifyFaults []string `protobuf:"bytes,361,rep,name=notify_faults,json=notifyFaults,proto3" json:"notify_faults,omitempty"`
 	// The failed updates that block package versions, by machine (guest/NAME or host/NAME). It includes deleted machines. Empty from older controllers.
 	BlockingUpdates map[string]*v1.Maintenance `protobuf:"bytes,560,rep,name=blocking_updates,json=blockingUpdates,proto3" json:"blocking_updates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The networks of that Spec that no longer match the hosts, by name. Empty from older controllers.
@@ -2721,6 +2723,13 @@ func (x *StatusResponse) GetHeartbeatFailed() string {
 		return x.HeartbeatFailed
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetNotifyFaults() []string {
+	if x != nil {
+		return x.NotifyFaults
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetBlockingUpdates() map[string]*v1.Maintenance {
@@ -7069,6 +7078,355 @@ func (x *NotificationResult) GetError() string {
 	return ""
 }
 
+// NotifyUrl describes a URL that gets notifications. The URL itself is secret.
+type NotifyUrl struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The service and a hash of the URL, such as ntfy-1a2b3c4d5e6f.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The service, such as ntfy.
+	Service string `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`
+	// When it was stored; unset if it is only in the controller's configuration.
+	Added *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=added,proto3" json:"added,omitempty"`
+	// Who stored it; empty if it is only in the controller's configuration.
+	By string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	// Whether the controller's configuration has it.
+	Configured    bool `protobuf:"varint,5,opt,name=configured,proto3" json:"configured,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotifyUrl) Reset() {
+	*x = NotifyUrl{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotifyUrl) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotifyUrl) ProtoMessage() {}
+
+func (x *NotifyUrl) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotifyUrl.ProtoReflect.Descriptor instead.
+func (*NotifyUrl) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *NotifyUrl) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *NotifyUrl) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *NotifyUrl) GetAdded() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Added
+	}
+	return nil
+}
+
+func (x *NotifyUrl) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *NotifyUrl) GetConfigured() bool {
+	if x != nil {
+		return x.Configured
+	}
+	return false
+}
+
+// AddNotifyUrlRequest asks to test and store a URL.
+type AddNotifyUrlRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL, in the syntax of shoutrrr or as a web address. It is secret.
+	Url           string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddNotifyUrlRequest) Reset() {
+	*x = AddNotifyUrlRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddNotifyUrlRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddNotifyUrlRequest) ProtoMessage() {}
+
+func (x *AddNotifyUrlRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddNotifyUrlRequest.ProtoReflect.Descriptor instead.
+func (*AddNotifyUrlRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *AddNotifyUrlRequest) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+// AddNotifyUrlResponse describes the stored URL.
+type AddNotifyUrlResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL's description.
+	Url           *NotifyUrl `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddNotifyUrlResponse) Reset() {
+	*x = AddNotifyUrlResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddNotifyUrlResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddNotifyUrlResponse) ProtoMessage() {}
+
+func (x *AddNotifyUrlResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddNotifyUrlResponse.ProtoReflect.Descriptor instead.
+func (*AddNotifyUrlResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *AddNotifyUrlResponse) GetUrl() *NotifyUrl {
+	if x != nil {
+		return x.Url
+	}
+	return nil
+}
+
+// ListNotifyUrlsRequest asks for the URLs.
+type ListNotifyUrlsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListNotifyUrlsRequest) Reset() {
+	*x = ListNotifyUrlsRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListNotifyUrlsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListNotifyUrlsRequest) ProtoMessage() {}
+
+func (x *ListNotifyUrlsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListNotifyUrlsRequest.ProtoReflect.Descriptor instead.
+func (*ListNotifyUrlsRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+}
+
+// ListNotifyUrlsResponse describes the URLs.
+type ListNotifyUrlsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those of the configuration in their order, and then the others by id.
+	Urls          []*NotifyUrl `protobuf:"bytes,1,rep,name=urls,proto3" json:"urls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListNotifyUrlsResponse) Reset() {
+	*x = ListNotifyUrlsResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListNotifyUrlsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListNotifyUrlsResponse) ProtoMessage() {}
+
+func (x *ListNotifyUrlsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListNotifyUrlsResponse.ProtoReflect.Descriptor instead.
+func (*ListNotifyUrlsResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *ListNotifyUrlsResponse) GetUrls() []*NotifyUrl {
+	if x != nil {
+		return x.Urls
+	}
+	return nil
+}
+
+// RemoveNotifyUrlRequest asks to remove a stored URL.
+type RemoveNotifyUrlRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL's id. It counts as secret, because a user may type the URL in its place.
+	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveNotifyUrlRequest) Reset() {
+	*x = RemoveNotifyUrlRequest{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveNotifyUrlRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveNotifyUrlRequest) ProtoMessage() {}
+
+func (x *RemoveNotifyUrlRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveNotifyUrlRequest.ProtoReflect.Descriptor instead.
+func (*RemoveNotifyUrlRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *RemoveNotifyUrlRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// RemoveNotifyUrlResponse describes the removed URL.
+type RemoveNotifyUrlResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The URL's description before the removal.
+	Url           *NotifyUrl `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveNotifyUrlResponse) Reset() {
+	*x = RemoveNotifyUrlResponse{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveNotifyUrlResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveNotifyUrlResponse) ProtoMessage() {}
+
+func (x *RemoveNotifyUrlResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveNotifyUrlResponse.ProtoReflect.Descriptor instead.
+func (*RemoveNotifyUrlResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *RemoveNotifyUrlResponse) GetUrl() *NotifyUrl {
+	if x != nil {
+		return x.Url
+	}
+	return nil
+}
+
 // GetSpecRequest asks for the Spec that was applied last.
 type GetSpecRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7082,7 +7440,7 @@ type GetSpecRequest struct {
 
 func (x *GetSpecRequest) Reset() {
 	*x = GetSpecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7094,7 +7452,7 @@ func (x *GetSpecRequest) String() string {
 func (*GetSpecRequest) ProtoMessage() {}
 
 func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7107,7 +7465,7 @@ func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
 func (*GetSpecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetSpecRequest) GetResolved() bool {
@@ -7141,7 +7499,7 @@ type GetSpecResponse struct {
 
 func (x *GetSpecResponse) Reset() {
 	*x = GetSpecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7511,7 @@ func (x *GetSpecResponse) String() string {
 func (*GetSpecResponse) ProtoMessage() {}
 
 func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7524,7 @@ func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
 func (*GetSpecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetSpecResponse) GetFile() string {
@@ -7220,7 +7578,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7232,7 +7590,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7245,7 +7603,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *BackupStatus) GetKind() BackupPlaceKind {
@@ -7306,7 +7664,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7676,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7689,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
 }
 
 // CreateBackupResponse describes the new backup.
@@ -7351,7 +7709,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7363,7 +7721,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7376,7 +7734,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
@@ -7416,7 +7774,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7428,7 +7786,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7441,7 +7799,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{96}
 }
 
 // BackupCopy is a backup at one destination.
@@ -7459,7 +7817,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7471,7 +7829,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7484,7 +7842,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -7521,7 +7879,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7533,7 +7891,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7546,7 +7904,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -7574,7 +7932,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7586,7 +7944,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7599,7 +7957,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -7620,7 +7978,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7632,7 +7990,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7645,7 +8003,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -7672,7 +8030,7 @@ type MissingVolume struct {
 
 func (x *MissingVolume) Reset() {
 	*x = MissingVolume{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7684,7 +8042,7 @@ func (x *MissingVolume) String() string {
 func (*MissingVolume) ProtoMessage() {}
 
 func (x *MissingVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7697,7 +8055,7 @@ func (x *MissingVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
 func (*MissingVolume) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MissingVolume) GetVolume() *v1.LocalVolume {
@@ -7741,7 +8099,7 @@ type InspectK3SRequest struct {
 
 func (x *InspectK3SRequest) Reset() {
 	*x = InspectK3SRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7753,7 +8111,7 @@ func (x *InspectK3SRequest) String() string {
 func (*InspectK3SRequest) ProtoMessage() {}
 
 func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7766,7 +8124,7 @@ func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
 func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *InspectK3SRequest) GetHost() string {
@@ -7794,7 +8152,7 @@ type InspectK3SResponse struct {
 
 func (x *InspectK3SResponse) Reset() {
 	*x = InspectK3SResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7806,7 +8164,7 @@ func (x *InspectK3SResponse) String() string {
 func (*InspectK3SResponse) ProtoMessage() {}
 
 func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7819,7 +8177,7 @@ func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
 func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{96}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
@@ -7840,7 +8198,7 @@ type DescribeHostRequest struct {
 
 func (x *DescribeHostRequest) Reset() {
 	*x = DescribeHostRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7852,7 +8210,7 @@ func (x *DescribeHostRequest) String() string {
 func (*DescribeHostRequest) ProtoMessage() {}
 
 func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7865,7 +8223,7 @@ func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
 func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{97}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DescribeHostRequest) GetHost() string {
@@ -7886,7 +8244,7 @@ type DescribeHostResponse struct {
 
 func (x *DescribeHostResponse) Reset() {
 	*x = DescribeHostResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7898,7 +8256,7 @@ func (x *DescribeHostResponse) String() string {
 func (*DescribeHostResponse) ProtoMessage() {}
 
 func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7911,7 +8269,7 @@ func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
 func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{98}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
@@ -8136,7 +8494,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
 	"\x05looks\x18\x02 \x01(\bR\x05looks\x12$\n" +
-	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xca\r\n" +
+	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xf0\r\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
@@ -8163,7 +8521,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\tset_aside\x18\x13 \x03(\tR\bsetAside\x12I\n" +
 	"\x06advice\x18\x14 \x03(\v21.homelab.controller.v1.StatusResponse.AdviceEntryR\x06advice\x12B\n" +
 	"\bselftest\x18\xfa\x01 \x01(\v2%.homelab.controller.v1.SelftestStatusR\bselftest\x12*\n" +
-	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x12f\n" +
+	"\x10heartbeat_failed\x18\xe8\x02 \x01(\tR\x0fheartbeatFailed\x12$\n" +
+	"\rnotify_faults\x18\xe9\x02 \x03(\tR\fnotifyFaults\x12f\n" +
 	"\x10blocking_updates\x18\xb0\x04 \x03(\v2:.homelab.controller.v1.StatusResponse.BlockingUpdatesEntryR\x0fblockingUpdates\x12Q\n" +
 	"\x10changed_networks\x18\x84\a \x03(\v2%.homelab.controller.v1.ChangedNetworkR\x0fchangedNetworks\x1aX\n" +
 	"\x0eFirstSeenEntry\x12\x10\n" +
@@ -8465,7 +8824,26 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2).homelab.controller.v1.NotificationResultR\aresults\"D\n" +
 	"\x12NotificationResult\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"C\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x97\x01\n" +
+	"\tNotifyUrl\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\aservice\x18\x02 \x01(\tR\aservice\x120\n" +
+	"\x05added\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05added\x12\x0e\n" +
+	"\x02by\x18\x04 \x01(\tR\x02by\x12\x1e\n" +
+	"\n" +
+	"configured\x18\x05 \x01(\bR\n" +
+	"configured\"'\n" +
+	"\x13AddNotifyUrlRequest\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\"J\n" +
+	"\x14AddNotifyUrlResponse\x122\n" +
+	"\x03url\x18\x01 \x01(\v2 .homelab.controller.v1.NotifyUrlR\x03url\"\x17\n" +
+	"\x15ListNotifyUrlsRequest\"N\n" +
+	"\x16ListNotifyUrlsResponse\x124\n" +
+	"\x04urls\x18\x01 \x03(\v2 .homelab.controller.v1.NotifyUrlR\x04urls\"(\n" +
+	"\x16RemoveNotifyUrlRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"M\n" +
+	"\x17RemoveNotifyUrlResponse\x122\n" +
+	"\x03url\x18\x01 \x01(\v2 .homelab.controller.v1.NotifyUrlR\x03url\"C\n" +
 	"\x0eGetSpecRequest\x12\x1a\n" +
 	"\bresolved\x18\x01 \x01(\bR\bresolved\x12\x15\n" +
 	"\x05guest\x18\xd8\x04 \x01(\tR\x05guest\"z\n" +
@@ -8566,7 +8944,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xc7\x1b\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\x91\x1e\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -8604,7 +8982,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\tOfferRoot\x12'.homelab.controller.v1.OfferRootRequest\x1a(.homelab.controller.v1.OfferRootResponse\x12X\n" +
 	"\aAddRoot\x12%.homelab.controller.v1.AddRootRequest\x1a&.homelab.controller.v1.AddRootResponse\x12^\n" +
 	"\tDropRoots\x12'.homelab.controller.v1.DropRootsRequest\x1a(.homelab.controller.v1.DropRootsResponse\x12v\n" +
-	"\x11TestNotifications\x12/.homelab.controller.v1.TestNotificationsRequest\x1a0.homelab.controller.v1.TestNotificationsResponse\x12a\n" +
+	"\x11TestNotifications\x12/.homelab.controller.v1.TestNotificationsRequest\x1a0.homelab.controller.v1.TestNotificationsResponse\x12g\n" +
+	"\fAddNotifyUrl\x12*.homelab.controller.v1.AddNotifyUrlRequest\x1a+.homelab.controller.v1.AddNotifyUrlResponse\x12m\n" +
+	"\x0eListNotifyUrls\x12,.homelab.controller.v1.ListNotifyUrlsRequest\x1a-.homelab.controller.v1.ListNotifyUrlsResponse\x12p\n" +
+	"\x0fRemoveNotifyUrl\x12-.homelab.controller.v1.RemoveNotifyUrlRequest\x1a..homelab.controller.v1.RemoveNotifyUrlResponse\x12a\n" +
 	"\n" +
 	"InspectK3s\x12(.homelab.controller.v1.InspectK3sRequest\x1a).homelab.controller.v1.InspectK3sResponseBCZAgithub.com/homeiac/homelab/gen/homelab/controller/v1;controllerv1b\x06proto3"
 
@@ -8621,7 +9002,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -8711,285 +9092,302 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*TestNotificationsRequest)(nil),  // 85: homelab.controller.v1.TestNotificationsRequest
 	(*TestNotificationsResponse)(nil), // 86: homelab.controller.v1.TestNotificationsResponse
 	(*NotificationResult)(nil),        // 87: homelab.controller.v1.NotificationResult
-	(*GetSpecRequest)(nil),            // 88: homelab.controller.v1.GetSpecRequest
-	(*GetSpecResponse)(nil),           // 89: homelab.controller.v1.GetSpecResponse
-	(*BackupStatus)(nil),              // 90: homelab.controller.v1.BackupStatus
-	(*CreateBackupRequest)(nil),       // 91: homelab.controller.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil),      // 92: homelab.controller.v1.CreateBackupResponse
-	(*ListBackupsRequest)(nil),        // 93: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 94: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 95: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 96: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 97: homelab.controller.v1.GetBackupResponse
-	(*MissingVolume)(nil),             // 98: homelab.controller.v1.MissingVolume
-	(*InspectK3SRequest)(nil),         // 99: homelab.controller.v1.InspectK3sRequest
-	(*InspectK3SResponse)(nil),        // 100: homelab.controller.v1.InspectK3sResponse
-	(*DescribeHostRequest)(nil),       // 101: homelab.controller.v1.DescribeHostRequest
-	(*DescribeHostResponse)(nil),      // 102: homelab.controller.v1.DescribeHostResponse
-	nil,                               // 103: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 104: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 105: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 106: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 107: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 108: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*v1.Plan)(nil),                   // 109: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 110: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 111: homelab.v1.Event
-	(*v1.Summary)(nil),                // 112: homelab.v1.Summary
-	(v1.Power)(0),                     // 113: homelab.v1.Power
-	(v1.Role)(0),                      // 114: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 115: homelab.v1.GuestLook
-	(*timestamppb.Timestamp)(nil),     // 116: google.protobuf.Timestamp
-	(*v1.Hardware)(nil),               // 117: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 118: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 119: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 120: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 121: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 122: homelab.v1.Note
-	(*v1.VolumeStatus)(nil),           // 123: homelab.v1.VolumeStatus
-	(*v1.Fact)(nil),                   // 124: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 125: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 126: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 127: homelab.v1.Datastore
-	(*v1.AddOnFault)(nil),             // 128: homelab.v1.AddOnFault
-	(*v1.EtcdMember)(nil),             // 129: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 130: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 131: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 132: homelab.v1.PodFindings
-	(v1.ImageType)(0),                 // 133: homelab.v1.ImageType
-	(v1.Verification)(0),              // 134: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 135: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 136: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 137: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 138: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 139: homelab.v1.BackupFile
-	(*v1.Evidence)(nil),               // 140: homelab.v1.Evidence
-	(*v1.K3SLook)(nil),                // 141: homelab.v1.K3sLook
+	(*NotifyUrl)(nil),                 // 88: homelab.controller.v1.NotifyUrl
+	(*AddNotifyUrlRequest)(nil),       // 89: homelab.controller.v1.AddNotifyUrlRequest
+	(*AddNotifyUrlResponse)(nil),      // 90: homelab.controller.v1.AddNotifyUrlResponse
+	(*ListNotifyUrlsRequest)(nil),     // 91: homelab.controller.v1.ListNotifyUrlsRequest
+	(*ListNotifyUrlsResponse)(nil),    // 92: homelab.controller.v1.ListNotifyUrlsResponse
+	(*RemoveNotifyUrlRequest)(nil),    // 93: homelab.controller.v1.RemoveNotifyUrlRequest
+	(*RemoveNotifyUrlResponse)(nil),   // 94: homelab.controller.v1.RemoveNotifyUrlResponse
+	(*GetSpecRequest)(nil),            // 95: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 96: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 97: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 98: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 99: homelab.controller.v1.CreateBackupResponse
+	(*ListBackupsRequest)(nil),        // 100: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 101: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 102: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 103: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 104: homelab.controller.v1.GetBackupResponse
+	(*MissingVolume)(nil),             // 105: homelab.controller.v1.MissingVolume
+	(*InspectK3SRequest)(nil),         // 106: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 107: homelab.controller.v1.InspectK3sResponse
+	(*DescribeHostRequest)(nil),       // 108: homelab.controller.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),      // 109: homelab.controller.v1.DescribeHostResponse
+	nil,                               // 110: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 111: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 112: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 113: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 114: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 115: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*v1.Plan)(nil),                   // 116: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 117: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 118: homelab.v1.Event
+	(*v1.Summary)(nil),                // 119: homelab.v1.Summary
+	(v1.Power)(0),                     // 120: homelab.v1.Power
+	(v1.Role)(0),                      // 121: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 122: homelab.v1.GuestLook
+	(*timestamppb.Timestamp)(nil),     // 123: google.protobuf.Timestamp
+	(*v1.Hardware)(nil),               // 124: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 125: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 126: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 127: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 128: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 129: homelab.v1.Note
+	(*v1.VolumeStatus)(nil),           // 130: homelab.v1.VolumeStatus
+	(*v1.Fact)(nil),                   // 131: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 132: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 133: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 134: homelab.v1.Datastore
+	(*v1.AddOnFault)(nil),             // 135: homelab.v1.AddOnFault
+	(*v1.EtcdMember)(nil),             // 136: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 137: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 138: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 139: homelab.v1.PodFindings
+	(v1.ImageType)(0),                 // 140: homelab.v1.ImageType
+	(v1.Verification)(0),              // 141: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 142: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 143: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 144: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 145: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 146: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 147: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 148: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	4,   // 1: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	109, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	110, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	116, // 2: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	117, // 3: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 4: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 5: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	111, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	109, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	112, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	109, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	113, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	118, // 6: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	116, // 7: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	119, // 8: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	116, // 9: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	120, // 10: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 11: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	114, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	115, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	116, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	116, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	117, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	121, // 12: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	122, // 13: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	123, // 14: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	123, // 15: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	124, // 16: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	12,  // 17: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	118, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	119, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	119, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	120, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	121, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	122, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	123, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	122, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
-	119, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
-	122, // 27: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
-	124, // 28: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	125, // 29: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	124, // 30: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	125, // 18: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	126, // 19: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	126, // 20: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	127, // 21: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	128, // 22: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	129, // 23: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	130, // 24: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	129, // 25: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	126, // 26: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	129, // 27: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
+	131, // 28: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	132, // 29: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	131, // 30: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	17,  // 31: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	16,  // 32: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	116, // 33: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	126, // 34: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	124, // 35: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	123, // 33: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	133, // 34: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	131, // 35: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	15,  // 36: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	98,  // 37: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	127, // 38: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	105, // 37: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	134, // 38: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
 	14,  // 39: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	123, // 40: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	116, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	122, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	122, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	128, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	123, // 45: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
-	122, // 46: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	122, // 47: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	119, // 48: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	129, // 49: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	110, // 50: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	130, // 40: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	123, // 41: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	129, // 42: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	129, // 43: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	135, // 44: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	130, // 45: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
+	129, // 46: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	129, // 47: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	126, // 48: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	136, // 49: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	117, // 50: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	11,  // 51: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	13,  // 52: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	116, // 53: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	123, // 53: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	27,  // 54: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	74,  // 55: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	130, // 56: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	137, // 56: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	11,  // 57: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	103, // 58: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	104, // 59: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	90,  // 60: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	110, // 58: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	111, // 59: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	97,  // 60: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
 	25,  // 61: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
 	19,  // 62: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	105, // 63: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	112, // 63: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
 	21,  // 64: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	106, // 65: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	113, // 65: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
 	20,  // 66: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	122, // 67: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	116, // 68: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	119, // 69: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	129, // 67: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	123, // 68: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	126, // 69: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	26,  // 70: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	131, // 71: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	138, // 71: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
 	26,  // 72: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	132, // 73: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	116, // 74: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	119, // 75: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	133, // 76: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	134, // 77: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	116, // 78: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	116, // 79: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	112, // 80: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	139, // 73: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	123, // 74: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	126, // 75: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	140, // 76: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	141, // 77: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	123, // 78: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	123, // 79: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	119, // 80: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
 	28,  // 81: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	111, // 82: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	118, // 82: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
 	28,  // 83: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	116, // 84: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	123, // 84: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
 	40,  // 85: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
 	11,  // 86: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
 	26,  // 87: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	135, // 88: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	122, // 89: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	142, // 88: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	129, // 89: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
 	48,  // 90: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	130, // 91: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	136, // 92: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	137, // 93: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	122, // 94: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	107, // 95: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	137, // 96: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	137, // 97: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	122, // 98: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	116, // 99: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	137, // 91: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	143, // 92: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	144, // 93: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	129, // 94: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	114, // 95: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	144, // 96: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	144, // 97: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	129, // 98: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	123, // 99: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
 	55,  // 100: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	116, // 101: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	116, // 102: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	123, // 101: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	123, // 102: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
 	67,  // 103: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	60,  // 104: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	138, // 105: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	145, // 105: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
 	60,  // 106: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	116, // 107: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	116, // 108: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	116, // 109: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	123, // 107: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	123, // 108: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	123, // 109: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
 	60,  // 110: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
 	67,  // 111: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	116, // 112: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	116, // 113: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	116, // 114: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	123, // 112: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	123, // 113: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	123, // 114: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
 	67,  // 115: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	74,  // 116: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
 	74,  // 117: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	116, // 118: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	116, // 119: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	116, // 120: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	123, // 118: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	123, // 119: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	123, // 120: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
 	79,  // 121: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	79,  // 122: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	82,  // 123: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	2,   // 124: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	116, // 125: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	123, // 125: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
 	82,  // 126: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	87,  // 127: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	116, // 128: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 129: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	116, // 130: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	139, // 131: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	90,  // 132: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	137, // 133: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	139, // 134: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 135: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	94,  // 136: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	122, // 137: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	120, // 138: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	108, // 139: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	140, // 140: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	116, // 141: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	116, // 142: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	24,  // 143: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	121, // 144: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	141, // 145: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	5,   // 146: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	7,   // 147: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	8,   // 148: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	18,  // 149: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	22,  // 150: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	29,  // 151: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	31,  // 152: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	101, // 153: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	33,  // 154: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	35,  // 155: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	37,  // 156: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	39,  // 157: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	42,  // 158: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	44,  // 159: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	46,  // 160: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	49,  // 161: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	51,  // 162: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	88,  // 163: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	91,  // 164: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	93,  // 165: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	96,  // 166: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	53,  // 167: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	56,  // 168: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	58,  // 169: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	61,  // 170: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	63,  // 171: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	65,  // 172: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	68,  // 173: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	70,  // 174: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	72,  // 175: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	75,  // 176: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	77,  // 177: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	80,  // 178: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	83,  // 179: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	85,  // 180: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	99,  // 181: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	6,   // 182: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	10,  // 183: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	9,   // 184: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	19,  // 185: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	23,  // 186: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	30,  // 187: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	32,  // 188: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	102, // 189: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	34,  // 190: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	36,  // 191: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	38,  // 192: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	41,  // 193: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	43,  // 194: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	45,  // 195: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	47,  // 196: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	50,  // 197: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	52,  // 198: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	89,  // 199: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	92,  // 200: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	95,  // 201: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	97,  // 202: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	54,  // 203: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	57,  // 204: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	59,  // 205: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	62,  // 206: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	64,  // 207: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	66,  // 208: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	69,  // 209: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	71,  // 210: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	73,  // 211: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	76,  // 212: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	78,  // 213: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	81,  // 214: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	84,  // 215: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	86,  // 216: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	100, // 217: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	182, // [182:218] is the sub-list for method output_type
-	146, // [146:182] is the sub-list for method input_type
-	146, // [146:146] is the sub-list for extension type_name
-	146, // [146:146] is the sub-list for extension extendee
-	0,   // [0:146] is the sub-list for field type_name
+	123, // 128: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
+	88,  // 129: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	88,  // 130: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
+	88,  // 131: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	123, // 132: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 133: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	123, // 134: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	146, // 135: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	97,  // 136: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	144, // 137: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	146, // 138: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 139: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	101, // 140: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	129, // 141: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	127, // 142: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	115, // 143: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	147, // 144: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	123, // 145: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	123, // 146: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	24,  // 147: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	128, // 148: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	148, // 149: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	5,   // 150: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	7,   // 151: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	8,   // 152: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	18,  // 153: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	22,  // 154: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	29,  // 155: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	31,  // 156: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	108, // 157: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	33,  // 158: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	35,  // 159: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	37,  // 160: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	39,  // 161: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	42,  // 162: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	44,  // 163: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	46,  // 164: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	49,  // 165: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	51,  // 166: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	95,  // 167: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	98,  // 168: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	100, // 169: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	103, // 170: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	53,  // 171: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	56,  // 172: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	58,  // 173: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	61,  // 174: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	63,  // 175: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	65,  // 176: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	68,  // 177: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	70,  // 178: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	72,  // 179: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	75,  // 180: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	77,  // 181: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	80,  // 182: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	83,  // 183: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	85,  // 184: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	89,  // 185: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	91,  // 186: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	93,  // 187: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	106, // 188: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	6,   // 189: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	10,  // 190: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	9,   // 191: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	19,  // 192: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	23,  // 193: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	30,  // 194: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	32,  // 195: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	109, // 196: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	34,  // 197: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	36,  // 198: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	38,  // 199: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	41,  // 200: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	43,  // 201: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	45,  // 202: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	47,  // 203: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	50,  // 204: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	52,  // 205: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	96,  // 206: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	99,  // 207: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	102, // 208: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	104, // 209: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	54,  // 210: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	57,  // 211: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	59,  // 212: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	62,  // 213: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	64,  // 214: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	66,  // 215: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	69,  // 216: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	71,  // 217: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	73,  // 218: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	76,  // 219: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	78,  // 220: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	81,  // 221: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	84,  // 222: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	86,  // 223: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	90,  // 224: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	92,  // 225: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	94,  // 226: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	107, // 227: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	189, // [189:228] is the sub-list for method output_type
+	150, // [150:189] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -9019,7 +9417,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   105,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -56,6 +56,9 @@ const (
 	ControllerService_AddRoot_FullMethodName           = "/homelab.controller.v1.ControllerService/AddRoot"
 	ControllerService_DropRoots_FullMethodName         = "/homelab.controller.v1.ControllerService/DropRoots"
 	ControllerService_TestNotifications_FullMethodName = "/homelab.controller.v1.ControllerService/TestNotifications"
+	ControllerService_AddNotifyUrl_FullMethodName      = "/homelab.controller.v1.ControllerService/AddNotifyUrl"
+	ControllerService_ListNotifyUrls_FullMethodName    = "/homelab.controller.v1.ControllerService/ListNotifyUrls"
+	ControllerService_RemoveNotifyUrl_FullMethodName   = "/homelab.controller.v1.ControllerService/RemoveNotifyUrl"
 	ControllerService_InspectK3S_FullMethodName        = "/homelab.controller.v1.ControllerService/InspectK3s"
 )
 
@@ -151,6 +154,13 @@ type ControllerServiceClient interface {
 	// TestNotifications sends a test message to each service that this controller notifies. It returns NotFound when
 	// there is none.
 	TestNotifications(ctx context.Context, in *TestNotificationsRequest, opts ...grpc.CallOption) (*TestNotificationsResponse, error)
+	// AddNotifyUrl sends a test message to a URL, and then stores the URL for all controllers. It stores nothing if the
+	// test fails. A repeated call sends another test.
+	AddNotifyUrl(ctx context.Context, in *AddNotifyUrlRequest, opts ...grpc.CallOption) (*AddNotifyUrlResponse, error)
+	// ListNotifyUrls describes the URLs that this controller notifies, without revealing them.
+	ListNotifyUrls(ctx context.Context, in *ListNotifyUrlsRequest, opts ...grpc.CallOption) (*ListNotifyUrlsResponse, error)
+	// RemoveNotifyUrl removes a stored URL. It returns NotFound if there is no such URL.
+	RemoveNotifyUrl(ctx context.Context, in *RemoveNotifyUrlRequest, opts ...grpc.CallOption) (*RemoveNotifyUrlResponse, error)
 	// InspectK3s reads the k3s in VMs of one host through their guest agents, for an import. It changes nothing.
 	InspectK3S(ctx context.Context, in *InspectK3SRequest, opts ...grpc.CallOption) (*InspectK3SResponse, error)
 }
@@ -558,6 +568,36 @@ func (c *controllerServiceClient) TestNotifications(ctx context.Context, in *Tes
 	return out, nil
 }
 
+func (c *controllerServiceClient) AddNotifyUrl(ctx context.Context, in *AddNotifyUrlRequest, opts ...grpc.CallOption) (*AddNotifyUrlResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddNotifyUrlResponse)
+	err := c.cc.Invoke(ctx, ControllerService_AddNotifyUrl_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controllerServiceClient) ListNotifyUrls(ctx context.Context, in *ListNotifyUrlsRequest, opts ...grpc.CallOption) (*ListNotifyUrlsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListNotifyUrlsResponse)
+	err := c.cc.Invoke(ctx, ControllerService_ListNotifyUrls_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controllerServiceClient) RemoveNotifyUrl(ctx context.Context, in *RemoveNotifyUrlRequest, opts ...grpc.CallOption) (*RemoveNotifyUrlResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveNotifyUrlResponse)
+	err := c.cc.Invoke(ctx, ControllerService_RemoveNotifyUrl_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controllerServiceClient) InspectK3S(ctx context.Context, in *InspectK3SRequest, opts ...grpc.CallOption) (*InspectK3SResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(InspectK3SResponse)
@@ -660,6 +700,13 @@ type ControllerServiceServer interface {
 	// TestNotifications sends a test message to each service that this controller notifies. It returns NotFound when
 	// there is none.
 	TestNotifications(context.Context, *TestNotificationsRequest) (*TestNotificationsResponse, error)
+	// AddNotifyUrl sends a test message to a URL, and then stores the URL for all controllers. It stores nothing if the
+	// test fails. A repeated call sends another test.
+	AddNotifyUrl(context.Context, *AddNotifyUrlRequest) (*AddNotifyUrlResponse, error)
+	// ListNotifyUrls describes the URLs that this controller notifies, without revealing them.
+	ListNotifyUrls(context.Context, *ListNotifyUrlsRequest) (*ListNotifyUrlsResponse, error)
+	// RemoveNotifyUrl removes a stored URL. It returns NotFound if there is no such URL.
+	RemoveNotifyUrl(context.Context, *RemoveNotifyUrlRequest) (*RemoveNotifyUrlResponse, error)
 	// InspectK3s reads the k3s in VMs of one host through their guest agents, for an import. It changes nothing.
 	InspectK3S(context.Context, *InspectK3SRequest) (*InspectK3SResponse, error)
 	mustEmbedUnimplementedControllerServiceServer()
@@ -776,6 +823,15 @@ func (UnimplementedControllerServiceServer) DropRoots(context.Context, *DropRoot
 }
 func (UnimplementedControllerServiceServer) TestNotifications(context.Context, *TestNotificationsRequest) (*TestNotificationsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TestNotifications not implemented")
+}
+func (UnimplementedControllerServiceServer) AddNotifyUrl(context.Context, *AddNotifyUrlRequest) (*AddNotifyUrlResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddNotifyUrl not implemented")
+}
+func (UnimplementedControllerServiceServer) ListNotifyUrls(context.Context, *ListNotifyUrlsRequest) (*ListNotifyUrlsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListNotifyUrls not implemented")
+}
+func (UnimplementedControllerServiceServer) RemoveNotifyUrl(context.Context, *RemoveNotifyUrlRequest) (*RemoveNotifyUrlResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveNotifyUrl not implemented")
 }
 func (UnimplementedControllerServiceServer) InspectK3S(context.Context, *InspectK3SRequest) (*InspectK3SResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method InspectK3S not implemented")
@@ -1396,6 +1452,60 @@ func _ControllerService_TestNotifications_Handler(srv interface{}, ctx context.C
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ControllerService_AddNotifyUrl_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddNotifyUrlRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).AddNotifyUrl(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_AddNotifyUrl_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).AddNotifyUrl(ctx, req.(*AddNotifyUrlRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ControllerService_ListNotifyUrls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListNotifyUrlsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).ListNotifyUrls(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_ListNotifyUrls_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).ListNotifyUrls(ctx, req.(*ListNotifyUrlsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _ControllerService_RemoveNotifyUrl_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveNotifyUrlRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).RemoveNotifyUrl(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_RemoveNotifyUrl_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).RemoveNotifyUrl(ctx, req.(*RemoveNotifyUrlRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ControllerService_InspectK3S_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InspectK3SRequest)
 	if err := dec(in); err != nil {
@@ -1540,6 +1650,18 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TestNotifications",
 			Handler:    _ControllerService_TestNotifications_Handler,
+		},
+		{
+			MethodName: "AddNotifyUrl",
+			Handler:    _ControllerService_AddNotifyUrl_Handler,
+		},
+		{
+			MethodName: "ListNotifyUrls",
+			Handler:    _ControllerService_ListNotifyUrls_Handler,
+		},
+		{
+			MethodName: "RemoveNotifyUrl",
+			Handler:    _ControllerService_RemoveNotifyUrl_Handler,
 		},
 		{
 			MethodName: "InspectK3s",
