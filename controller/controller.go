@@ -34,6 +34,7 @@ import (
 	"github.com/homeiac/homelab/controller/watch"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/daemon"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/gossip"
@@ -189,8 +190,8 @@ func (c *Controller) runInBackground(f func(life context.Context)) {
 }
 
 // notifyAfterCheck sends notifications and the heartbeat after a successful observation.
-func (c *Controller) notifyAfterCheck(ctx context.Context, s *controllerv1.StatusResponse) {
-	c.notifier.HandleObservation(ctx, c.Store.Notices, s)
+func (c *Controller) notifyAfterCheck(ctx context.Context, s *controllerv1.StatusResponse, healing []string) {
+	c.notifier.HandleObservation(ctx, c.Store.Notices, s, healing)
 	c.heartbeat.Beat(c.Now())
 }
 
@@ -349,11 +350,11 @@ func (c *Controller) loadState(ctx context.Context) error {
 }
 
 // handleRunEnd sends the notifications about a run, stores what the run has seen of the hosts, and asks for a backup.
-func (c *Controller) handleRunEnd(ctx context.Context, record *controllerv1.RunRecord) {
+func (c *Controller) handleRunEnd(ctx context.Context, record *controllerv1.RunRecord, succeeded []*homelabv1.Step) {
 	if record.GetSelftest() {
 		return
 	}
-	c.notifier.HandleRunEnd(ctx, c.Store.Notices, record)
+	c.notifier.HandleRunEnd(ctx, c.Store.Notices, record, succeeded)
 	if err := c.StoreHosts(ctx); err != nil {
 		c.Log.Warn("hosts not stored", "error", err)
 	}

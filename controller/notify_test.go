@@ -9,8 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/present/problem"
@@ -75,4 +77,33 @@ func TestNotifyURLsAreForAdminsAndStaySecret(t *testing.T) {
 	if !slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.Kind == problem.NotifyURLInvalid }) {
 		t.Errorf("problems = %v, want %s", problems, problem.NotifyURLInvalid)
 	}
+}
+
+func TestHealNotifiesOfItsRepairUnlessPaused(t *testing.T) {
+	t.Parallel()
+	hook := newWebhook(t)
+	f := newFleet(t, hostNames(3)...)
+	f.notifyURLs = []string{hook.url}
+	f.tune = func(c *Controller) {
+		c.watcher.ObserveEvery = 20 * time.Millisecond
+		c.engine.Timing.HealRetry = 20 * time.Millisecond
+	}
+	c := f.startController()
+	c.apply(t.Context(), specWithAutoHeal(), "", true).mustBeComplete(t)
+	awaitText := func(text string) {
+		waitUntil(t, text, func() bool { return strings.Contains(hook.received(), text) })
+	}
+
+	c.pauseNow(t, "not now")
+	f.stopSecondServer()
+	awaitText("k3s-2 is stopped")
+	expect.Absent(t, hook.received(), "repairing")
+
+	c.resumeNow(t, "")
+	awaitText("homelab is repairing it.")
+	waitUntil(t, "the end of the problem", func() bool {
+		return !must(c.Store.Notices.Change(t.Context(), func(*store.Notices) {})).Open["guest k3s-2"].Resolved.IsZero()
+	})
+	f.clock.advance(time.Minute)
+	awaitText("It has a new system disk; the old one was")
 }

@@ -291,7 +291,7 @@ func inNotifications(t *testing.T, s *fleetStatus) string {
 	n.URLs = noStoredURLs{}
 	n.Now = time.Now
 	n.Go = func(f func(context.Context)) { sending.Go(func() { f(t.Context()) }) }
-	n.HandleObservation(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s)
+	n.HandleObservation(t.Context(), &noticeStore{store.Notices{Open: map[string]store.Incident{}, BlockedUntil: map[string]time.Time{}}}, s, nil)
 	sending.Wait()
 	var all []string
 	for len(sent) > 0 {

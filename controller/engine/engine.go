@@ -36,11 +36,14 @@ type Engine struct {
 
 	fleet    *fleet.Fleet
 	planner  *request.Planner
-	runEnded func(context.Context, *controllerv1.RunRecord)
+	runEnded RunEnded
 }
 
-// New returns the engine of a fleet. runEnded gets the final record of each run, while the run lock is still held.
-func New(f *fleet.Fleet, planner *request.Planner, runEnded func(context.Context, *controllerv1.RunRecord)) *Engine {
+// RunEnded gets the final record of a run and the steps that have succeeded, while the run lock is still held.
+type RunEnded func(ctx context.Context, record *controllerv1.RunRecord, succeeded []*homelabv1.Step)
+
+// New returns the engine of a fleet.
+func New(f *fleet.Fleet, planner *request.Planner, runEnded RunEnded) *Engine {
 	return &Engine{Timing: defaultTiming, fleet: f, planner: planner, runEnded: runEnded}
 }
 

@@ -30,7 +30,7 @@ type recorder struct {
 	lock     *store.Lock
 	req      *request.Stage
 	send     func(*controllerv1.ApplyResponse)
-	runEnded func(context.Context, *controllerv1.RunRecord)
+	runEnded RunEnded
 	progress *progress
 	began    time.Time
 
@@ -155,7 +155,7 @@ func (rc *recorder) finishRecord(state string, text remediation.Text, sum *homel
 		f.Log.Warn("end of the run not stored", "run", rc.record.GetRun(), "error", err)
 	}
 	f.Log.Info("run ended", "run", rc.record.GetRun(), "state", state, "text", text.Words)
-	rc.runEnded(ctx, rc.record)
+	rc.runEnded(ctx, rc.record, rc.progress.succeeded)
 }
 
 // FinalState returns the state of a run that was not interrupted. If the k3s API is unreachable, the cluster's nodes are

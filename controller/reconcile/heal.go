@@ -24,6 +24,20 @@ func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	}
 }
 
+// GuestsToHeal returns the guests that Heal works on, now or after its pause between two attempts, if the Spec may heal.
+func (r *Reconciler) GuestsToHeal(sp *spec.Spec, w fleet.State) (guests []string) {
+	w.Request = fleet.PlanOptions{Heal: true}
+	p := r.planner.Make(sp, w)
+	if w.Paused != "" || len(p.GetByName()) > 0 {
+		return nil
+	}
+
+	for _, d := range p.GetDecisions() {
+		guests = append(guests, d.GetGuest())
+	}
+	return guests
+}
+
 // PlaceSnippets starts a run in the background if Proxmox has moved a VM away from its cloud-init snippet. That needs
 // no heal: auto, because it changes no VM, and because the next boot of the host would leave the guest off.
 func (r *Reconciler) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.State) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,6 +30,7 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		s.Since = Timestamp(c.Since)
 		s.Signal = string(c.Signal)
 		s.Until = Timestamp(c.Until)
+		s.StoppedBy = stoppedBy(g)
 
 		s.Look = withoutSecrets(g.Probe)
 		s.Parked = g.WhyRepairSuspended()
@@ -70,6 +72,17 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		list = append(list, s)
 	}
 	return list
+}
+
+// stoppedBy returns the Proxmox user whose qm stop has made a guest unhealthy, or "". An older task explains nothing.
+func stoppedBy(g *assess.Guest) string {
+	task := g.VM.GetLastStop()
+	stoppedByOthers := g.Condition.Signal == assess.SignalStopped && !g.Record.Lifecycle().Stop.IsRecorded()
+	coincides := g.Host != nil && g.Host.Time(task.GetEnded()).Sub(g.Condition.Since).Abs() < time.Minute
+	if stoppedByOthers && coincides && task.GetType() == "qmstop" {
+		return task.GetUser()
+	}
+	return ""
 }
 
 // withUnplaced adds the guests of a short Spec that its complete Spec leaves out, and names the pool of each guest.

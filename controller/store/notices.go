@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // Incident is a problem that people were notified of.
@@ -21,6 +23,18 @@ type Incident struct {
 	Kinds []string `json:"kinds,omitempty"`
 	// HiddenBy are the keys of problems during which this one cannot be seen, and so cannot end.
 	HiddenBy []string `json:"hiddenBy,omitempty"`
+	// Healing are the guests whose automatic repair the last notification has announced.
+	Healing []string `json:"healing,omitempty"`
+	// Repairs has an entry for each unhealthy guest of the incident. It is empty for incidents of earlier versions.
+	Repairs map[string]Repair `json:"repairs,omitempty"`
+}
+
+// Repair is what runs have done to a guest during an incident.
+type Repair struct {
+	// Actions are those that have succeeded, each once.
+	Actions []homelabv1.Action `json:"actions,omitempty"`
+	// RetainedDisk is true if the old system disk was retained.
+	RetainedDisk bool `json:"retainedDisk,omitempty"`
 }
 
 // Notice is an unsent message for one notification service.

@@ -31,8 +31,9 @@ type Hooks struct {
 	// InBackups returns the etcd snapshots in the controller's backups, except the given ones.
 	InBackups func(context.Context, []*homelabv1.Snapshot) []*homelabv1.Snapshot
 	// Observed is called after each observation in the background, and Checked after one that probed the guests.
+	// healing are the guests that automatic repair is going to work on.
 	Observed func()
-	Checked  func(context.Context, *controllerv1.StatusResponse)
+	Checked  func(ctx context.Context, s *controllerv1.StatusResponse, healing []string)
 	// Published is called when Latest has a new result.
 	Published func()
 }
@@ -150,12 +151,25 @@ func (w *Watcher) check(ctx context.Context) ([]view, error) {
 		return nil, err
 	}
 	w.probed.Store(&views)
-	w.hooks.Checked(ctx, s)
+	w.hooks.Checked(ctx, s, w.guestsToHeal(views, s))
 	if err := w.fleet.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		w.fleet.Log.Warn("use of the storages not stored", "error", err)
 	}
 	w.fleet.Observer.ProbeUnreachableHosts(ctx)
 	return views, nil
+}
+
+// guestsToHeal returns the guests that automatic repair is going to work on. It makes no plan for a fleet without problems.
+func (w *Watcher) guestsToHeal(views []view, s *controllerv1.StatusResponse) (guests []string) {
+	if len(s.GetFirstSeen()) == 0 {
+		return nil
+	}
+	for _, v := range views {
+		if v.spec.MayHeal() {
+			guests = append(guests, w.reconciler.GuestsToHeal(v.spec.Complete, v.state)...)
+		}
+	}
+	return guests
 }
 
 // watchGossip observes a host as soon as its agent joins or leaves the gossip. Each observation has its own

@@ -179,7 +179,7 @@ func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	})
 	l.stage("the repair is notified once", func(l *lab) {
 		l.mustSay(l.hlctl("notify", "test"), 0)
-		topic.awaitOnce(l, "This is a test", "k3s-2 is healthy again", "k3s-2 is stopped: crashed")
+		topic.awaitOnce(l, "This is a test", "k3s-2 is healthy again", "It has a new system disk", "k3s-2 is stopped: crashed")
 		expect.Absent(l.t, l.read("log/controller-1.log"), password, "my-topic")
 	})
 	l.stage("MQTT has the state of the fleet", mqttHasTheState)

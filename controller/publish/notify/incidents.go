@@ -39,7 +39,7 @@ func incidentKey(p problem.Problem) string { return keyOf(p.Kind.Info().Topic, p
 
 // incidentChanges returns the incidents that begin, change or end. Only a root cause begins an incident. A problem of any
 // severity keeps its incident open: a guest that is being repaired is not healthy yet.
-func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusResponse, problems problem.List, at time.Time) []change {
+func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusResponse, problems problem.List, healing []string, at time.Time) []change {
 	var changes []change
 	present := map[string]bool{}
 	for _, p := range problems {
@@ -54,15 +54,19 @@ func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusRespo
 	for _, e := range problems.Filter(func(p problem.Problem) bool { return p.Severity > problem.Info }).Roots() {
 		was, is := open[incidentKey(e.Problem)]
 		since := cmp.Or(e.Since, at)
-		tooEarly := at.Sub(since) < e.Kind.Info().Delay
-		announced := is && !needsNewNotification(e.Problem, was)
+		inRepair := guestsInRepair(e, was, s, healing)
+		tooEarly := at.Sub(since) < e.Kind.Info().Delay && len(inRepair) == 0
+		repairIsNews := (len(inRepair) > 0) != (len(was.Healing) > 0)
+		announced := is && !needsNewNotification(e.Problem, was) && !repairIsNews
 		if tooEarly || announced || e.Kind == problem.GuestBusy {
 			continue
 		}
 
 		next := newIncident(e.Problem, cmp.Or(was.Since, since))
 		next.Kinds = append(slices.Clone(was.Kinds), string(e.Kind))
-		changes = append(changes, change{key: incidentKey(e.Problem), now: next, text: problemText(e)})
+		next.Healing = inRepair
+		next.Repairs = withGuests(was.Repairs, unhealthyGuests(e))
+		changes = append(changes, change{key: incidentKey(e.Problem), now: next, text: problemText(e, s, inRepair)})
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(open)) {
@@ -74,7 +78,7 @@ func incidentChanges(open map[string]store.Incident, s *controllerv1.StatusRespo
 			was.Resolved = at
 			changes = append(changes, change{key: key, now: was})
 		case at.Sub(was.Resolved) >= resolveDelay:
-			changes = append(changes, incidentEnd(key, was, resolvedText(key, was, s), was.Resolved))
+			changes = append(changes, incidentEnd(key, was, s))
 		}
 	}
 	return changes
@@ -102,18 +106,30 @@ func newIncident(p problem.Problem, since time.Time) store.Incident {
 	return i
 }
 
-func incidentEnd(key string, was store.Incident, text string, at time.Time) change {
-	return change{key: key, now: was, ends: true, text: fmt.Sprintf("%s, after %s", text, human.Span(at.Sub(was.Since)))}
+func incidentEnd(key string, was store.Incident, s *controllerv1.StatusResponse) change {
+	text := fmt.Sprintf("%s, after %s", resolvedText(key, was, s), human.Span(was.Resolved.Sub(was.Since)))
+	if repairs := repairsText(key, was, s); repairs != "" {
+		text += ". " + repairs
+	}
+	return change{key: key, now: was, ends: true, text: text}
 }
 
-// problemText returns the notification of a problem: what it is, what follows from it, and what to type.
-func problemText(e problem.Entry) string {
+// problemText returns the notification of a problem: what it is, what follows from it, and what to type. During a repair it
+// advises no command of hlctl, which would compete with the repair.
+func problemText(e problem.Entry, s *controllerv1.StatusResponse, inRepair []string) string {
 	lines := []string{e.Text()}
+	if len(inRepair) > 0 {
+		lines[0] = repairHeadline(e.Problem, s, inRepair)
+	}
 	for _, p := range e.Below {
 		lines = append(lines, "- "+p.Text())
 	}
-	for _, advice := range e.Advice() {
-		lines = append(lines, strings.ToUpper(advice[:1])+advice[1:])
+
+	for _, fix := range e.Fixes() {
+		if len(inRepair) == 0 || fix.FirstCommand().Command == "" {
+			advice := fix.Explained().String()
+			lines = append(lines, strings.ToUpper(advice[:1])+advice[1:])
+		}
 	}
 	return strings.Join(append(lines, fmt.Sprintf("(%s, %s)", e.Severity, e.Kind)), "\n")
 }

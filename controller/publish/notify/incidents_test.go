@@ -128,7 +128,7 @@ func TestIncidentChanges(t *testing.T) {
 			f.MarkProblemsSeen()
 
 			var got []string
-			for _, ch := range incidentChanges(c.open, f.Status, problem.Of(f.Status, noon), noon) {
+			for _, ch := range incidentChanges(c.open, f.Status, problem.Of(f.Status, noon), nil, noon) {
 				switch {
 				case ch.ends:
 					got = append(got, "-"+ch.text)

@@ -1,6 +1,6 @@
 // Package notify notifies people of incidents: a problem that nothing else causes, or a failed run. Each incident
-// causes one notification when it begins, one if it gets worse or changes its kind, and one when it ends. The store holds the open
-// incidents, so this holds across restarts and with several controllers.
+// causes one notification when it begins, one if it gets worse or changes its kind, one if an automatic repair begins or
+// gives up, and one when it ends. The store holds the open incidents, so this holds across restarts and with several controllers.
 //
 // A notice that cannot be sent stays in the store for a later attempt. The package has no timer: it works after the
 // controller has observed its hosts, and when a run ends. The library shoutrrr provides the services.
@@ -16,6 +16,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 )
 
@@ -70,18 +71,19 @@ func New(cfg Config) (*Notifier, error) {
 // Faults says what is wrong with each invalid URL of the configuration, without quoting the URL.
 func (n *Notifier) Faults() []string { return n.faults }
 
-// HandleObservation compares the problems of an observed status with the open incidents.
-func (n *Notifier) HandleObservation(ctx context.Context, st Notices, s *controllerv1.StatusResponse) {
+// HandleObservation compares the problems of an observed status with the open incidents. healing are the guests that automatic
+// repair is going to work on.
+func (n *Notifier) HandleObservation(ctx context.Context, st Notices, s *controllerv1.StatusResponse, healing []string) {
 	problems := problem.Of(s, n.Now())
 	n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
-		return incidentChanges(open, s, problems, at)
+		return incidentChanges(open, s, problems, healing, at)
 	})
 }
 
-// HandleRunEnd reports a failed run, and the next run that succeeds.
-func (n *Notifier) HandleRunEnd(ctx context.Context, st Notices, r *controllerv1.RunRecord) {
+// HandleRunEnd reports a failed run, and the next run that succeeds. It records the steps that have repaired a guest.
+func (n *Notifier) HandleRunEnd(ctx context.Context, st Notices, r *controllerv1.RunRecord, succeeded []*homelabv1.Step) {
 	n.updateIncidents(ctx, st, func(open map[string]store.Incident, at time.Time) []change {
-		return incidentChangesAfterRun(open, r, at)
+		return append(incidentChangesAfterRun(open, r, at), repairChanges(open, succeeded)...)
 	})
 }
 

@@ -110,7 +110,7 @@ func (r *rig) observeAfter(t *testing.T, after time.Duration, crashed ...int) {
 	f.Began = r.now
 	f.Crash(crashed...)
 	f.Guest(2).Reason += "\nthe log of its console: password is hunter2"
-	r.HandleObservation(t.Context(), r.st, f.Status)
+	r.HandleObservation(t.Context(), r.st, f.Status, nil)
 	for _, f := range r.later {
 		f(t.Context())
 	}

@@ -1291,6 +1291,8 @@ type GuestStatus struct {
 	Pool string `protobuf:"bytes,600,opt,name=pool,proto3" json:"pool,omitempty"`
 	// The first line of the reason, without the name of the symptom. Unset from older controllers.
 	Evidence *string `protobuf:"bytes,620,opt,name=evidence,proto3,oneof" json:"evidence,omitempty"`
+	// The Proxmox user who has stopped its VM (qm stop); empty if it was not stopped that way, and from older controllers.
+	StoppedBy string `protobuf:"bytes,621,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
 	// Whether a part of the guest has not answered in time, for the first time. The next check shows whether that lasts.
 	LateOnce bool `protobuf:"varint,760,opt,name=late_once,json=lateOnce,proto3" json:"late_once,omitempty"`
 	// Its persistent volumes.
@@ -1638,6 +1640,13 @@ func (x *GuestStatus) GetPool() string {
 func (x *GuestStatus) GetEvidence() string {
 	if x != nil && x.Evidence != nil {
 		return *x.Evidence
+	}
+	return ""
+}
+
+func (x *GuestStatus) GetStoppedBy() string {
+	if x != nil {
+		return x.StoppedBy
 	}
 	return ""
 }
@@ -8358,7 +8367,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xde\x0e\n" +
+	"\x04part\"\xfe\x0e\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -8408,7 +8417,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x12:\n" +
 	"\x0fundeclared_node\x18\xf4\x03 \x01(\v2\x10.homelab.v1.NoteR\x0eundeclaredNode\x12\x13\n" +
 	"\x04pool\x18\xd8\x04 \x01(\tR\x04pool\x12 \n" +
-	"\bevidence\x18\xec\x04 \x01(\tH\x00R\bevidence\x88\x01\x01\x12\x1c\n" +
+	"\bevidence\x18\xec\x04 \x01(\tH\x00R\bevidence\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"stopped_by\x18\xed\x04 \x01(\tR\tstoppedBy\x12\x1c\n" +
 	"\tlate_once\x18\xf8\x05 \x01(\bR\blateOnce\x123\n" +
 	"\avolumes\x18\x8c\x06 \x03(\v2\x18.homelab.v1.VolumeStatusR\avolumes\x124\n" +
 	"\fcannot_start\x18\x8d\x06 \x01(\v2\x10.homelab.v1.NoteR\vcannotStart\x122\n" +
