@@ -57,7 +57,7 @@ func readK3s(r *reader, d *draft, key, n *yaml.Node) {
 	}
 	for key, into := range map[string]*NodeSettings{"servers": &c.Servers, "agents": &c.Agents} {
 		if n := m.value(key); n != nil && aNumber.MatchString(n.Value) {
-			r.addFault(n, m.pathOf(key), "must contain settings, not a number; write %s", replacementForKey(m.by[key], m.known))
+			r.addFault(n, m.pathOf(key), "must contain settings, not a number; write %s", hintForKey(m.by[key], m.known).write)
 		} else if n != nil {
 			role := r.readMapping(n, m.pathOf(key))
 			*into = readNodeSettings(role, false)

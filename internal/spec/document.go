@@ -61,6 +61,8 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 		return nil, nil, syntaxFaults(name, data, err)
 	case root == nil:
 		return nil, nil, Faults{{File: name, Message: "the file is empty: it must begin with apiVersion: " + APIVersion}}
+	case isKubernetesObject(root):
+		return nil, nil, Faults{{File: name, Message: "this is a Kubernetes manifest, not a Spec. Use kubectl apply, or add the file to k3s.manifests in your Spec"}}
 	case second != nil:
 		return nil, nil, Faults{{File: name, Line: second.Line, Column: second.Column,
 			Message: "a Spec must be a single YAML document; remove the ---"}}
@@ -85,6 +87,14 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 		return nil, nil, tooLargeFault(name, " once defaults and the k3s settings are applied to each guest")
 	}
 	return root, dropped, nil
+}
+
+// isKubernetesObject reports whether a document is meant for kubectl. A Spec that only borrows Kubernetes's keys is not.
+func isKubernetesObject(root *yaml.Node) bool {
+	has := func(key string) bool { return valueAtPath(root, key) != nil }
+	apiVersion := valueAtPath(root, "apiVersion")
+	isForeign := apiVersion != nil && !strings.HasPrefix(apiVersion.Value, "homelab")
+	return isForeign && has("kind") && (has("metadata") || has("items")) && !has("guests")
 }
 
 // inheritedBytes returns the total size of the guests' copies of the values that the Spec sets once.

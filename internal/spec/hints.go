@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -20,6 +21,7 @@ type keyHint struct {
 	keys   *regexp.Regexp // matches the key as foldWord returns it
 	values *regexp.Regexp // matches the value, without its quotes
 	write  string         // may have <key>, <setting> (the key as k3s spells it), <value>, and the groups of values
+	advice string         // replaces write, if no key of the Spec has that purpose
 }
 
 // The values that hints distinguish.
@@ -37,6 +39,8 @@ var (
 var (
 	storageKeys     = wordsPattern("storages?|storagepool|datastore|datastoreid")
 	vipKeys         = wordsPattern("vip|kubevip|virtualip|apivip")
+	healKeys        = wordsPattern("(auto|self)(repair|heal|healing)")
+	k3sArgsKeys     = wordsPattern("(extra|server|agent|extraserver|extraagent)?(args|flags)")
 	serverCounts    = wordsPattern("servers|masters|controlplanes?")
 	workerCounts    = wordsPattern("agents|workers|nodes")
 	clusterSettings = wordsPattern(foldWord(strings.Join(clusterSettingNames, "|")))
@@ -60,6 +64,7 @@ const (
 	forEachHost = atTheTop + ", for each host" // a Spec that names hosts uses no others
 	bridgeHint  = "hosts.HOST.bridges.NETWORK: <value>" + forEachHost
 	storageHint = "hosts.HOST.storage.disks: <value>" + forEachHost
+	k3sArgsHint = "config: {FLAG: VALUE}, with each flag of k3s without its leading dashes"
 	serversHint = "guests: {server: {count: <value>, k3s: {role: server}}}"
 	workersHint = "guests: {worker: {count: <value>, k3s: {role: agent}}}"
 )
@@ -106,6 +111,13 @@ var keyHints = []keyHint{
 		beside: "dataDisks", keys: wordsPattern(`(scsi|sata|ide|virtio)\d+|volumes`), values: anything,
 		write: "dataDisks: [{storage: STORAGE, size: SIZE}]",
 	},
+	{beside: "dataDisks", keys: wordsPattern("disks"), values: wordsPattern(`\[.*|\.\.\.`), write: "dataDisks: <value>"},
+	{
+		beside: "dataDisks", keys: wordsPattern("description|notes?|comment"), values: anything,
+		advice: "use a YAML comment, or add the text to the VM's notes in Proxmox, below the first line",
+	},
+	{beside: "dataDisks", keys: healKeys, values: aNo, write: "onUnhealthy: report"},
+	{beside: "dataDisks", keys: healKeys, values: anything, write: "onUnhealthy: repair, and heal: auto" + atTheTop},
 	{
 		beside: "dataDisks", keys: wordsPattern("ip|ips|ipaddress|address"), values: anAddress,
 		write: "networks: [{network: NAME, ip: <value>}]",
@@ -150,7 +162,7 @@ var keyHints = []keyHint{
 	},
 	{
 		beside: "options",
-		keys:   wordsPattern("balloon|numa|hugepages|vga|tpm|tpmstate0?|protection|description|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"),
+		keys:   wordsPattern("balloon|numa|hugepages|vga|tpm|tpmstate0?|protection|ostype|tablet|rng0|watchdog|affinity|cpulimit|cpuunits"),
 		values: anything, write: "options: {<key>: <value>}, in the syntax of qm set",
 	},
 	{
@@ -180,6 +192,8 @@ var keyHints = []keyHint{
 	},
 	{beside: "taints", keys: clusterSettings, values: anything, write: "k3s.config.<setting>: <value>" + atTheTop},
 	{beside: "taints", keys: nodeSettings, values: anything, write: "config: {<setting>: <value>}"},
+	{beside: "taints", keys: k3sArgsKeys, values: anything, write: k3sArgsHint},
+	{beside: "endpoint", keys: k3sArgsKeys, values: anything, write: k3sArgsHint},
 	{beside: "endpoint", keys: vipKeys, values: anAddress, write: "endpoint: {vip: <value>}"},
 	{beside: "endpoint", keys: vipKeys, values: anything, write: "endpoint: {vip: ADDRESS}"},
 	{beside: "endpoint", keys: clusterSettings, values: anything, write: "config: {<setting>: <value>}"},
@@ -199,6 +213,14 @@ var keyHints = []keyHint{
 		write: "guests: {NAME: {count: NUMBER, k3s: {role: ROLE}}}",
 	},
 	{beside: "guests", keys: wordsPattern("(k3s)?version"), values: wordsPattern(`v?1\.\d+.*|stable|latest`), write: "k3s: {version: <value>}"},
+	{beside: "guests", keys: wordsPattern("manifests?"), values: wordsPattern("[^:]*"), write: "k3s: {manifests: <value>}"},
+	{beside: "guests", keys: wordsPattern("manifests?"), values: anything, write: "k3s: {manifests: ...}"},
+	{beside: "guests", keys: healKeys, values: aNo, write: "heal: off"},
+	{beside: "guests", keys: healKeys, values: anything, write: "heal: auto, and defaults: {onUnhealthy: repair}"},
+	{
+		beside: "guests", keys: wordsPattern("notify|notifications?|alerts?"), values: anything,
+		advice: remediation.Command("notify add").To("notifications are not part of the Spec; to set them up", "URL").String(),
+	},
 	{beside: "guests", keys: clusterSettings, values: anything, write: "k3s: {config: {<setting>: <value>}}"},
 	{beside: "guests", keys: wordsPattern("image|os"), values: aName, write: "defaults: {image: <value>}"},
 	{beside: "guests", keys: wordsPattern("cpus|memory|disk|user"), values: anything, write: "defaults: {<key>: <value>}"},
@@ -215,8 +237,8 @@ func wordsPattern(pattern string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?i:` + pattern + `)$`)
 }
 
-// replacementForKey returns what to write in place of an entry with an unknown key, or "" if that is not known.
-func replacementForKey(e entry, known []string) string {
+// hintForKey returns the hint for an entry with an unknown key, with its placeholders filled in. The zero value means no hint.
+func hintForKey(e entry, known []string) keyHint {
 	key := foldWord(strings.TrimSpace(e.key.Value))
 	for _, h := range keyHints {
 		if !h.keys.MatchString(key) || !slices.Contains(known, h.beside) {
@@ -224,10 +246,11 @@ func replacementForKey(e entry, known []string) string {
 		}
 		value := oneLine(e.value)
 		if unquoted := strings.Trim(value, `"'`); h.values.MatchString(unquoted) {
-			return strings.NewReplacer("<key>", key, "<setting>", settingNamed(key), "<value>", value).Replace(h.values.ReplaceAllString(unquoted, h.write))
+			h.write = strings.NewReplacer("<key>", key, "<setting>", settingNamed(key), "<value>", value).Replace(h.values.ReplaceAllString(unquoted, h.write))
+			return h
 		}
 	}
-	return ""
+	return keyHint{}
 }
 
 // settingNamed returns the setting of k3s that folds to a key, or "".

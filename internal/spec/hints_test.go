@@ -68,3 +68,29 @@ func TestHintInventsNoValueAndShowsNoSecret(t *testing.T) {
 		}
 	}
 }
+
+func TestHintForWhatNoKeyDoesSaysWhereItBelongs(t *testing.T) {
+	for wrote, want := range map[string]string{
+		"description: my photos":                  "unknown key; use a YAML comment",
+		"cpus: 2\nnotify: ntfy://hunter2@ntfy.sh": "to set them up: hlctl notify add URL",
+	} {
+		if faults := faultsOfGuest(wrote); len(faults) != 1 || !strings.Contains(faults[0].Message, want) {
+			t.Errorf("%s: want the hint %s, got:\n%s", wrote, want, faults)
+		}
+	}
+}
+
+func TestKubernetesManifestIsRecognized(t *testing.T) {
+	const object = "apiVersion: v1\nkind: Namespace\nmetadata: {name: photos}\n"
+	for text, want := range map[string]bool{
+		object:                                   true,
+		object + "---\n" + object:                true,
+		object + "guests: {}\n":                  false,
+		"apiVersion: homelab/v1\n---\n" + object: false,
+	} {
+		_, faults := Parse("photos.yaml", []byte(text))
+		if got := strings.Contains(faults.String(), "Use kubectl apply"); got != want {
+			t.Errorf("%q: taken for a manifest: %t, want %t:\n%s", text, got, want, faults)
+		}
+	}
+}

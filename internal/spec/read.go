@@ -186,7 +186,7 @@ func (m *mapping) intendedKey(key string) string {
 	if slices.Contains(m.known, key) {
 		return ""
 	}
-	other, _, _ := strings.Cut(replacementForKey(m.by[key], m.known), ":")
+	other, _, _ := strings.Cut(hintForKey(m.by[key], m.known).write, ":")
 	return cmp.Or(other, nearestWord(key, m.known))
 }
 
@@ -198,8 +198,11 @@ func (m *mapping) reportUnknownKeys() {
 		}
 		m.r.misspelt = append(m.r.misspelt, m.pathOf(m.intendedKey(key)))
 		meant := didYouMean(key, m.known)
-		if word := replacementForKey(m.by[key], m.known); word != "" {
-			meant = "; write " + word
+		switch hint := hintForKey(m.by[key], m.known); {
+		case hint.advice != "":
+			meant = "; " + hint.advice
+		case hint.write != "":
+			meant = "; write " + hint.write
 		}
 		m.r.addFault(m.by[key].key, m.pathOf(key), "unknown key%s", cmp.Or(meant, validKeysHint(m.known)))
 	}
