@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // appliedSpecDoc is the Spec that was applied last, in JSON.
@@ -48,7 +49,7 @@ cloudInit. Check the output before you commit or share it.`,
 			if env.Format == "yaml" { // the Spec is YAML already
 				env.Format = "table"
 			}
-			return env.Print(doc, func() { fmt.Fprint(env.Out, doc.Text) })
+			return env.Print(doc, func() { fmt.Fprint(env.Out, string(spec.WithEditableFiles(resp.GetText()))) })
 		},
 	}
 
