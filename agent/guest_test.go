@@ -158,7 +158,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 	}{
 		{
 			name: "cloud-init failed",
-			want: "cloud-init failed: error; x; correct the cause, then: hlctl apply\nE: Unable to locate package",
+			want: "cloud-init failed: x; correct the cause, then: hlctl apply\nE: Unable to locate package",
 			kind: errdefs.ErrRefused,
 			mutate: func(_ *world, i *guestState, _ *homelabv1.GuestWant) {
 				i.cloudInit = `{"status":"error","errors":["x"]}`

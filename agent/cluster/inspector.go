@@ -337,7 +337,7 @@ func fillGuestFacts(l *homelabv1.GuestLook, want *homelabv1.GuestWant, p k3s.Pro
 	l.CloudInit = fact.Unknown(p.CloudInit.Reason)
 	if p.CloudInit.Known {
 		c := p.CloudInit.Value
-		text := strings.Join(append([]string{c.Status}, c.Errors...), "; ")
+		text := c.String()
 		switch {
 		case c.Done():
 			l.CloudInit = fact.Yes(text)

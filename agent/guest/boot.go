@@ -60,12 +60,12 @@ func CheckBoot(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	case !p.CloudInit.Known:
 		return BootStatus{Waiting: "the state of cloud-init is unknown: " + p.CloudInit.Reason}
 	case p.CloudInit.Value.Failed():
-		return BootStatus{Wrong: oldtext.CloudInitFailed + ": " + cloudInitText(p.CloudInit.Value), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
+		return BootStatus{Wrong: oldtext.CloudInitFailed + ": " + p.CloudInit.Value.String(), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
 	case p.CloudInit.Value.Absent():
 		return BootStatus{Wrong: "the image has no cloud-init, so the guest has no hostname or SSH keys; use a cloud image"}
 	default:
 		// cloud-init itself may wait minutes for the network, so report network problems too.
-		text := "cloud-init is " + cloudInitText(p.CloudInit.Value)
+		text := "cloud-init is " + p.CloudInit.Value.String()
 		if v := judgeNics(want, p); v.Wrong+v.Waiting != "" {
 			text += "; " + v.Wrong + v.Waiting
 		}
@@ -101,16 +101,6 @@ func judgeNics(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 		}
 	}
 	return BootStatus{}
-}
-
-func cloudInitText(c k3s.CloudInit) string {
-	text := c.Status
-	for _, more := range c.Errors {
-		if more != "" && !strings.Contains(text, more) {
-			text += "; " + more
-		}
-	}
-	return text
 }
 
 // judgeNic checks one interface, and returns the zero BootStatus if it is correct. An interface whose

@@ -86,7 +86,7 @@ func TestCheckBoot(t *testing.T) {
 			mutate: func(p *k3s.Probe) {
 				p.CloudInit = reading(k3s.CloudInit{Status: "error", Errors: []string{"no package"}})
 			},
-			want: guest.BootStatus{Wrong: "cloud-init failed: error; no package", Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED},
+			want: guest.BootStatus{Wrong: "cloud-init failed: no package", Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED},
 		},
 		{
 			name: "another hostname", nic: static(),

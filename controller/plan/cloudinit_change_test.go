@@ -61,6 +61,7 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 		rec.MachineID = ""
 		want.Guests[name] = rec
 		seen.Hosts[rec.Host].Probes[name].Booted = plantest.No("cloud-init failed: error")
+		seen.Hosts[rec.Host].Probes[name].CloudInit = plantest.No("no such package\nthe log repeats: no such package")
 
 		// That boot has mounted a disk whose key mount is gone since.
 		w.Spec.Guests[name].DataDisks = []spec.DataDisk{{Slot: "scsi1", Storage: "disks", Size: spec.GiB}}
@@ -73,6 +74,9 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 	}
 	if text := unasked.GetNotes()[0].GetText(); strings.Count(text, "--destroy") != len(named) {
 		t.Errorf("the plan says %q, want one command for all guests", text)
+	}
+	if text := unasked.GetNotes()[0].GetText(); strings.Count(text, "no such package") != 1 {
+		t.Errorf("the plan says %q, want the error once", text)
 	}
 
 	want.Destroy = named

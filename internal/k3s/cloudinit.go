@@ -2,8 +2,11 @@ package k3s
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // We read cloud-init's status files directly. Its status command reads the same files, but is a
@@ -53,6 +56,20 @@ func (c CloudInit) Done() bool { return c.Status == "done" || c.Status == "disab
 // Failed reports whether cloud-init has failed.
 func (c CloudInit) Failed() bool { return c.Status == "error" }
 
+// String returns the status with each different error. After a failure, the errors stand alone.
+func (c CloudInit) String() string {
+	text := c.Status
+	if c.Failed() && len(c.Errors) > 0 {
+		text = ""
+	}
+	for _, more := range c.Errors {
+		if !strings.Contains(text, more) {
+			text = human.Join("; ", text, more)
+		}
+	}
+	return text
+}
+
 // Absent reports whether the image lacks cloud-init.
 func (c CloudInit) Absent() bool { return c.Status == "absent" }
 
@@ -100,7 +117,9 @@ func readCloudInit(sections map[string]Section) Reading[CloudInit] {
 	c := CloudInit{Status: "running"}
 	failed := false
 	for _, stage := range []ciStage{v1.Local, v1.Init, v1.Config, v1.Final} {
-		c.Errors = append(c.Errors, stage.Errors...)
+		for _, e := range stage.Errors {
+			c.Errors = append(c.Errors, plainModuleError(e))
+		}
 		failed = failed || len(stage.Errors) > 0
 		for _, level := range slices.Sorted(keysOf(stage.Recoverable)) {
 			c.Errors = append(c.Errors, stage.Recoverable[level]...)
@@ -119,6 +138,20 @@ func readCloudInit(sections map[string]Section) Reading[CloudInit] {
 		c.Status = "done"
 	}
 	return known(c)
+}
+
+// moduleError matches the Python tuple in which cloud-init records a module's exception: ('NAME', SomeError("MESSAGE")).
+var moduleError = regexp.MustCompile(`(?s)^\('([\w-]+)', \w+\(["'](.*)["'],?\)\)$`)
+
+var pythonEscapes = strings.NewReplacer(`\n`, " ", `\'`, "'", `\\`, `\`)
+
+// plainModuleError returns an error of cloud-init without Python's syntax.
+func plainModuleError(text string) string {
+	m := moduleError.FindStringSubmatch(text)
+	if m == nil {
+		return text
+	}
+	return "module " + m[1] + ": " + pythonEscapes.Replace(m[2])
 }
 
 func keysOf[V any](m map[string]V) func(func(string) bool) {

@@ -298,6 +298,11 @@ func TestCloudInitsStateIsReadFromItsFiles(t *testing.T) {
 			result: reply{"{}", 0}, files: booted,
 			want: known(CloudInit{Status: "error", Errors: []string{"a"}}),
 		},
+		"a module raised an exception": {
+			status: reply{`{"v1":{"modules-final":{"errors":["('apt', ProcessExecutionError(\"Exit code: 100\\nStderr: no 'jq'\"))"],"start":1,"finished":2}}}`, 0},
+			result: reply{"{}", 0}, files: booted,
+			want: known(CloudInit{Status: "error", Errors: []string{"module apt: Exit code: 100 Stderr: no 'jq'"}}),
+		},
 		"disabled": {
 			status: reply{noFile, 1}, result: reply{noFile, 1},
 			files: there(cloudInitProgram, cloudInitDisabled), want: known(CloudInit{Status: "disabled"}),

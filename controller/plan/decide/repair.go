@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // A guest that a person stopped, that went down with its host, or that never was healthy is started. Otherwise its
@@ -228,7 +229,7 @@ func isRepairable(s assess.Signal) bool {
 // explainNoRepair refuses a signal that has no repair, and says what a person can do about it.
 func explainNoRepair(p *planner, g *assess.Guest) blocker.Reason {
 	reason := blocker.Refused(g.Condition.Text(p.Now))
-	notRecreated := blocker.Refused(reason.Text + "; this alone does not trigger a recreation")
+	notRecreated := blocker.Refused(human.FirstLine(reason.Text) + "; this alone does not trigger a recreation")
 	startAgent := remediation.OnHost(g.Host.Name, "start qemu-guest-agent in the guest; to open the console", "qm terminal %d", g.VMID).Then(remediation.Apply)
 
 	switch signal := g.Condition.Signal; {
@@ -394,7 +395,7 @@ func explainFailedBoot(p *planner, g *assess.Guest) blocker.Reason {
 		return blocker.Refused("cloud-init failed with the earlier Spec, and runs again only on a new system disk").With(
 			remediation.Apply.To("to recreate the failed guests", args...))
 	}
-	return blocker.Refused(g.Condition.Text(p.Now)).With(
+	return blocker.Refused(human.FirstLine(g.Condition.Text(p.Now))).With(
 		remediation.Apply.To("correct the cause, then recreate the failed guests", args...), remediation.Why.To("to see the log", g.Name))
 }
 
