@@ -135,7 +135,7 @@ func TestUndoRestoresOldDiskAndCanBeUndone(t *testing.T) {
 
 	o := c.apply(t.Context(), singleGuestSpec(), "", true)
 	o.mustBeComplete(t)
-	if !strings.Contains(o.notes(), "the old system disk is retained in VM") {
+	if !strings.Contains(o.notes(), "the old system disk is retained until") {
 		t.Errorf("made again: %s", o.notes())
 	}
 	c.runOperation(t, undo, "k3s-1").mustBeComplete(t)

@@ -79,9 +79,9 @@ func mountText(slot, from, to string) string {
 	case to == "":
 		return fmt.Sprintf("unmount %s from %s (the data is preserved)", slot, from)
 	case from == "" || from == to:
-		return fmt.Sprintf("mount %s at %s (format it if it is empty)", slot, to)
+		return fmt.Sprintf("mount %s at %s (existing data is preserved)", slot, to)
 	}
-	return fmt.Sprintf("mount %s at %s instead of %s (format it if it is empty)", slot, to, from)
+	return fmt.Sprintf("mount %s at %s instead of %s (existing data is preserved)", slot, to, from)
 }
 
 // LiveOnly reports whether there is at least one change, and all changes apply without

@@ -25,7 +25,7 @@ func TestMountOfADataDiskPrecedesK3s(t *testing.T) {
 	photos := doc{"slot": "scsi2", "size": "1GiB", "mount": "/srv/photos"}
 
 	spec := with(longhorn)
-	l.mustReport(l.mustApply(spec, 0), "mount scsi1 at /var/lib/longhorn (format it if it is empty)")
+	l.mustReport(l.mustApply(spec, 0), "mount scsi1 at /var/lib/longhorn (existing data is preserved)")
 	l.inGuest(guest, "echo replica >/var/lib/longhorn/data && mkdir /srv/photos && echo family >/srv/photos/1")
 	l.mustChangeNothing(spec)
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -40,11 +41,12 @@ func createGuest(p *planner, g *assess.Guest) {
 	}
 
 	if k := p.DiskForUndo(g); k != nil && !g.Record.Recreating {
-		p.note(g, blocker.Info("the old system disk is retained in "+assess.RetainedDiskText(k.Describe())).With(remediation.Undo.To("to restore that disk afterwards", g.Name)))
+		until := k.Describe().GetUntil().AsTime().Format(time.DateOnly)
+		p.note(g, blocker.Info("the old system disk is retained until "+until).With(remediation.Undo.To("to restore that disk afterwards", g.Name)))
 	}
 	c, needs := provideImages(p, g, reason)
 	c.Slots = g.Disks().Waiting()
-	if g.Situation == assess.Absent && len(c.Slots) == 0 && !c.OtherImage {
+	if g.Situation == assess.Absent && !c.OtherImage {
 		c.New = newGuest(p, g)
 	}
 
@@ -73,10 +75,17 @@ func describeVM(g *assess.Guest, memory int64) string {
 	storage, _ := g.Host.Want.Storage(assess.KindDisks)
 	text := fmt.Sprintf("VM %d with %s, %s memory, %s on %s", g.VMID, cpus, human.Size(memory), human.Size(g.Want.Disk), storage)
 	for _, d := range g.Want.DataDisks {
-		storage, _ := g.Host.Want.Storage(d.Storage)
-		text += fmt.Sprintf(", data disk %s of %s on %s", d.Slot, human.Size(d.Size), storage)
+		size, storage := resultingDisk(g, d)
+		text += fmt.Sprintf(", data disk %s of %s on %s", d.Slot, human.Size(size), storage)
 	}
 	return text
+}
+
+// resultingDisk returns the size and the storage of a data disk in a new VM. A disk that returns never shrinks, and keeps its storage.
+func resultingDisk(g *assess.Guest, d spec.DataDisk) (size int64, storage string) {
+	old := cmp.Or(assess.DiskAt(g.Disks().InPlaceholder(), d.Slot), assess.DiskAt(g.VM.GetDisks(), d.Slot))
+	storage, _ = g.Host.Want.Storage(d.Storage)
+	return max(d.Size, old.GetSizeBytes()), cmp.Or(old.GetStorage(), storage)
 }
 
 // newGuest returns what describeVM says as values, with the guest's address and its role in the cluster.
@@ -86,8 +95,8 @@ func newGuest(p *planner, g *assess.Guest) *homelabv1.NewGuest {
 		Role: assess.ProtoRole(g.Want), Cpus: int32(g.Want.CPUs), MemoryBytes: g.Memory, DiskBytes: []int64{g.Want.Disk}, Storages: []string{storage},
 	}
 	for _, d := range g.Want.DataDisks {
-		storage, _ := g.Host.Want.Storage(d.Storage)
-		n.DiskBytes = append(n.DiskBytes, d.Size)
+		size, storage := resultingDisk(g, d)
+		n.DiskBytes = append(n.DiskBytes, size)
 		n.Storages = append(n.Storages, storage)
 	}
 
