@@ -2,11 +2,14 @@ package controller
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
@@ -72,4 +75,51 @@ func TestAssignedValuesAreStoredWithSpecAndStayFixed(t *testing.T) {
 			t.Errorf("Spec change = %v, want one: %t, for:\n%s", p.GetSpecChange(), statesMore, text)
 		}
 	}
+}
+
+func TestSpecWhoseOnlyNewGuestDoesNotFitIsNotStored(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(2)...)
+	c := f.startController()
+	c.apply(t.Context(), []byte(shortSpec), "", true).mustRun(t)
+
+	for _, edit := range []struct {
+		name, text string
+		refused    bool
+	}{
+		{"a higher count", strings.Replace(shortSpec, "huge: {", "huge: {count: 2, ", 1), true},
+		{"a setting beside a guest that did not fit before", shortSpec + "defaults: {keep: 14d}\n", false},
+	} {
+		p := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: []byte(edit.text)})).GetPlan()
+		expect.Equal(t, edit.name+" is refused", p.GetSpecChange().GetRefused(), edit.refused)
+
+		c.apply(t.Context(), []byte(edit.text), "", true).mustRun(t)
+		stored := must(c.client.GetSpec(t.Context(), &controllerv1.GetSpecRequest{})).GetText()
+		expect.Equal(t, edit.name+" is stored", string(stored) == edit.text, !edit.refused)
+	}
+}
+
+func TestPlanNamesOnlyAnEndpointThatTheUserProvides(t *testing.T) {
+	t.Parallel()
+	c := newFleet(t, hostNames(2)...).startController()
+	for endpoint, want := range map[string]string{"10.0.0.50": "10.0.0.50:6443", "{vip: 10.0.0.50}": ""} {
+		text := shortSpec + "  server: {networks: [{network: lan, ip: 10.0.0.20}], k3s: {role: server}}\nk3s: {version: v1.35.0+k3s1, endpoint: " + endpoint + "}\n"
+		resp := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: []byte(text)}))
+		expect.Equal(t, "external endpoint for "+endpoint, resp.GetExternalEndpoint(), want)
+	}
+}
+
+func TestK3sVersionIsAssignedAgainOnlyAfterEverythingWasDestroyed(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	assignsVersion := func() bool {
+		choices := must(f.c.client.Plan(t.Context(), &controllerv1.PlanRequest{})).GetPlan().GetChoices()
+		return slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetSection() == "k3s" })
+	}
+
+	f.withLock(func() { f.retainsDisks = false })
+	f.mustRun("destroy --yes --confirm lab")
+	expect.Equal(t, "a version is assigned while data disks are retained", assignsVersion(), false)
+	f.mustRun("destroy --all --yes --confirm lab")
+	expect.Equal(t, "a version is assigned after destroy --all", assignsVersion(), true)
 }

@@ -38,7 +38,10 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 		s.Go(func(life context.Context) { s.prepareHosts(life, p, w.Hosts) })
 	}
 
-	return &controllerv1.PlanResponse{Plan: p, Hosts: fleet.HostStatuses(w.Hosts), Guests: status.Guests(s.Fleet.Assess(req.Spec, w)), CarriesGoals: true, Prunes: true}, nil
+	return &controllerv1.PlanResponse{
+		Plan: p, Hosts: fleet.HostStatuses(w.Hosts), Guests: status.Guests(s.Fleet.Assess(req.Spec, w)),
+		CarriesGoals: true, Prunes: true, ExternalEndpoint: externalEndpoint(req.Spec),
+	}, nil
 }
 
 // prepareHosts asks the hosts whose VMs a plan changes to preload their programs. A failure only delays that host's start.

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
 )
 
 // Kubeconfig reads the admin kubeconfig from a healthy server and makes it
@@ -43,22 +44,30 @@ func (s *Service) Kubeconfig(ctx context.Context, _ *controllerv1.KubeconfigRequ
 		if why := s.Fleet.Assess(sp, w).WhyVIPUnusable(); why != "" {
 			warning = fmt.Sprintf("The virtual IP %s %s, so this kubeconfig uses the server %s. Run this command again when the virtual IP works.", sp.K3s.VIP, why, sv.Guest)
 		} else if sp.K3s.Endpoint != "" {
-			url = endpointURL(sp.K3s.Endpoint)
+			url = "https://" + withAPIPort(sp.K3s.Endpoint)
 		}
 
 		text, err := k3s.RewriteKubeconfig([]byte(secret.Reveal()), url, sp.Name)
 		if err != nil {
 			return nil, err
 		}
-		return &controllerv1.KubeconfigResponse{Kubeconfig: text, Warning: warning}, nil
+		return &controllerv1.KubeconfigResponse{Kubeconfig: text, Warning: warning, ExternalEndpoint: externalEndpoint(sp)}, nil
 	}
 	return nil, s.addSpecToError(ctx, sp, err)
 }
 
-// endpointURL returns the URL of the cluster's VIP or load balancer. It adds the API's port if endpoint has none.
-func endpointURL(endpoint string) string {
-	if _, _, err := net.SplitHostPort(endpoint); err == nil {
-		return "https://" + endpoint
+// externalEndpoint returns the HOST:PORT of the user's own load balancer, or "" if the Spec names none.
+func externalEndpoint(sp *spec.Spec) string {
+	if sp.K3s == nil || sp.K3s.Endpoint == "" || sp.K3s.VIP.IsValid() {
+		return ""
 	}
-	return "https://" + net.JoinHostPort(endpoint, strconv.Itoa(k3s.APIPort))
+	return withAPIPort(sp.K3s.Endpoint)
+}
+
+// withAPIPort adds the API's port to the address of the cluster's VIP or load balancer, if that has none.
+func withAPIPort(endpoint string) string {
+	if _, _, err := net.SplitHostPort(endpoint); err == nil {
+		return endpoint
+	}
+	return net.JoinHostPort(endpoint, strconv.Itoa(k3s.APIPort))
 }

@@ -39,9 +39,13 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 		return nil
 	}
 
-	in, err := c.resolveInput(ctx, short)
+	mem, err := c.ReadRecords(ctx, short)
 	if err != nil {
 		return err
+	}
+	in := c.resolveInput(short, mem)
+	if own := mem.Specs.Own; req.Options.Op == nil && own.Destroyed && mem.Specs.HasNothingLeft(own, in.Now) {
+		in.Last = withoutK3sVersion(in.Last) // a new cluster starts with the channel's release; a restore needs the old one
 	}
 	in.Tentative = req.Is(assess.OpTakeBack)
 	if len(sshKeys) > 0 {
@@ -66,7 +70,7 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 		return specs.Invalid(faults)
 	}
 	req.Spec = sp
-	req.Defaulting = &request.Defaulting{Choices: result.Choices, BaseSpec: in.Last, New: result.New, Notes: result.Notes}
+	req.Defaulting = &request.Defaulting{Choices: result.Choices, BaseSpec: mem.LastSpec, New: result.New, Notes: result.Notes}
 
 	shown := short.Warnings // by hlctl
 	if len(result.New) == 0 && in.Last != nil {
@@ -80,11 +84,7 @@ func (c *Chooser) Complete(ctx context.Context, req *request.Request, sshKeys []
 }
 
 // resolveInput returns the stored data from which values are assigned automatically.
-func (c *Chooser) resolveInput(ctx context.Context, short *spec.Spec) (resolve.Input, error) {
-	mem, err := c.ReadRecords(ctx, short)
-	if err != nil {
-		return resolve.Input{}, err
-	}
+func (c *Chooser) resolveInput(short *spec.Spec, mem fleet.Stored) resolve.Input {
 	in := resolve.Input{
 		Spec: short, Last: mem.LastSpec, Written: mem.Specs.Own.Written, Records: mem.Guests, Images: mem.Images, GuestsOfOtherSpecs: mem.GuestsOfOtherSpecs(short), Others: mem.Others,
 		Removed: mem.Removed, Drained: mem.Drained, VerifyMark: c.Verifier(mem), Now: c.Now(),
@@ -92,7 +92,7 @@ func (c *Chooser) resolveInput(ctx context.Context, short *spec.Spec) (resolve.I
 	for _, other := range mem.Specs.Others(short) {
 		in.Reserved = append(in.Reserved, other.Endpoint)
 	}
-	return in, nil
+	return in
 }
 
 // fleetTargets returns the hosts of a Spec, and all others that ever answered.

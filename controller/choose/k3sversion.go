@@ -148,3 +148,16 @@ func (c *Chooser) followChannel(ctx context.Context, sp *spec.Spec, op *assess.O
 	}
 	return nil
 }
+
+// withoutK3sVersion returns a copy of a Spec from which no version can be inherited. sp may be nil.
+func withoutK3sVersion(sp *spec.Spec) *spec.Spec {
+	if sp == nil || sp.K3s == nil {
+		return sp
+	}
+
+	with := *sp
+	cluster := *sp.K3s
+	cluster.Version = ""
+	with.K3s = &cluster
+	return &with
+}

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -38,7 +38,12 @@ func (sr *specRecords) storeSpec(ctx context.Context, w fleet.State, p *homelabv
 
 	own := w.Specs.Own
 	hasNews := len(sr.req.Text) > 0 || p.GetSpecChange() != nil || own.Destroyed || own.Recovered
-	stores := sr.req.StoresSpec(p) && hasNews && !sr.refusesSpec(w, p)
+	refused := p.GetSpecChange().GetRefused()
+	if refused {
+		p.Notes = append(p.Notes, blocker.Warning("this Spec was refused and is not stored; the last applied Spec stays in effect").Note("", ""))
+	}
+
+	stores := sr.req.StoresSpec(p) && hasNews && !refused
 	if stores {
 		updates = append(updates, w.Specs.RecordsAfterRelease(sp)...)
 	}
@@ -91,34 +96,6 @@ func (sr *specRecords) specRecord(w fleet.State) (record store.Spec, err error) 
 		record.Choices, err = json.Marshal(sr.req.Defaulting.Choices)
 	}
 	return record, err
-}
-
-// refusesSpec reports whether a changed or new Spec must not be stored, and then says so in the plan.
-func (sr *specRecords) refusesSpec(w fleet.State, p *homelabv1.Plan) bool {
-	sp := sr.req.Spec
-	if p.GetSpecChange() == nil || sr.req.Options.Op != nil {
-		return false
-	}
-
-	want := sr.fleet.Desired(sp, w)
-	seen := fleet.Observed(sp, w)
-	if want.Last == nil { // a new Spec is compared with one that has no guests
-		empty := *sp
-		empty.Guests = nil
-		empty.K3s = nil
-		want.Last = &empty
-	}
-
-	refused := plan.IsRefused(p) || sr.req.CheckVersion(sr.fleet, w).Blocks() || plan.RefusesSpec(sr.req.WithoutChoices(p), want, seen, sr.fleet.Now())
-	if w.Specs.Own.SetAside || !refused {
-		return false
-	}
-
-	p.Notes = append(p.Notes, &homelabv1.Note{
-		Kind: homelabv1.NoteKind_NOTE_KIND_WARNING, Cause: homelabv1.Cause_CAUSE_OTHER,
-		Text: "this Spec was refused and is not stored; the last applied Spec stays in effect",
-	})
-	return true
 }
 
 // changeSpec changes the stored record of the run's Spec, if it has one. change reports whether it has changed anything.

@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,13 +32,25 @@ func (req Request) addChoices(p *homelabv1.Plan, first bool) {
 	}
 }
 
-// WithoutChoices returns the steps and notes of the complete Spec alone. A guest that has no place is not in that Spec.
-func (req Request) WithoutChoices(p *homelabv1.Plan) *homelabv1.Plan {
-	if req.Defaulting == nil {
+// withoutOldPlacementNotes returns the steps and notes of p, except the notes on a placement that the last written Spec has
+// already asked for. A guest that did not fit before must not keep other changes from being stored. last may be nil.
+func (req Request) withoutOldPlacementNotes(p *homelabv1.Plan, last *spec.Spec) *homelabv1.Plan {
+	if req.Defaulting == nil || last == nil {
 		return p
 	}
-	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool { return slices.Contains(req.Defaulting.Notes, n) })
+
+	written := cmp.Or(req.Written, last)
+	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
+		guest := n.GetGuest()
+		isOld := last.Guests[guest] != nil && slices.Equal(allowedHosts(last, guest), allowedHosts(written, guest))
+		return isOld && slices.Contains(req.Defaulting.Notes, n)
+	})
 	return &homelabv1.Plan{Steps: p.GetSteps(), Notes: notes}
+}
+
+// allowedHosts returns the key hosts of a guest in a written Spec.
+func allowedHosts(written *spec.Spec, guest string) []string {
+	return cmp.Or(written.Open, &spec.Open{}).Guests[guest].Hosts
 }
 
 // FinalizeSpec replaces the tentative values of the stage before, if it had any.

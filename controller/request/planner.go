@@ -87,6 +87,9 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 	if unplaced := plan.Obstacles(p); len(unplaced) > 0 && p.GetForgetsCluster() && p.GetNext() != nil {
 		plan.RefuseDiscard(p, unplaced)
 	}
+	if change := p.GetSpecChange(); change != nil {
+		change.Refused = pl.refusesSpec(req, w, p)
+	}
 	warnOfMisread(req.Spec, p)
 	pl.addWindowNote(req, w, p)
 
@@ -118,6 +121,25 @@ func (pl *Planner) specChange(req Request, w fleet.State, p *homelabv1.Plan) *ho
 		deleted := slices.Contains(p.GetByName(), guest) || slices.Contains(p.GetNext().GetPreview().GetByName(), guest) // the plan itself says so
 		return !deleted && fleet.VMOf(hosts()[rec.Host], rec).GetPower() == homelabv1.Power_POWER_RUNNING
 	})
+}
+
+// refusesSpec reports whether the changed or new Spec of an apply must not be stored.
+func (pl *Planner) refusesSpec(req Request, w fleet.State, p *homelabv1.Plan) bool {
+	if req.Options.Op != nil || w.Specs.Own.SetAside {
+		return false
+	}
+	if plan.IsRefused(p) || req.CheckVersion(pl.fleet, w).Blocks() {
+		return true
+	}
+
+	want := pl.fleet.Desired(req.Spec, w)
+	if want.Last == nil { // a new Spec is compared with one that has no guests
+		empty := *req.Spec
+		empty.Guests = nil
+		empty.K3s = nil
+		want.Last = &empty
+	}
+	return plan.RefusesSpec(req.withoutOldPlacementNotes(p, w.Specs.Own.Written), want, fleet.Observed(req.Spec, w), pl.fleet.Now())
 }
 
 // addWindowNote says in the plan that sets a window how its text was read.

@@ -49,7 +49,7 @@ func (sc Scope) Change(sp, written *spec.Spec, becomesDefault bool, runs func(gu
 	}
 
 	sameDigest := last == sp || plan.SpecDigest(last) == plan.SpecDigest(sp)
-	keys := explainValuesStillInEffect(changedKeys(own.Written, written), written, sp)
+	keys := explainValuesStillInEffect(changedKeys(own.Written, written), last, written, sp)
 	if len(change.GetSettings())+len(keys) == 0 && sameDigest {
 		return nil
 	}

@@ -39,9 +39,9 @@ var defaultLines = map[string]string{
 }
 
 // explainValuesStillInEffect explains the removed keys whose values stay in effect.
-func explainValuesStillInEffect(keys []spec.Change, written, complete *spec.Spec) []spec.Change {
+func explainValuesStillInEffect(keys []spec.Change, last, written, complete *spec.Spec) []spec.Change {
 	for i, c := range keys {
-		if !c.Removed || !complete.HasAssigned(written, c) {
+		if !c.Removed || !complete.HasAssigned(written, c) || isAssignedAgain(c, last, complete) {
 			continue
 		}
 		advice := "to change it, set the key again"
@@ -51,6 +51,21 @@ func explainValuesStillInEffect(keys []spec.Change, written, complete *spec.Spec
 		keys[i].Effect = ". The current value stays in effect; " + advice
 	}
 	return keys
+}
+
+// isAssignedAgain reports whether a guest gets another value for a removed key. That happens after destroy --all.
+func isAssignedAgain(c spec.Change, last, complete *spec.Spec) bool {
+	return slices.ContainsFunc(complete.GuestNames(), func(name string) bool {
+		was := last.Guests[name]
+		is := complete.Guests[name]
+		if affected := c.Item == "" || c.Item == name; !affected || was == nil {
+			return false
+		}
+		return map[string]bool{
+			"cpus": was.CPUs != is.CPUs, "memory": was.Memory != is.Memory, "disk": was.Disk != is.Disk, "image": was.Image != is.Image,
+			"user": was.User != is.User, "sshKeys": !slices.Equal(was.SSHKeys, is.SSHKeys),
+		}[guestKey(c)]
+	})
 }
 
 // defaultShrinksDisk reports whether the default for a removed key is smaller than a disk that the key has sized. A disk cannot shrink.

@@ -162,24 +162,43 @@ func TestChangedKeyHasOneLine(t *testing.T) {
 	}
 }
 
+// specWithAssignedDisk returns a Spec without the key disk, and that Spec completed with a size.
+func specWithAssignedDisk(t *testing.T, size int64) (written, complete *spec.Spec) {
+	t.Helper()
+	written = editedSpec(t, "guests", "{x: {networks: [x], host: x, image: x, sshKeys: ["+publicKey+"]}}")
+	complete, faults := written.Complete(&spec.Choices{
+		VMIDs: "200-299",
+		Hosts: map[string]spec.HostChoice{"x": {
+			Bridges:  map[string]string{"x": "vmbr0"},
+			Storages: map[string]string{"disks": "local-lvm", "images": "local", "snippets": "local"},
+		}},
+		Guests: map[string]spec.GuestChoice{"x": {CPUs: 2, Memory: "4GiB", Disk: spec.FormatSize(size)}},
+	})
+	if len(faults) > 0 {
+		t.Fatalf("Complete: %v", faults)
+	}
+	return written, complete
+}
+
+func TestValueThatIsAssignedAgainIsNotSaidToStay(t *testing.T) {
+	t.Parallel()
+	_, last := specWithAssignedDisk(t, spec.DefaultDisk/2)
+	written, complete := specWithAssignedDisk(t, spec.DefaultDisk)
+
+	removed := []spec.Change{{Path: "guests.*.disk", Item: "x", Removed: true}, {Path: "defaults.disk", Removed: true}}
+	for _, c := range explainValuesStillInEffect(removed, last, written, complete) {
+		if c.Effect != "" {
+			t.Errorf("%s: effect = %q, want none", c.Path, c.Effect)
+		}
+	}
+}
+
 func TestRemovedDiskKeyNeverAdvisesShrinking(t *testing.T) {
 	t.Parallel()
-	written := editedSpec(t, "guests", "{x: {networks: [x], host: x, image: x, sshKeys: ["+publicKey+"]}}")
 	for size, advised := range map[int64]bool{spec.DefaultDisk / 2: true, spec.DefaultDisk: true, spec.DefaultDisk * 2: false} {
-		complete, faults := written.Complete(&spec.Choices{
-			VMIDs: "200-299",
-			Hosts: map[string]spec.HostChoice{"x": {
-				Bridges:  map[string]string{"x": "vmbr0"},
-				Storages: map[string]string{"disks": "local-lvm", "images": "local", "snippets": "local"},
-			}},
-			Guests: map[string]spec.GuestChoice{"x": {CPUs: 2, Memory: "4GiB", Disk: spec.FormatSize(size)}},
-		})
-		if len(faults) > 0 {
-			t.Fatalf("Complete: %v", faults)
-		}
-
+		written, complete := specWithAssignedDisk(t, size)
 		removed := []spec.Change{{Path: "guests.*.disk", Item: "x", Removed: true}, {Path: "defaults.disk", Removed: true}}
-		for _, c := range explainValuesStillInEffect(removed, written, complete) {
+		for _, c := range explainValuesStillInEffect(removed, complete, written, complete) {
 			if strings.Contains(c.Effect, defaultLines["disk"]) != advised {
 				t.Errorf("%s of %s: effect = %q, want the default advised: %t", c.Path, spec.FormatSize(size), c.Effect, advised)
 			}

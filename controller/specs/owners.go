@@ -187,13 +187,19 @@ func (sc Scope) OwnersToRecord() (record store.Spec, ok bool) {
 	return record, true
 }
 
+// HasNothingLeft reports whether no guest of a Spec has a VM, or a disk that somebody could want back.
+func (sc Scope) HasNothingLeft(one *Spec, now time.Time) bool {
+	return !slices.ContainsFunc(sc.guestsOf(one, sc.Use), func(guest string) bool {
+		return sc.Use.inUse(guest) || sc.Use.Retained()[guest].Until.After(now)
+	})
+}
+
 // EndedSpecs returns the Specs that can be forgotten: they were destroyed or set aside, are not the default, and have nothing
 // left that somebody could want back.
 func (sc Scope) EndedSpecs(now time.Time) (all []*Spec) {
-	keeps := func(guest string) bool { return sc.Use.inUse(guest) || sc.Use.Retained()[guest].Until.After(now) }
 	for _, one := range sc.All {
 		over := (one.Destroyed && !one.Temporary() && !sc.awaitsRebuild(one)) || one.SetAside
-		if one != sc.Default && over && !slices.ContainsFunc(sc.guestsOf(one, sc.Use), keeps) {
+		if one != sc.Default && over && sc.HasNothingLeft(one, now) {
 			all = append(all, one)
 		}
 	}

@@ -1534,8 +1534,8 @@ type Decision struct {
 	Action Action `protobuf:"varint,3,opt,name=action,proto3,enum=homelab.v1.Action" json:"action,omitempty"`
 	// Commands that may help too, and keep the disk that this decision replaces.
 	Instead []*WayOut `protobuf:"bytes,4,rep,name=instead,proto3" json:"instead,omitempty"`
-	// The guest that is created from nothing. Unset if the steps have more to say, such as disks that come back or an
-	// older image, and from older controllers.
+	// The guest that gets a VM, and had none. Unset if the steps have more to say, such as an older image, and from
+	// older controllers.
 	NewGuest *NewGuest `protobuf:"bytes,5,opt,name=new_guest,json=newGuest,proto3" json:"new_guest,omitempty"`
 	// Whether the guest is in the cluster already, so that its join step only waits for its Node. False from older controllers.
 	AwaitsNode    bool `protobuf:"varint,6,opt,name=awaits_node,json=awaitsNode,proto3" json:"awaits_node,omitempty"`
@@ -2065,7 +2065,9 @@ type SpecChange struct {
 	// Whether the Spec in replaces stays managed beside this one. Older controllers set it aside.
 	Beside bool `protobuf:"varint,171,opt,name=beside,proto3" json:"beside,omitempty"`
 	// What changes although it needs no step.
-	Settings      []*SettingChange `protobuf:"bytes,172,rep,name=settings,proto3" json:"settings,omitempty"`
+	Settings []*SettingChange `protobuf:"bytes,172,rep,name=settings,proto3" json:"settings,omitempty"`
+	// Whether the plan refuses the change, so that an apply does not store this Spec. False from older controllers.
+	Refused       bool `protobuf:"varint,960,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2140,6 +2142,13 @@ func (x *SpecChange) GetSettings() []*SettingChange {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *SpecChange) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
 }
 
 // SettingChange is a change of what the controller does by itself.
@@ -2374,7 +2383,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\trecreates\x18\x02 \x03(\tR\trecreates\x12\x18\n" +
 	"\arepairs\x18\x03 \x03(\tR\arepairs\x12\x14\n" +
 	"\x05specs\x18\x04 \x03(\tR\x05specs\x12'\n" +
-	"\x05parts\x18\xdc\x01 \x03(\v2\x10.homelab.v1.PlanR\x05parts\"\xc2\x01\n" +
+	"\x05parts\x18\xdc\x01 \x03(\v2\x10.homelab.v1.PlanR\x05parts\"\xdd\x01\n" +
 	"\n" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -2382,7 +2391,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\amissing\x18\x03 \x03(\tR\amissing\x12\x19\n" +
 	"\arenames\x18\xaa\x01 \x01(\tR\arenames\x12\x17\n" +
 	"\x06beside\x18\xab\x01 \x01(\bR\x06beside\x126\n" +
-	"\bsettings\x18\xac\x01 \x03(\v2\x19.homelab.v1.SettingChangeR\bsettings\"I\n" +
+	"\bsettings\x18\xac\x01 \x03(\v2\x19.homelab.v1.SettingChangeR\bsettings\x12\x19\n" +
+	"\arefused\x18\xc0\a \x01(\bR\arefused\"I\n" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +

@@ -724,9 +724,11 @@ type PlanResponse struct {
 	// Whether this controller knows all_parts, goal_id and StopGoal. Older controllers leave it unset.
 	CarriesGoals bool `protobuf:"varint,4,opt,name=carries_goals,json=carriesGoals,proto3" json:"carries_goals,omitempty"`
 	// Whether this controller knows the field prune. Older controllers leave it unset, and ignore that field.
-	Prunes        bool `protobuf:"varint,81,opt,name=prunes,proto3" json:"prunes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Prunes bool `protobuf:"varint,81,opt,name=prunes,proto3" json:"prunes,omitempty"`
+	// HOST:PORT of the Spec's k3s.endpoint, if the user must provide it. Empty for a virtual IP, and from older controllers.
+	ExternalEndpoint string `protobuf:"bytes,960,opt,name=external_endpoint,json=externalEndpoint,proto3" json:"external_endpoint,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PlanResponse) Reset() {
@@ -792,6 +794,13 @@ func (x *PlanResponse) GetPrunes() bool {
 		return x.Prunes
 	}
 	return false
+}
+
+func (x *PlanResponse) GetExternalEndpoint() string {
+	if x != nil {
+		return x.ExternalEndpoint
+	}
+	return ""
 }
 
 // ApplyRequest holds the Spec and the confirmations.
@@ -4011,9 +4020,11 @@ type KubeconfigResponse struct {
 	// The content of the file, with a server address that the caller can reach. Secret.
 	Kubeconfig []byte `protobuf:"bytes,1,opt,name=kubeconfig,proto3" json:"kubeconfig,omitempty"`
 	// Why the file has a server's address instead of the Spec's virtual IP; empty otherwise.
-	Warning       string `protobuf:"bytes,520,opt,name=warning,proto3" json:"warning,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warning string `protobuf:"bytes,520,opt,name=warning,proto3" json:"warning,omitempty"`
+	// See PlanResponse.external_endpoint.
+	ExternalEndpoint string `protobuf:"bytes,960,opt,name=external_endpoint,json=externalEndpoint,proto3" json:"external_endpoint,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *KubeconfigResponse) Reset() {
@@ -4056,6 +4067,13 @@ func (x *KubeconfigResponse) GetKubeconfig() []byte {
 func (x *KubeconfigResponse) GetWarning() string {
 	if x != nil {
 		return x.Warning
+	}
+	return ""
+}
+
+func (x *KubeconfigResponse) GetExternalEndpoint() string {
+	if x != nil {
+		return x.ExternalEndpoint
 	}
 	return ""
 }
@@ -8329,13 +8347,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"to_confirm\x18\a \x01(\bR\ttoConfirm\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
 	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
-	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"\xdb\x01\n" +
+	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"\x89\x02\n" +
 	"\fPlanResponse\x12$\n" +
 	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
 	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12#\n" +
 	"\rcarries_goals\x18\x04 \x01(\bR\fcarriesGoals\x12\x16\n" +
-	"\x06prunes\x18Q \x01(\bR\x06prunes\"\xe8\x03\n" +
+	"\x06prunes\x18Q \x01(\bR\x06prunes\x12,\n" +
+	"\x11external_endpoint\x18\xc0\a \x01(\tR\x10externalEndpoint\"\xe8\x03\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -8637,12 +8656,13 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\fH\x00R\x06stderr\x12\x14\n" +
 	"\x04exit\x18\x03 \x01(\x05H\x00R\x04exitB\x06\n" +
 	"\x04part\"\x13\n" +
-	"\x11KubeconfigRequest\"T\n" +
+	"\x11KubeconfigRequest\"\x82\x01\n" +
 	"\x12KubeconfigResponse\x12#\n" +
 	"\n" +
 	"kubeconfig\x18\x01 \x01(\fB\x03\x80\x01\x01R\n" +
 	"kubeconfig\x12\x19\n" +
-	"\awarning\x18\x88\x04 \x01(\tR\awarning\"2\n" +
+	"\awarning\x18\x88\x04 \x01(\tR\awarning\x12,\n" +
+	"\x11external_endpoint\x18\xc0\a \x01(\tR\x10externalEndpoint\"2\n" +
 	"\x0eVersionRequest\x12 \n" +
 	"\vrevocations\x18\x01 \x01(\x03R\vrevocations\"\x82\x01\n" +
 	"\x0fVersionResponse\x12\x18\n" +
