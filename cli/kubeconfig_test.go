@@ -70,6 +70,8 @@ func TestCommonFirstGuessesWorkOrGetSuggestions(t *testing.T) {
 		"get nodes": "did you mean guests?", "nodes": "did you mean k3s?", "logs k3s-1": "did you mean hlctl guests logs or hlctl k3s logs?",
 		"upgrade": "hlctl hosts upgrade or hlctl k3s upgrade or update", "recreate k3s-1": "for help: hlctl guests --help", "stauts": "did you mean status?",
 		"guests add k3s-6": "edit homelab.yaml, then: hlctl apply", "repair k3s-1": "did you mean apply?", "etcd": "did you mean k3s?",
+		"scale worker 2": "edit homelab.yaml, then: hlctl apply", "explain guests": "did you mean schema or why?", "export": "hlctl spec > homelab.yaml",
+		"apply --auto-approve": "add --yes", "apply -auto-approve": "add --yes", "destroy -f homelab.yaml": "destroy reads no file",
 	} {
 		clitest.Wants(t, r.Run(strings.Fields(line)...), 1, want)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
@@ -37,7 +38,13 @@ type specFile struct {
 type missingSpecError string
 
 func (e missingSpecError) Error() string {
-	return fmt.Sprintf("there is no file %s; name your Spec with -f %s", string(e), suggestNearbySpecs(string(e)))
+	file := string(e)
+	return fmt.Sprintf("there is no file %s; name your Spec with -f %s\n  %s", file, suggestNearbySpecs(file), recoverSpecAdvice(file))
+}
+
+// recoverSpecAdvice says how to write the applied Spec to a file.
+func recoverSpecAdvice(file string) string {
+	return "to get the applied Spec back: hlctl spec > " + sh.ReadableLine([]string{file})
 }
 
 // suggestNearbySpecs suggests the Specs in the folder of a missing file. It returns FILE if there are none.

@@ -1,6 +1,10 @@
 package cli
 
-import "github.com/homeiac/homelab/cli/command"
+import (
+	"regexp"
+
+	"github.com/homeiac/homelab/cli/command"
+)
 
 // commandSuggestions lists what hlctl suggests for an unknown command. Commands that delete or revoke something are omitted on
 // purpose.
@@ -34,7 +38,21 @@ var commandSuggestions = command.Suggestions{
 		"status":            {"ps", "top", "show", "health", "info"},
 		"ssh":               {"login", "shell", "console", "connect"},
 		"volumes":           {"pv", "pvc", "claims"},
-		"why":               {"describe", "events", "history"},
+		"why":               {"describe", "events", "history", "explain"},
+		"schema":            {"explain"},
 		"trust add":         {"user", "users", "invite", "grant"},
+	},
+	Hints: []command.Hint{
+		{
+			Typed:  regexp.MustCompile(`^(scale|resize|guests (add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate))$`),
+			Advice: "guests, with their count and size, are described in your Spec\n  edit homelab.yaml, then: hlctl apply",
+		},
+		{Typed: regexp.MustCompile(`^(export|dump)$`), Advice: recoverSpecAdvice(defaultSpecFile)},
+		{Typed: regexp.MustCompile(`^(apply|update) --?auto-approve$`), Advice: "to confirm without a prompt, add --yes"},
+		{Typed: regexp.MustCompile(`^destroy --?(auto-approve|force)$`), Advice: "to confirm without a prompt, add --yes --confirm SPEC-NAME"},
+		{
+			Typed:  regexp.MustCompile(`^destroy (-f|--file)$`),
+			Advice: "destroy reads no file. It uses the Spec that was applied last, or --spec NAME\n  to see what it would delete: hlctl destroy --dry-run",
+		},
 	},
 }

@@ -15,21 +15,31 @@ type Suggestions struct {
 	Reading, Changing []string
 	// Synonyms has, for a command line to suggest, what users of other tools type instead.
 	Synonyms map[string][]string
+	// Hints are for the habits from other tools that no single command replaces.
+	Hints []Hint
+}
+
+// Hint is the advice for an unknown command or flag.
+type Hint struct {
+	// Typed matches the known commands, followed by the unknown word: "guests add", "destroy -f".
+	Typed  *regexp.Regexp
+	Advice string
 }
 
 var unknownCommand = regexp.MustCompile(`^unknown command "([^"]+)" for `)
 
-// specVerbs matches the verbs with which other tools change VMs. Here, people edit the Spec instead.
-var specVerbs = regexp.MustCompile(`^(add|create|new|set|edit|change|update|resize|scale|clone|rename|move|migrate)$`)
+// unknownWord matches the error for an unknown command or flag.
+var unknownWord = regexp.MustCompile(`^unknown (?:command "|flag: |shorthand flag: '.' in )([^"\s]+)`)
 
 // usageErrorMessage returns the message for a usage error of a command.
 func (s Suggestions) usageErrorMessage(cmd *cobra.Command, text string) string {
+	if advice := s.adviceFor(cmd, text); advice != "" {
+		return "error: " + text + "\n  " + advice
+	}
+
 	help := []string{cmd.CommandPath() + " --help"}
 	if m := unknownCommand.FindStringSubmatch(text); m != nil {
 		word := strings.ToLower(m[1])
-		if cmd.Name() == "guests" && specVerbs.MatchString(word) {
-			return "error: " + text + "; guests are described in your Spec\n  edit homelab.yaml, then: hlctl apply"
-		}
 		if meant := s.forUnknownWord(cmd, word); len(meant) > 0 {
 			text += "; did you mean " + strings.Join(meant, " or ") + "?"
 		} else if named := commandsNamed(cmd, word); len(named) > 0 {
@@ -41,6 +51,22 @@ func (s Suggestions) usageErrorMessage(cmd *cobra.Command, text string) string {
 		}
 	}
 	return "error: " + text + "\n  for help: " + strings.Join(help, " or ")
+}
+
+// adviceFor returns the advice of the hint for a usage error, or "".
+func (s Suggestions) adviceFor(cmd *cobra.Command, text string) string {
+	m := unknownWord.FindStringSubmatch(text)
+	if m == nil {
+		return ""
+	}
+
+	typed := strings.TrimSpace(pathOf(cmd) + " " + strings.ToLower(m[1]))
+	for _, h := range s.Hints {
+		if h.Typed.MatchString(typed) {
+			return h.Advice
+		}
+	}
+	return ""
 }
 
 // forUnknownWord returns what to suggest for an unknown word after a command. A suggestion changes something only if the word
