@@ -184,7 +184,7 @@ func showChecks(term *terminal.Terminal, docs []checkDoc, problems problem.List)
 	label := func(c problem.Check) string { return fmt.Sprintf("%-15s", c) }
 	for _, d := range docs {
 		if len(d.Details) == 0 {
-			term.Printf("%s %s%s\n", term.Paint(terminal.Green, "+"), label(d.Check), d.Text)
+			term.Printf("%s %s%s\n", term.Paint(terminal.Green, "+"), label(d.Check), term.Wrap(d.Text, len("+ ")+len(label(d.Check))))
 		}
 	}
 	for _, e := range problems.Entries() {
