@@ -3,12 +3,13 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/homeiac/homelab/cli/show"
+	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -24,15 +25,20 @@ func isShown(p *homelabv1.Plan) bool {
 	return len(p.GetSteps()) > 0 || p.GetForgetsCluster() || p.GetDrain() != nil || len(p.GetNext().GetSpecs())+len(p.GetNext().GetParts()) > 0
 }
 
+// showsPlan reports whether p is printed before its run. Every question follows the plan, with its refusals and notes.
+func (c confirmer) showsPlan(p *homelabv1.Plan) bool {
+	return c.printer.Format == "table" && (isShown(p) || c.isInteractive() && c.mustConfirmSpec(p))
+}
+
 // confirmPlan shows a plan and asks for confirmation, unless the plan changes nothing. It returns the names whose
 // destruction is confirmed, on the command line or by typing them.
 func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string, error) {
 	o := c.options
+	if c.showsPlan(p) {
+		c.printer.ShowPlan(p, o.nextPhaseText())
+	}
 	if !isShown(p) {
 		return o.destroy, nil
-	}
-	if c.printer.Format == "table" {
-		c.printer.ShowPlan(p, o.nextPhaseText())
 	}
 
 	var unconfirmed []string
@@ -73,7 +79,7 @@ func (c confirmer) confirmPlan(ctx context.Context, p *homelabv1.Plan) ([]string
 			return nil, err
 		}
 		if answer != name {
-			return nil, fmt.Errorf("nothing was done: %q is not %s", answer, name)
+			return nil, wrongAnswerError(answer, name)
 		}
 	}
 	return append(slices.Clone(o.destroy), unconfirmed...), nil
@@ -105,9 +111,17 @@ func (c confirmer) askYesNo(ctx context.Context, question, flags string) error {
 	}
 	answer, err := c.ask(ctx, question+" [y/N] ")
 	if err == nil && !strings.EqualFold(answer, "y") && !strings.EqualFold(answer, "yes") {
-		err = errors.New("nothing was done: not confirmed")
+		err = terminal.ErrDeclined
 	}
 	return err
+}
+
+// wrongAnswerError returns the error for an answer that is not the text which the user had to type.
+func wrongAnswerError(answer, wanted string) error {
+	if slices.Contains([]string{"", "n", "no"}, strings.ToLower(answer)) {
+		return terminal.ErrDeclined
+	}
+	return fmt.Errorf("nothing was done: %q is not %s", answer, wanted)
 }
 
 // maxTypedNames is how many names a person types one by one.
@@ -119,69 +133,68 @@ func (c confirmer) confirmNamesByCount(ctx context.Context, names []string) erro
 	fmt.Fprintln(c.printer.ErrOut, c.printer.Wrap("This destroys "+human.Enumerate(names)+".", 0))
 	answer, err := c.ask(ctx, `Do it? Type "`+phrase+`": `)
 	if err == nil && strings.Trim(answer, `"`) != phrase {
-		err = fmt.Errorf("nothing was done: %q is not %q", answer, phrase)
+		err = wrongAnswerError(answer, strconv.Quote(phrase))
 	}
 	return err
 }
 
-// confirmSpec asks whether this Spec is stored, and returns the confirmed name. It asks if the Spec is new, if it lacks running
-// guests, if a setting leaves something less protected, or if hlctl found the file by itself and showed no plan.
-// --yes is enough, except for a new Spec.
+// mustConfirmSpec reports whether storing the Spec needs its own confirmation: if the Spec is new or renamed, or lacks running
+// guests. Without a plan to confirm, also if a setting leaves something less protected, or if hlctl found the changed file by itself.
+func (c confirmer) mustConfirmSpec(p *homelabv1.Plan) bool {
+	change := p.GetSpecChange()
+	isNew := change.GetReplaces() != ""
+	risky := slices.ContainsFunc(change.GetSettings(), (*homelabv1.SettingChange).GetAsks)
+	foundByItself := c.options.defaultFile != "" && c.isInteractive()
+
+	switch {
+	case show.SpecChange(change) == "": // at most the assigned values change, as after a new host
+		return false
+	case c.options.newSpec == change.GetName() && (isNew || !risky):
+		return false
+	case isNew || change.GetRenames() != "" || len(change.GetMissing()) > 0:
+		return true
+	}
+	return !isShown(p) && (risky || foundByItself)
+}
+
+// confirmSpec asks whether this Spec is stored, and returns the confirmed name. --yes is enough, except for a new Spec.
 func (c confirmer) confirmSpec(ctx context.Context, p *homelabv1.Plan) (string, error) {
 	o := c.options
 	change := p.GetSpecChange()
-	asks := c.isInteractive()
 	text := show.SpecChange(change)
 	indented := strings.ReplaceAll(text, "\n", "\n  ")
 	isNew := change.GetReplaces() != ""
-	planShown := len(p.GetSteps()) > 0 || p.GetForgetsCluster()
-	textShown := planShown && c.printer.Format == "table" // a plan that was shown starts with the text
-	risky := slices.ContainsFunc(change.GetSettings(), (*homelabv1.SettingChange).GetAsks)
-	riskUnseen := risky && !planShown
-	mustConfirm := isNew || len(change.GetMissing()) > 0 || change.GetRenames() != "" || riskUnseen
-	foundByItself := o.defaultFile != "" && !planShown && asks
 
 	switch {
-	case change == nil:
-		return o.newSpec, nil
-	case o.newSpec == change.GetName() && (isNew || !risky), !mustConfirm && !foundByItself:
-		if text != "" && !textShown {
+	case !c.mustConfirmSpec(p), o.yes && !isNew:
+		if text != "" && !c.showsPlan(p) { // a plan starts with the text
 			fmt.Fprintln(c.printer.ErrOut, text)
 		}
 		return o.newSpec, nil
-	case text == "":
-		text = o.defaultFile + " is not the Spec that was applied last"
-	case isNew && !asks && change.GetBeside():
-		return "", fmt.Errorf("nothing was done: %s\n  to add it, confirm its name: --new-spec %s", indented, change.GetName())
-	case isNew && !asks:
-		return "", fmt.Errorf("nothing was done: %s\n  to replace the old Spec with this one, add --new-spec %s", indented, change.GetName())
-	case !asks && !o.yes:
-		return "", fmt.Errorf("nothing was done: %s\n  confirm with --yes", indented)
-	}
-
-	if !textShown {
-		fmt.Fprintln(c.printer.ErrOut, text)
-	}
-	if o.yes {
-		return "", nil
-	}
-
-	question := "Use this Spec from now on? [y/N] "
-	confirmed := []string{"y", "yes"}
-	switch {
+	case c.isInteractive():
+		return change.GetName(), c.askAboutSpec(ctx, change)
 	case change.GetBeside():
-		question = "Add this Spec? Type its name: "
-		confirmed = []string{change.GetName()}
+		return "", fmt.Errorf("nothing was done: %s\n  to add it, confirm its name: --new-spec %s", indented, change.GetName())
 	case isNew:
-		question = "Use this Spec from now on? Type its name: "
-		confirmed = []string{change.GetName()}
+		return "", fmt.Errorf("nothing was done: %s\n  to replace the old Spec with this one, add --new-spec %s", indented, change.GetName())
+	}
+	return "", fmt.Errorf("nothing was done: %s\n  confirm with --yes", indented)
+}
+
+func (c confirmer) askAboutSpec(ctx context.Context, change *homelabv1.SpecChange) error {
+	question := "Use this Spec from now on?"
+	if change.GetReplaces() == "" {
+		return c.askYesNo(ctx, question, "")
 	}
 
-	answer, err := c.ask(ctx, question)
-	if err == nil && !slices.ContainsFunc(confirmed, func(word string) bool { return strings.EqualFold(word, answer) }) {
-		err = errors.New("nothing was done: not confirmed")
+	if change.GetBeside() {
+		question = "Add this Spec?"
 	}
-	return change.GetName(), err
+	answer, err := c.ask(ctx, question+" Type its name: ")
+	if err == nil && !strings.EqualFold(answer, change.GetName()) {
+		err = wrongAnswerError(answer, change.GetName())
+	}
+	return err
 }
 
 // confirmRename asks whether a stored Spec gets a new name. No flag confirms a rename, because a copy of the file
@@ -190,9 +203,9 @@ func (c confirmer) confirmRename(ctx context.Context, change *homelabv1.SpecChan
 	if !c.isInteractive() || c.options.newSpec != "" {
 		return false, nil
 	}
-	answer, err := c.ask(ctx, show.SpecChange(change)+"\nRename the Spec? Type its old name: ")
+	answer, err := c.ask(ctx, "Rename the Spec? Type its old name: ")
 	if err == nil && !strings.EqualFold(answer, change.GetRenames()) {
-		err = errors.New("nothing was done: not confirmed\n  to create a second cluster, give the guests different names")
+		err = fmt.Errorf("%w\n  to create a second cluster, give the guests different names", wrongAnswerError(answer, change.GetRenames()))
 	}
 	return err == nil, err
 }

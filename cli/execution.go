@@ -28,6 +28,7 @@ type execution struct {
 	options    applyOptions
 	plan       *homelabv1.Plan // the plan to confirm
 	guests     []*controllerv1.GuestStatus
+	endpoint   string // the user's own load balancer, or empty
 	start      time.Time
 	remarks    remarks
 	// carriesGoals is false for a controller that runs only one phase for each request.
@@ -70,7 +71,10 @@ func newExecution(ctx context.Context, env *command.Env, q *request, o applyOpti
 	if err != nil {
 		return nil, err
 	}
-	return &execution{env: env, controller: c, request: q, options: o, plan: resp.GetPlan(), guests: resp.GetGuests(), start: start, carriesGoals: resp.GetCarriesGoals()}, nil
+	return &execution{
+		env: env, controller: c, request: q, options: o, start: start,
+		plan: resp.GetPlan(), guests: resp.GetGuests(), endpoint: resp.GetExternalEndpoint(), carriesGoals: resp.GetCarriesGoals(),
+	}, nil
 }
 
 // confirmAndRun asks for confirmation and runs the plan. If the controller has another plan by then, it asks again.
@@ -79,6 +83,10 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 	o := e.options
 	confirm := confirmer{e.env.Verbose(o.verbose), o}
 	for left, waited := 1, false; ; left-- {
+		if confirm.isInteractive() && e.plan.GetSpecChange().GetRefused() && !isShown(e.plan) {
+			return e.showRefusedSpec()
+		}
+
 		confirmed := o
 		if confirmed.destroy, err = confirm.confirmPlan(ctx, e.plan); err != nil {
 			return err
@@ -119,6 +127,13 @@ func (e *execution) confirmAndRun(ctx context.Context) (err error) {
 	}
 }
 
+// showRefusedSpec ends the command without a question, because no answer would change anything.
+func (e *execution) showRefusedSpec() error {
+	e.env.Verbose(e.options.verbose).ShowPlan(e.plan, "")
+	e.env.Println("Nothing was changed. The last applied Spec stays in effect.")
+	return planExitError(e.plan, e.guests)
+}
+
 // run sends the confirmed request and shows its runs. If the controller did nothing because the plan has changed,
 // run returns the new plan.
 func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (changed *homelabv1.Plan, err error) {
@@ -154,6 +169,9 @@ func (e *execution) run(ctx context.Context, req *controllerv1.ApplyRequest) (ch
 			return nil, e.reconnect(ctx, req.GetGoalId(), out)
 		case err != nil && out.summary != nil && (errors.Is(err, io.EOF) || !out.mayHaveNextPhase()):
 			e.ended = true
+			if clusterIsUp := out.summary.GetSomethingHealthy() && !out.summary.GetApiSilent(); clusterIsUp && !out.isOperation {
+				checkEndpoint(ctx, e.env.Terminal, e.endpoint)
+			}
 			return nil, show.ApplyExitError(out.summaryForExitCode())
 		case err != nil:
 			out.close()

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -10,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/clitest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -80,6 +82,31 @@ func twoRecreationsPlan() *homelabv1.Plan {
 		}
 	}
 	p.Steps = append(p.Steps, second...)
+	return p
+}
+
+// newImagePlan returns a plan that recreates three guests with a data disk for one reason. The last one loses its system disk.
+func newImagePlan() *homelabv1.Plan {
+	p := &homelabv1.Plan{Digest: "new image", ByName: []string{"k3s-3"}}
+	var last []string
+	for n := range int32(3) {
+		for _, verb := range []string{"stop", "detach", "destroy", "create", "attach", "start", "boot", "mount"} {
+			s := step(fmt.Sprintf("%s/pve1/k3s-%d", verb, n+1), "image noble -> resolute", last...)
+			s.Vmid = 201 + n
+			s.Slots = []string{"scsi1"}
+			s.HolderVmid = 9001 + n
+			switch {
+			case verb == "mount":
+				s.Changes = []*homelabv1.Change{{Setting: diskslot.MountSetting("scsi1"), To: "/srv", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
+			case verb == "destroy" && n < 2:
+				s.Kept = &homelabv1.KeptDisk{Vmid: 8990 + n, Storage: "local-lvm", SizeBytes: 20 << 30, Until: timestampAgo(-7 * 24 * time.Hour)}
+			case verb == "destroy":
+				s.Loss = &homelabv1.Loss{Claims: []string{"photos/library"}}
+			}
+			p.Steps = append(p.Steps, s)
+			last = []string{s.GetId()}
+		}
+	}
 	return p
 }
 

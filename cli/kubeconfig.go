@@ -56,6 +56,7 @@ If another cluster had that name, a copy of the old file is kept beside it.`,
 			if warning := resp.GetWarning(); warning != "" {
 				fmt.Fprintln(env.ErrOut, env.Wrap(warning, 0))
 			}
+			defer checkEndpoint(cmd.Context(), env.Terminal, resp.GetExternalEndpoint())
 
 			if merge {
 				status, err := client.Ask(cmd.Context(), c.Status, &controllerv1.StatusRequest{})

@@ -57,7 +57,7 @@ func (all *remarks) addToSummary(sum *homelabv1.Summary) {
 func newRunOutput(e *execution) *runOutput {
 	o := &runOutput{printer: e.env.Verbose(e.options.verbose), options: e.options, isOperation: e.request.operation != nil, start: e.start, remarks: &e.remarks}
 	o.isMaintenance = e.request.outlastsController
-	if isShown(e.plan) {
+	if isShown(e.plan) || (confirmer{o.printer, e.options}).showsPlan(e.plan) {
 		o.shown = e.plan
 	}
 	o.followPlan(e.plan)

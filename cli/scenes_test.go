@@ -65,8 +65,19 @@ var scenes = map[string]func(*clitest.Fake){
 	},
 	"edited": func(f *clitest.Fake) {
 		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
+		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab", Settings: []*homelabv1.SettingChange{{Key: "image", Text: "noble -> resolute for k3s-1"}}}
+		f.Planned.Notes = append(f.Planned.Notes, note(homelabv1.NoteKind_NOTE_KIND_INFO, "k3s-1", "pve1", "not applied: this change requires recreating the VM"))
+	},
+	"new host": func(f *clitest.Fake) {
+		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
 		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab"}
 	},
+	"no room": func(f *clitest.Fake) {
+		f.Planned, f.Fleet = healthyPlan(), healthyStatus()
+		f.Planned.SpecChange = &homelabv1.SpecChange{Name: "homelab", Refused: true, Settings: []*homelabv1.SettingChange{{Key: "guests", Text: "added k3s-6"}}}
+		f.Planned.Notes = append(f.Planned.Notes, note(homelabv1.NoteKind_NOTE_KIND_REFUSED, "k3s-6", "", "pve1 has too little memory"))
+	},
+	"new image": func(f *clitest.Fake) { f.Planned = newImagePlan() },
 	"lost cluster": func(f *clitest.Fake) {
 		f.Planned = operationPlan("forget", step("halt/pve4/k3s-4", "its the current cluster is replaced"), step("clean/pve4/k3s-4", "it belongs to the old cluster; volumes of pods stay", "halt/pve4/k3s-4"))
 		f.Planned.ForgetsCluster = true

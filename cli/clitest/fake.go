@@ -60,6 +60,7 @@ type Fake struct {
 	Fails             map[string]string // step -> why it fails
 	Fleet             *controllerv1.StatusResponse
 	APIUnreachable    bool                       // the k3s API is unreachable at the end of a run
+	ExternalEndpoint  string                     // HOST:PORT of the user's own load balancer
 	Applied           *controllerv1.ApplyRequest // the last request
 	SkipsConfirmation bool                       // Apply starts steps that --yes does not confirm
 	OnRevoke          func()                     // called before a certificate is revoked; may be nil
@@ -147,7 +148,7 @@ func (f *Fake) Plan(_ context.Context, req *controllerv1.PlanRequest) (*controll
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	f.PlanRequests = append(f.PlanRequests, req)
-	return &controllerv1.PlanResponse{Plan: f.Planned, Guests: f.Fleet.GetGuests()}, nil
+	return &controllerv1.PlanResponse{Plan: f.Planned, Guests: f.Fleet.GetGuests(), ExternalEndpoint: f.ExternalEndpoint}, nil
 }
 
 // Apply carries out Planned.
@@ -469,7 +470,7 @@ func (f *Fake) Exec(req *controllerv1.ExecRequest, stream controllerv1.Controlle
 
 // Kubeconfig returns a kubeconfig with the address of one server.
 func (f *Fake) Kubeconfig(context.Context, *controllerv1.KubeconfigRequest) (*controllerv1.KubeconfigResponse, error) {
-	return &controllerv1.KubeconfigResponse{Kubeconfig: []byte(`apiVersion: v1
+	return &controllerv1.KubeconfigResponse{ExternalEndpoint: f.ExternalEndpoint, Kubeconfig: []byte(`apiVersion: v1
 kind: Config
 clusters: [{name: default, cluster: {server: "https://192.0.2.11:6443"}}]
 users: [{name: default, user: {token: test}}]

@@ -113,6 +113,8 @@ func (env *Env) errorMessage(cmd *cobra.Command, err error) string {
 		return env.Suggestions.usageErrorMessage(cmd, text)
 	case errors.Is(err, context.Canceled):
 		return "interrupted"
+	case errors.Is(err, terminal.ErrDeclined):
+		return text
 	}
 	return "error: " + text
 }

@@ -394,11 +394,7 @@ func (r *removal) confirm(ctx context.Context) error {
 	case !r.env.InIsTerm:
 		return errors.New("nothing was done: cannot prompt without a terminal; confirm with --yes")
 	}
-	yes, err := r.env.Confirm(ctx, "Remove "+r.name+" from the fleet? [y/N] ")
-	if err == nil && !yes {
-		err = errors.New("nothing was done: not confirmed")
-	}
-	return err
+	return r.env.RequireYes(ctx, "Remove "+r.name+" from the fleet? [y/N] ")
 }
 
 // plan returns what showPlan prints, for scripts.

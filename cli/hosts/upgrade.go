@@ -364,11 +364,7 @@ func (u *upgrade) confirmNoRollback(ctx context.Context) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: %s\n  %s", text, next)
 	}
 
-	yes, err := u.env.Confirm(ctx, strings.ToUpper(text[:1])+text[1:]+".\n"+next+"\nContinue without rollback? [y/N] ")
-	if err == nil && !yes {
-		err = errors.New("nothing was done: not confirmed")
-	}
-	return err
+	return u.env.RequireYes(ctx, strings.ToUpper(text[:1])+text[1:]+".\n"+next+"\nContinue without rollback? [y/N] ")
 }
 
 // upgradeHosts upgrades the hosts that need it, under a pause.

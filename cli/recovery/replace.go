@@ -165,11 +165,7 @@ func (r *recovery) confirm(ctx context.Context) error {
 	if !r.env.InIsTerm || r.env.Format != "table" {
 		return errors.New("nothing was done: cannot prompt without a terminal, or with JSON or YAML output; confirm with --yes")
 	}
-	yes, err := r.env.Confirm(ctx, "Do it? [y/N] ")
-	if err == nil && !yes {
-		err = errors.New("nothing was done: not confirmed")
-	}
-	return err
+	return r.env.RequireYes(ctx, "Do it? [y/N] ")
 }
 
 // writeFiles writes hlctl's context and the controller's folder. It returns their names, and the list that locks the

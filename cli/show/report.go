@@ -104,11 +104,13 @@ func hasNote(notes []*homelabv1.Note, n *homelabv1.Note) bool {
 	})
 }
 
-// showInfoNotes prints the notes of a plan without steps. Such a plan is not shown before its run, so a user who
+// showInfoNotes prints the notes of a plan without steps. Such a plan is shown only before a question, so a user who
 // changed the Spec would otherwise only read that all is well.
 func (pr Printer) showInfoNotes(s *RunState) {
-	isNoInfo := func(n *homelabv1.Note) bool { return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_INFO }
-	pr.showNotes(slices.DeleteFunc(slices.Clone(s.unchanged), isNoInfo))
+	isOmitted := func(n *homelabv1.Note) bool {
+		return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_INFO || hasNote(s.Shown.GetNotes(), n)
+	}
+	pr.showNotes(slices.DeleteFunc(slices.Clone(s.unchanged), isOmitted))
 }
 
 // ShowUnchanged prints the plan's notes about guests that need nothing.

@@ -45,6 +45,18 @@ func (t *Terminal) Confirm(ctx context.Context, question string) (bool, error) {
 	return strings.EqualFold(answer, "y") || strings.EqualFold(answer, "yes"), err
 }
 
+// ErrDeclined means that the user has answered no. The command ends with exit code 1, but prints no error.
+var ErrDeclined = errors.New("cancelled, nothing was done")
+
+// RequireYes asks a question, and returns ErrDeclined unless the answer is yes.
+func (t *Terminal) RequireYes(ctx context.Context, question string) error {
+	yes, err := t.Confirm(ctx, question)
+	if err == nil && !yes {
+		return ErrDeclined
+	}
+	return err
+}
+
 // ReadLine reads one line. It returns when ctx ends: otherwise Ctrl-C at a question would do
 // nothing.
 func (t *Terminal) ReadLine(ctx context.Context) (string, error) {
