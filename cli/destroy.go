@@ -3,12 +3,14 @@ package cli
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
@@ -37,10 +39,15 @@ volumes on those disks. hlctl k3s restore brings back the old cluster instead.`,
 	}, cobra.NoArgs)
 }
 
+func isDestroyedWithRetainedDisks(s *controllerv1.StatusResponse) bool {
+	return s.GetSpecState().GetDestroyed() && len(s.GetKept()) > 0
+}
+
 // showDestroyedSpecs prints the ways on from each destroyed Spec. Nothing depends on this advice, so it ignores errors.
 func showDestroyedSpecs(ctx context.Context, env *command.Env) {
-	status, _ := command.Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{})
+	status, _ := command.Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Looks: true})
 	snapshots, _ := command.Ask(ctx, env, client.Controller.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
+	orphans, _ := command.Ask(ctx, env, client.Controller.Orphans, &controllerv1.OrphansRequest{})
 
 	for _, s := range problem.Specs(status) {
 		if !s.GetSpecState().GetDestroyed() {
@@ -58,9 +65,31 @@ func showDestroyedSpecs(ctx context.Context, env *command.Env) {
 			fixes = slices.Insert(fixes, 0, remediation.Restore.To("to get it back, with its applications", snapshots.GetSnapshots()[i].GetName()))
 		}
 
-		env.Printf("\n%s is destroyed. %v\n", s.GetSpec(), remediation.Orphans.To("To see its retained disks"))
+		env.Printf("\n%s\n", env.Wrap(s.GetSpec()+" is destroyed."+retainedDisksText(s, orphans.GetHolders()), 2))
 		for _, fix := range fixes {
 			env.Println("  " + env.Wrap(fix.ForSpec(problem.NameAmongSeveral(s)).String(), 2))
 		}
 	}
+}
+
+// retainedDisksText returns a sentence that counts the disks that are left of a Spec's guests, or "".
+func retainedDisksText(s *controllerv1.StatusResponse, placeholders []*controllerv1.HolderStatus) string {
+	dataDisks := 0
+	for _, vm := range placeholders {
+		if slices.ContainsFunc(s.GetGuests(), func(g *controllerv1.GuestStatus) bool { return g.GetName() == vm.GetGuest() }) {
+			dataDisks += len(vm.GetDisks())
+		}
+	}
+
+	var counts []string
+	if dataDisks > 0 {
+		counts = append(counts, terminal.Plural(dataDisks, "data disk", "data disks"))
+	}
+	if n := len(s.GetKept()); n > 0 {
+		counts = append(counts, terminal.Plural(n, "old system disk", "old system disks"))
+	}
+	if len(counts) == 0 {
+		return ""
+	}
+	return " Retained: " + strings.Join(counts, " and ") + ".\n" + remediation.Orphans.To("to list them").String()
 }

@@ -347,10 +347,7 @@ k3s-2  on pve2
   ! recreate    stopped since 14:02 (qmstop by root@pam)
                 destroys the system disk; needs --destroy k3s-2, or its name at
                 the prompt
-      snapshot etcd on k3s-1, drain, stop, leave the cluster
-        3 voters, 3 healthy -> 2 of 2 stay healthy, 2 needed
-      destroy VM 202, recreate it with the same VMID, MAC and UUID
-      rejoin the cluster   as server, until it is a voter
+                3 voters, 3 healthy -> 2 of 2 stay healthy, 2 needed
 k3s-5  on pve5
   - skipped     host silent since 13:58 (4 min)
 

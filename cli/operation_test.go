@@ -114,9 +114,10 @@ func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	}
 	keeps := func(s *homelabv1.Step) *homelabv1.Step { s.Kept = retained; return s }
 	r.Planned = operationPlan("recreate", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")), step("create/pve1/web", "", "destroy/pve1/web"))
-	clitest.Wants(t, r.Run("guests", "recreate", "web"), 1, "the old system disk is retained until 2026-11-29", "retain the system disk in VM 250 (20 GiB on local-lvm), destroy VM 201")
+	clitest.Wants(t, r.Run("guests", "recreate", "web"), 1, "the old system disk is retained until 2026-11-29")
+	clitest.Wants(t, r.Run("guests", "recreate", "web", "--verbose"), 1, "retain the system disk in VM 250 (20 GiB on local-lvm), destroy VM 201")
 	r.Planned = operationPlan("delete", step("stop/pve1/web", "asked for by name"), keeps(step("destroy/pve1/web", "", "stop/pve1/web")))
-	clitest.Wants(t, r.Run("guests", "delete", "web"), 1, "destroys VM 201; its system disk is retained until 2026-11-29")
+	clitest.Wants(t, r.Run("guests", "delete", "web"), 1, "destroys VM 201\n", "the old system disk is retained until 2026-11-29")
 	r.Planned = operationPlan("undo", step("stop/pve1/web", "its system disk is exchanged"), keeps(step("detach/pve1/web", "", "stop/pve1/web")),
 		keeps(step("attach/pve1/web", "its system disk of generation 1 comes back", "detach/pve1/web")), step("start/pve1/web", "", "attach/pve1/web"))
 	clitest.Wants(t, r.Run("guests", "undo", "web"), 1, "undo        its system disk of generation 1 comes back", "retain the current system disk in VM 250", "restore\n", "the old system disk from VM 250", "1 guest to roll back to the old system disk.")
@@ -131,6 +132,11 @@ func TestRetainedDiskIsShownWithItsCost(t *testing.T) {
 	retained.WaysOut = remediation.ToProtos([]remediation.Fix{remediation.Apply.To("to create it").Then(remediation.Undo, "web")})
 	clitest.Wants(t, r.Run("orphans"), 0, "blocked (see below)", "to create it: hlctl apply")
 	clitest.Wants(t, r.Run("status", "-o", "json"), 0, `"storage": "local-lvm",`, `"until": "2026-11-29T12:00:00Z"`)
+
+	r.Fleet.SpecState = &controllerv1.SpecState{Destroyed: true}
+	r.Fleet.Guests = []*controllerv1.GuestStatus{{Name: "web"}}
+	r.OrphanList.Holders = []*controllerv1.HolderStatus{{Guest: "web", Disks: []*homelabv1.Disk{{}, {}}}, {Guest: "of-another-spec", Disks: []*homelabv1.Disk{{}}}}
+	clitest.Wants(t, r.Run("status"), 0, "is destroyed. Retained: 2 data disks and 1 old system disk")
 }
 
 func TestApplyAndPlanSendConfirmedNames(t *testing.T) {
@@ -162,7 +168,7 @@ func TestApplyIsNotSentWithoutTheConfirmedName(t *testing.T) {
 		return r.RunWith(t.Context(), strings.NewReader(text), func(a *command.Env) { a.InIsTerm = true }, "apply")
 	}
 	clitest.Wants(t, typed("k3s-2\nk3s-2\n"), 1, `nothing was done: "k3s-2" is not media`)
-	clitest.Wants(t, typed("k3s-2\n"), 1, `nothing was done: "" is not media`)
+	clitest.Wants(t, typed("k3s-2\n"), 1, "cancelled, nothing was done")
 	clitest.Wants(t, typed("yes\n"), 1, `nothing was done: "yes" is not k3s-2`)
 	r.BeforeSend = nil
 	clitest.Wants(t, typed("k3s-2\nmedia\n"), 3, "recreated and joined")
@@ -175,7 +181,7 @@ func TestNamesAreAskedAgainForAnotherPlan(t *testing.T) {
 	other.Digest = "another"
 	r.ChangedPlans = []*homelabv1.Plan{other}
 	got := r.RunWith(t.Context(), strings.NewReader("k3s-2\n\n"), func(a *command.Env) { a.InIsTerm = true }, "apply")
-	clitest.Wants(t, got, 1, "Something changed since the plan was made", `nothing was done: "" is not k3s-2`)
+	clitest.Wants(t, got, 1, "Something changed since the plan was made", "cancelled, nothing was done")
 }
 
 func TestYesPlansAgainOnce(t *testing.T) {

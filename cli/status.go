@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -78,7 +79,7 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 				}
 				problems := problem.Of(resp, env.Now())
 				err = env.Print(statusJSON(resp, problems), statusScreen{env.Terminal, resp, problems}.show)
-				if env.Format == "table" && resp.GetSpecState().GetDestroyed() && len(resp.GetKept()) > 0 {
+				if env.Format == "table" && slices.ContainsFunc(problem.Specs(resp), isDestroyedWithRetainedDisks) {
 					showDestroyedSpecs(cmd.Context(), env)
 				}
 				if err != nil || !watch || !sleep.For(cmd.Context(), watchInterval) {

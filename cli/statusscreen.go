@@ -94,6 +94,9 @@ func (sc statusScreen) showRetainedDisks() {
 	disks := 0
 	size := int64(0)
 	for _, s := range problem.Specs(sc.status) {
+		if s.GetSpecState().GetDestroyed() {
+			continue // showDestroyedSpecs counts its disks
+		}
 		for _, k := range s.GetKept() {
 			disks++
 			size += k.GetSizeBytes()

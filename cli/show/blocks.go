@@ -19,8 +19,14 @@ type block []*group
 // line is one step or note of a guest.
 type line struct {
 	mark, word, colour string // a step that only follows from the guest's effect has no mark
-	text, lost         string
-	late               bool // the step follows the one with the mark
+	text, lost, why    string
+	late               bool  // the step follows the one with the mark
+	topic              topic // zero, unless the line belongs to a chain
+}
+
+// isLike reports whether two lines differ at most in their texts.
+func (l line) isLike(other line) bool {
+	return l.mark == other.mark && l.word == other.word && l.late == other.late && l.topic == other.topic
 }
 
 // slot is one line of a block, as each guest has it. A guest without that line has nil.
@@ -67,12 +73,16 @@ func (pr Printer) mergeGroups(all []*group) []block {
 	return list
 }
 
-// blockKey returns what guests must have in common to share a block. It returns "" for a guest that needs its own: a
-// person confirms each destruction, and reads it under the name of its guest.
+// blockKey returns what guests must have in common to share a block. It returns "" for a group that needs its own, such as
+// a guest whose steps each destroy another VM with retained disks.
 func (pr Printer) blockKey(g *group) string {
 	d := g.effect
 	switch {
-	case g.guest == "", d != nil && d.Chain, slices.ContainsFunc(g.steps, action.Destroys):
+	case g.guest == "":
+		return ""
+	case d != nil && d.Chain:
+		return d.Word + leadingStep(g.steps, d).GetReason() + pr.changeLines(g)
+	case slices.ContainsFunc(g.steps, action.Destroys):
 		return ""
 	case d != nil:
 		return d.Word + pr.changeLines(g)
@@ -88,19 +98,19 @@ func (pr Printer) showBlock(b block) {
 
 	before := pr.changeLines(first)
 	after := ""
-	followBoot := firstStepWith(first.steps, homelabv1.Action_ACTION_CREATE) != nil && first.onlySetsUp()
+	followBoot := first.has(homelabv1.Action_ACTION_CREATE) && first.onlySetsUp()
 	if followBoot || first.changesLast {
 		before, after = "", before
 	}
 
 	fmt.Fprint(pr.Out, before)
 	if d := first.effect; d != nil && d.Chain {
-		pr.showChain(first, d)
+		pr.showSlots(b, pr.chainLines)
 	} else {
 		pr.showSlots(b, pr.stepLines)
 	}
 	fmt.Fprint(pr.Out, after)
-	pr.showLosses(first.steps)
+	pr.showLosses(b)
 	pr.showSlots(b, pr.noteLines)
 }
 
@@ -165,7 +175,7 @@ func (b block) slots(linesOf func(*group) []line) []slot {
 		var added []slot
 		next := 0
 		for _, l := range linesOf(g) {
-			i := slices.IndexFunc(slots[next:], func(s slot) bool { return s.like.mark == l.mark && s.like.word == l.word && s.like.late == l.late })
+			i := slices.IndexFunc(slots[next:], func(s slot) bool { return s.like.isLike(l) })
 			if i < 0 {
 				added = append(added, slot{l, make([]*line, len(b))})
 				added[len(added)-1].lines[n] = &l
@@ -229,11 +239,31 @@ func (b block) prefix(guests []string) string {
 }
 
 func (pr Printer) showLine(l line) {
-	if l.mark == "" {
+	switch {
+	case l.topic == ofLoss:
+		pr.printSentence(" ", "", l.colour, "", l.text)
+	case l.topic >= ofSteps:
+		pr.Printf("      %s\n", pr.WrapBeside(l.text, l.why, "", 6, 8))
+	case l.mark == "":
 		pr.Printf("      %-11s %s\n", l.word, pr.WrapBeside(l.text, l.lost, terminal.Red, 18, 18))
-		return
+	default:
+		pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
 	}
-	pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
+}
+
+// showLosses prints everything that the steps of a block destroy, one item on each line.
+func (pr Printer) showLosses(b block) {
+	mark := "!"
+	word := "destroys"
+	for _, g := range b {
+		for _, s := range g.steps {
+			for _, loss := range action.Losses(s) {
+				pr.printSentence(mark, word, terminal.Red, b.prefix([]string{g.guest})+loss, "")
+				mark = " "
+				word = ""
+			}
+		}
+	}
 }
 
 // omitsStep reports whether a printed plan omits a step, because the guest's effect implies it.

@@ -43,19 +43,31 @@ func countChangedGuests(all []*group) int {
 	return n
 }
 
-// onlySetsUp reports whether the guest's changes belong to its join or its creation: the first labels of its Node, and
-// the mounts of a new VM.
+// onlySetsUp reports whether all changes of the guest belong to its join or its creation.
 func (g *group) onlySetsUp() bool {
-	has := func(actions ...homelabv1.Action) bool {
-		return slices.ContainsFunc(g.steps, func(s *homelabv1.Step) bool { return slices.Contains(actions, s.GetAction()) })
+	return !slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool { return !g.isSetUp(c) })
+}
+
+// isSetUp reports whether a change is one of the first labels of the guest's Node, or a mount of its new VM.
+func (g *group) isSetUp(c *homelabv1.Change) bool {
+	change := setting.Parse(c)
+	if change.IsMount() {
+		return g.has(homelabv1.Action_ACTION_CREATE)
 	}
-	return !slices.ContainsFunc(g.changes, func(c *homelabv1.Change) bool {
-		change := setting.Parse(c)
-		if change.IsMount() {
-			return !has(homelabv1.Action_ACTION_CREATE)
-		}
-		return !change.Is(setting.K3sLabels) || change.Op != setting.Add || !has(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN)
-	})
+	joins := g.has(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN)
+	return change.Is(setting.K3sLabels) && change.Op == setting.Add && joins
+}
+
+// dropSetUpChanges removes the changes that every new VM gets.
+func (g *group) dropSetUpChanges() {
+	if g.has(homelabv1.Action_ACTION_CREATE) {
+		g.changes = slices.DeleteFunc(g.changes, g.isSetUp)
+	}
+}
+
+// has reports whether the guest has a step with one of the actions.
+func (g *group) has(actions ...homelabv1.Action) bool {
+	return slices.ContainsFunc(g.steps, func(s *homelabv1.Step) bool { return slices.Contains(actions, s.GetAction()) })
 }
 
 // changeLines returns one line for each setting to change: the old and the new value, and what

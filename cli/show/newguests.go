@@ -32,7 +32,7 @@ type newGuest struct {
 var routine = actionList(
 	homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_MOUNT,
 	homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_LABEL, homelabv1.Action_ACTION_VERIFY,
-	homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SOAK,
+	homelabv1.Action_ACTION_VERIFY_CLUSTER, homelabv1.Action_ACTION_SOAK, homelabv1.Action_ACTION_ATTACH,
 )
 
 func needsOwnLine(s *homelabv1.Step) bool {
@@ -99,9 +99,6 @@ func (t *newGuests) remainingGroups(all []*group) []*group {
 	for i, g := range all {
 		left := *g
 		left.steps = slices.DeleteFunc(slices.Clone(g.steps), func(s *homelabv1.Step) bool { return t.has(g.guest) || t.covers(s) })
-		if t.has(g.guest) && g.onlySetsUp() {
-			left.changes = nil
-		}
 		if len(left.steps) == 0 {
 			left.effect = nil
 		}
@@ -129,7 +126,7 @@ func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
 	}
 	pr.PrintTable([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
 
-	lines := []string{t.imagesAndStoragesText(), t.clusterText()}
+	lines := []string{t.imagesAndStoragesText(), t.oldDisksText(), t.clusterText()}
 	for _, s := range t.storages {
 		lines = append(lines, storageChangeText(s))
 	}
@@ -181,6 +178,21 @@ func (t *newGuests) imagesAndStoragesText() string {
 	}
 	slices.Sort(storages)
 	return "The VMs use image " + human.Enumerate(images) + ", with disks on " + human.Enumerate(slices.Compact(storages)) + "."
+}
+
+// oldDisksText names the guests that get retained data disks back, or returns "".
+func (t *newGuests) oldDisksText() string {
+	var guests []string
+	for _, r := range t.rows {
+		if len(r.create.GetSlots()) > 0 {
+			guests = append(guests, r.group.guest)
+		}
+	}
+
+	if len(guests) == 0 {
+		return ""
+	}
+	return "Retained data disks return with their files to " + shortNames(guests) + "."
 }
 
 // clusterText says whether the guests create a cluster or join one. It returns "" if they do neither.

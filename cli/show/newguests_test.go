@@ -41,6 +41,8 @@ func growthPlan() *homelabv1.Plan {
 	create("a", "noble", &homelabv1.NewGuest{Role: homelabv1.Role_ROLE_SERVER, K3SVersion: "v1.35.0+k3s1", Address: "192.0.2.20"}, "template", "allow")
 	p.Steps = append(p.Steps, stepFor("a", homelabv1.Action_ACTION_INIT, "first server"))
 	create("b", "own", &homelabv1.NewGuest{DiskBytes: []int64{1 << 40}, Storages: []string{"tank"}}, "unverified")
+	p.Steps[len(p.GetSteps())-1].Slots = []string{"scsi1"}
+	p.Steps = append(p.Steps, stepFor("b", homelabv1.Action_ACTION_ATTACH, "its data disk is reattached"))
 	create("c", "noble", &homelabv1.NewGuest{})
 	p.Steps = append(p.Steps, stepFor("c", homelabv1.Action_ACTION_LEAVE, "its old Node is still there"))
 	return p
@@ -52,6 +54,7 @@ a          pve-a  200   server  192.0.2.20  2     4 GiB   32 GiB
 b          pve-b  201   -       DHCP        2     4 GiB   32 GiB + 1 TiB
 
 The VMs use image noble (a) and own (b), with disks on local-lvm and tank.
+Retained data disks return with their files to b.
 a creates a new cluster, with k3s v1.35.0+k3s1.
 Permanent change: enables snippets on storage local of pve-a.
 To see all steps, assigned values and reasons, add --verbose.

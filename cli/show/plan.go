@@ -179,10 +179,13 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		pr.Println()
 	}
 
-	pr.brief = !pr.verbose && SpecIsApplied(p)
+	pr.brief = !pr.verbose && (SpecIsApplied(p) || p.GetSpecChange().GetRefused())
 	all := groupByGuest(p)
 	var table newGuests
 	if !pr.verbose {
+		for _, g := range all {
+			g.dropSetUpChanges()
+		}
 		table = newGuestsOf(p, all)
 	}
 	images := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers)
@@ -303,27 +306,6 @@ func (pr Printer) showNoSteps(p *homelabv1.Plan, next string) {
 
 // markWidth is the column at which a sentence begins after its mark and word.
 const markWidth = 16
-
-// showChain prints the effect on a guest with its reason, and the chain of its steps.
-func (pr Printer) showChain(g *group, d *words.Effect) {
-	pr.printSentence(d.Mark, d.Word, colourOf(d), leadingStep(g.steps, d).GetReason(), chainLossText(g, d))
-	for _, line := range pr.chainLines(g, d) {
-		pr.Printf("      %s\n", pr.WrapBeside(line.text, line.why, "", 6, 8))
-	}
-}
-
-// showLosses prints everything that the steps destroy, one item on each line.
-func (pr Printer) showLosses(steps []*homelabv1.Step) {
-	mark := "!"
-	word := "destroys"
-	for _, s := range steps {
-		for _, line := range action.Losses(s) {
-			pr.printSentence(mark, word, terminal.Red, line, "")
-			mark = " "
-			word = ""
-		}
-	}
-}
 
 // leadingStep returns the step that has the reason for the whole effect. For a VM that is destroyed, that is the stop.
 func leadingStep(steps []*homelabv1.Step, d *words.Effect) *homelabv1.Step {

@@ -13,13 +13,84 @@ import (
 	"github.com/homeiac/homelab/internal/present/words"
 )
 
-// A recreation, a deletion or a leave has many steps, but is one entry of a plan: the effect with its reason, and
-// below it a chain of a few lines in the order of execution.
+// A recreation, a deletion or a leave has many steps, but is one entry of a plan: the effect with its reason, what happens to
+// the disks, and a chain of a few lines in the order of execution.
 
-// chainLine is one line of a chain, with its reason if that is worth showing.
-type chainLine struct{ text, why string }
+// topic is what a line of a chain is about. In a block, the lines of one topic stand together.
+type topic int
 
-func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
+const (
+	ofLoss topic = iota + 1
+	ofSystemDisk
+	ofDataDisks
+	ofQuorum
+	ofSteps // steps that no link covers; the topics after it are those of chainLinks
+)
+
+// chainLines returns all lines of a guest whose effect has a chain.
+func (pr Printer) chainLines(g *group) []line {
+	d := g.effect
+	lines := []line{{mark: d.Mark, word: d.Word, colour: colourOf(d), text: leadingStep(g.steps, d).GetReason()}}
+	add := func(about topic, text string) {
+		if text != "" {
+			lines = append(lines, line{mark: " ", colour: colourOf(d), topic: about, text: text})
+		}
+	}
+
+	add(ofLoss, chainLossText(g))
+	add(ofSystemDisk, retentionText(g))
+	if pr.summarizes(g) {
+		add(ofDataDisks, keptDisksText(g))
+		add(ofQuorum, oldtext.Quorum(firstStepWith(g.steps, homelabv1.Action_ACTION_LEAVE)))
+	}
+	return append(lines, pr.linkLines(g)...)
+}
+
+// summarizes reports whether the outcome for a guest's disks stands in place of the usual steps of its chain.
+func (pr Printer) summarizes(g *group) bool {
+	return !pr.verbose && g.vmDestruction() != nil
+}
+
+// vmDestruction returns the step that destroys the VM of a recreated or deleted guest, or nil.
+func (g *group) vmDestruction() *homelabv1.Step {
+	s := firstStepWith(g.steps, homelabv1.Action_ACTION_DESTROY)
+	if g.effect == words.Recreate || g.effect == words.Delete && s.GetDestroys() {
+		return s
+	}
+	return nil
+}
+
+// isUsual reports whether a step is part of any recreation or deletion.
+func (g *group) isUsual(s *homelabv1.Step) bool {
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE:
+		return false
+	case homelabv1.Action_ACTION_CREATE:
+		return s.GetHost() == g.host
+	case homelabv1.Action_ACTION_DETACH: // a disk that the Spec no longer has stays in the placeholder VM
+		return g.effect == words.Delete || slices.Equal(s.GetSlots(), firstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots())
+	}
+	return true
+}
+
+// keptDisksText names the data disks that outlast the guest's VM, or returns "".
+func keptDisksText(g *group) string {
+	slots := firstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots()
+	outcome := "keep their files"
+	if g.effect == words.Delete {
+		slots = firstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()
+		outcome = "are retained"
+	}
+
+	if len(slots) == 0 || losesData(g.steps) {
+		return ""
+	}
+	return "the data disks (" + strings.Join(slots, ", ") + ") " + outcome
+}
+
+// linkLines returns the steps of a chain, with a reason where that is worth showing.
+func (pr Printer) linkLines(g *group) []line {
+	d := g.effect
 	lines, after := pr.unlinkedLines(g)
 	told := leadingStep(g.steps, d)
 	steps := g.steps
@@ -32,16 +103,17 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 				texts = append(texts, stepPhrase(s, false))
 			}
 		}
-		lines = append(lines, chainLine{text: strings.Join(texts, ", ")})
+		lines = append(lines, line{topic: ofSteps, text: strings.Join(texts, ", ")})
 		steps = steps[boot+1:]
 	}
 
-	for _, link := range chainLinks {
-		var line chainLine
+	summarized := pr.summarizes(g)
+	for i, link := range chainLinks {
+		l := line{topic: ofSteps + 1 + topic(i)}
 		var texts []string
 		for _, s := range steps {
 			do := s.GetAction()
-			if !slices.Contains(link.actions, do) || pr.omitsStep(g, s) {
+			if !slices.Contains(link.actions, do) || pr.omitsStep(g, s) || summarized && g.isUsual(s) {
 				continue
 			}
 
@@ -55,13 +127,13 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 			texts = append(texts, text)
 			if s != told && slices.Contains(link.tells, do) {
 				// The line's text covers the rest of a leave's reason.
-				line.why = cmp.Or(oldtext.Quorum(s), s.GetReason())
+				l.why = cmp.Or(oldtext.Quorum(s), s.GetReason())
 			}
 		}
 
 		if len(texts) > 0 {
-			line.text = strings.Join(slices.Compact(texts), ", ")
-			lines = append(lines, line)
+			l.text = strings.Join(slices.Compact(texts), ", ")
+			lines = append(lines, l)
 		}
 	}
 	return append(lines, after...)
@@ -69,54 +141,58 @@ func (pr Printer) chainLines(g *group, d *words.Effect) []chainLine {
 
 // unlinkedLines returns a line for each step that no link covers, before or after the chain. A plan hides only
 // routine steps, because any other step may destroy data.
-func (pr Printer) unlinkedLines(g *group) (before, after []chainLine) {
+func (pr Printer) unlinkedLines(g *group) (before, after []line) {
 	lines := &before
 	for _, s := range g.steps {
 		switch {
 		case isInChain(s.GetAction()):
 			lines = &after
 		case !pr.omitsStep(g, s):
-			*lines = append(*lines, chainLine{action.Name(s.GetAction()), s.GetReason()})
+			*lines = append(*lines, line{topic: ofSteps, text: action.Name(s.GetAction()), why: s.GetReason()})
 		}
 	}
 	return before, after
 }
 
 // chainLossText describes what a chain destroys, or returns "".
-func chainLossText(g *group, d *words.Effect) string {
-	var text string
-	last := firstStepWith(g.steps, words.Delete.Needs[0])
-	until := terminal.FormatDate(last.GetKept().GetUntil().AsTime(), false)
-	if len(last.GetKept().GetClaims()) > 0 {
-		until += " at least"
-	}
-
-	switch d {
-	case words.Recreate:
-		text = "destroys the system disk"
-		if action.VariantOf(last).OnRetainedDisk() {
-			text = "the old system disk is retained until " + until
-		}
-	case words.Delete:
-		switch {
-		case action.VariantOf(last).OnRetainedDisk():
-			text = fmt.Sprintf("destroys VM %d; its system disk is retained until %s", last.GetVmid(), until)
-		case !last.GetDestroys():
-			return ""
-		case last.GetVmid() == last.GetHolderVmid():
-			return fmt.Sprintf("destroys the empty placeholder VM %d", last.GetVmid())
-		default:
-			text = fmt.Sprintf("destroys VM %d and its system disk", last.GetVmid())
-		}
-	default:
+func chainLossText(g *group) string {
+	s := g.vmDestruction()
+	if s == nil {
 		return ""
 	}
 
+	var parts []string
+	switch retains := action.VariantOf(s).OnRetainedDisk(); {
+	case g.effect == words.Recreate && retains:
+	case g.effect == words.Recreate:
+		parts = append(parts, "destroys the system disk")
+	case retains:
+		parts = append(parts, fmt.Sprintf("destroys VM %d", s.GetVmid()))
+	case s.GetVmid() == s.GetHolderVmid():
+		return fmt.Sprintf("destroys the empty placeholder VM %d", s.GetVmid())
+	default:
+		parts = append(parts, fmt.Sprintf("destroys VM %d and its system disk", s.GetVmid()))
+	}
+
 	if losesData(g.steps) {
-		text += "; destroys the data disks"
+		parts = append(parts, "destroys the data disks")
 	}
 	if g.byName {
-		text += "; needs --destroy " + g.guest + ", or its name at the prompt"
+		parts = append(parts, "needs --destroy "+g.guest+", or its name at the prompt")
+	}
+	return strings.Join(parts, "; ")
+}
+
+// retentionText says how long a chain retains the system disk, or returns "".
+func retentionText(g *group) string {
+	s := g.vmDestruction()
+	if s == nil || !action.VariantOf(s).OnRetainedDisk() {
+		return ""
+	}
+
+	text := "the old system disk is retained until " + terminal.FormatDate(s.GetKept().GetUntil().AsTime(), false)
+	if len(s.GetKept().GetClaims()) > 0 {
+		text += " at least"
 	}
 	return text
 }
