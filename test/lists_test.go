@@ -96,7 +96,8 @@ func scheduledTargets(t *testing.T) (targets []string) {
 		if !strings.Contains(string(text), "cron:") {
 			t.Fatalf("%s has no schedule, want a cron entry", name)
 		}
-		for _, m := range regexp.MustCompile(`target: \[?([a-z, -]+)`).FindAllStringSubmatch(string(text), -1) {
+		// A workflow names its targets, or calls a workflow that runs the parts of the target with its name.
+		for _, m := range regexp.MustCompile(`(?:target: \[?|uses: \./\.github/workflows/)([a-z, -]+)`).FindAllStringSubmatch(string(text), -1) {
 			targets = append(targets, strings.Split(m[1], ", ")...)
 		}
 	}
