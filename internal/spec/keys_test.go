@@ -86,11 +86,9 @@ apiVersion: homelab/v1
 name: home
 networks:
   lan: {range: 192.0.2.20-192.0.2.49}
-defaults:
-  dataDisks: [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}]
 guests:
-  server: {count: 3, k3s: {role: server}}
-  worker: {count: 3, memory: 8GiB, k3s: {role: agent}}
+  server: {count: 3, dataDisks: &volumes [{size: 32GiB, mount: /var/lib/rancher/k3s/storage}], k3s: {role: server}}
+  worker: {count: 3, memory: 8GiB, dataDisks: *volumes, k3s: {role: agent}}
 '''
 
 Most keys are optional, and [short Specs](assigned-values.md) explains how missing values are assigned. For a longer example, see
