@@ -219,7 +219,7 @@ var keyHints = []keyHint{
 	{beside: "guests", keys: healKeys, values: anything, write: "heal: auto, and defaults: {onUnhealthy: repair}"},
 	{
 		beside: "guests", keys: wordsPattern("notify|notifications?|alerts?"), values: anything,
-		advice: remediation.Command("notify add").To("notifications are not part of the Spec; to set them up", "URL").String(),
+		advice: remediation.AddNotifyURL.To("notifications are not part of the Spec; to set them up", "URL").String(),
 	},
 	{beside: "guests", keys: clusterSettings, values: anything, write: "k3s: {config: {<setting>: <value>}}"},
 	{beside: "guests", keys: wordsPattern("image|os"), values: aName, write: "defaults: {image: <value>}"},
