@@ -40,7 +40,9 @@ func RemainingApproval(a *Approval, succeeded []*homelabv1.Step) *Approval {
 
 // NeedsApproval reports whether a step destroys something, or interrupts a guest or its pods.
 func NeedsApproval(s *homelabv1.Step) bool {
-	return removesAnything(s) || action.Of(s.GetAction()).Disruptive ||
+	isLiveUpdate := action.OnlyChangesSettings(s) && action.LiveOnly(s.GetChanges())
+	disrupts := action.Of(s.GetAction()).Disruptive && !isLiveUpdate
+	return removesAnything(s) || disrupts ||
 		slices.Contains([]homelabv1.Action{
 			homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_CLEAN,
 			homelabv1.Action_ACTION_HOST_INSTALL, homelabv1.Action_ACTION_REBOOT,

@@ -54,6 +54,24 @@ func TestConfirmedPreviewCoverage(t *testing.T) {
 	}
 }
 
+func TestUpdateOfK3sNeedsApprovalOnlyIfItRestartsOrDeletes(t *testing.T) {
+	manifest := []*homelabv1.Change{{Setting: "k3s.manifests.hello", To: "1", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
+	for name, c := range map[string]struct {
+		step *homelabv1.Step
+		want bool
+	}{
+		"a new manifest":   {&homelabv1.Step{Changes: manifest}, false},
+		"with a restart":   {&homelabv1.Step{Changes: manifest, Restarts: true}, true},
+		"a deleted object": {&homelabv1.Step{Changes: manifest, Deletes: []string{"namespace/old"}}, true},
+		"unknown changes":  {&homelabv1.Step{}, true},
+	} {
+		c.step.Action = homelabv1.Action_ACTION_UPDATE
+		if got := NeedsApproval(c.step); got != c.want {
+			t.Errorf("%s: NeedsApproval = %t, want %t", name, got, c.want)
+		}
+	}
+}
+
 func TestRestoreMayRemoveOnlyTheNodesOfGuestsThatItJoins(t *testing.T) {
 	step := func(a homelabv1.Action, guest string) *homelabv1.Step {
 		return &homelabv1.Step{Id: a.String() + "/" + guest, Action: a, Guest: guest}

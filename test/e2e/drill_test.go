@@ -78,6 +78,8 @@ func newDrill(t *testing.T, row disaster) *drill {
 	text, _, _ = strings.Cut(text, "```")
 	text = withDefaults(text, fmt.Sprintf("sshKeys: [%q]", strings.TrimSpace(d.read("pki/id_ed25519.pub"))), "timeouts: {soak: 1s}")
 	d.spec = filepath.Join(t.TempDir(), "homelab.yaml")
+	mustWrite(t, filepath.Join(filepath.Dir(d.spec), "hello.yaml"), "apiVersion: v1\nkind: Namespace\nmetadata: {name: hello}\n")
+	text = strings.Replace(text, "\nk3s:\n", "\nk3s:\n  manifests: [hello.yaml]\n", 1)
 	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net))
 
 	d.mustApply(d.spec, 0)
