@@ -155,6 +155,7 @@ func (r *recovery) showResult(doc recoveredDoc, next replacementController, live
 		r.printWrapped("  ", "In Proxmox, add your backup storage and restore the VMs, with any VMIDs and without Unique. Otherwise, apply creates empty VMs.")
 		r.printNextCommand(doc, "apply -f homelab.yaml", "takes back the restored VMs")
 	case doc.Backup == nil:
+		r.printWrapped("  ", "If VMs were lost, first restore them in Proxmox. Otherwise, apply creates empty VMs.")
 		r.printNextCommand(doc, "apply -f homelab.yaml", "with your Spec")
 	case len(doc.Specs) > 1:
 		r.printNextCommand(doc, "status", "")
