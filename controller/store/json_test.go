@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/json"
+	"maps"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/records"
@@ -21,8 +22,24 @@ func TestRecordsKeepTheirJSON(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.text), c.record); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := json.Marshal(c.record); err != nil || string(got) != c.text {
+		got, err := json.Marshal(c.record)
+		if err != nil || !maps.Equal(valuesByKey(t, got), valuesByKey(t, []byte(c.text))) {
 			t.Errorf("Marshal = %s, %v\nwant %s", got, err, c.text)
 		}
 	}
+}
+
+// valuesByKey splits a JSON object, because the order of its keys does not matter.
+func valuesByKey(t *testing.T, object []byte) map[string]string {
+	t.Helper()
+	var raw map[string]json.RawMessage
+	if err := json.Unmarshal(object, &raw); err != nil {
+		t.Fatal(err)
+	}
+
+	values := map[string]string{}
+	for key, value := range raw {
+		values[key] = string(value)
+	}
+	return values
 }
