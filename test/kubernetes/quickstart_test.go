@@ -100,7 +100,8 @@ func (c *cluster) upgradeInPlace() {
 	const getContainers = "get pods -l name!=hello --field-selector=status.phase=Running -o jsonpath={.items[*].status.containerStatuses[*].containerID}"
 	before := c.kubectl(getContainers)
 
-	c.runWithoutFailure(c.prepareUpgrade(), []string{helloAtServer, helloAtWorker, lookupAtServer, lookupAtWorker}, "kubeletVersion", onlyServer, onlyWorker)
+	// The worker's own address can fail in its turn, if its kube-proxy has not reconnected since the server's restart.
+	c.runWithoutFailure(c.prepareUpgrade(), []string{helloAtServer, lookupAtServer}, "kubeletVersion", onlyServer, onlyWorker)
 	if after := c.kubectl(getContainers); after != before || after == "" {
 		c.t.Errorf("the applications without a probe have the containers %q; want %q as before", after, before)
 	}
