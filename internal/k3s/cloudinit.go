@@ -29,9 +29,11 @@ const (
 
 var cloudInitFiles = []string{cloudInitDisabled, cloudInitOff, cloudInitConfig, cloudInitProgram, cloudInitOnce}
 
-var cloudInitChecks = "section cloud-init 5 cat " + cloudInitStatus + "\n" +
+// cloudInitChecks reads the status last. If cloud-init ends during the probe, a status from before the other files would lack
+// the errors and the start of the last stage, and a failed first boot would count as a success.
+var cloudInitChecks = fileCheckSection("cloud-init-files", cloudInitFiles) +
 	"section cloud-init-result 5 cat " + cloudInitResult + "\n" +
-	fileCheckSection("cloud-init-files", cloudInitFiles)
+	"section cloud-init 5 cat " + cloudInitStatus + "\n"
 
 // AwaitCloudInitScript waits up to two seconds for cloud-init to finish. It polls, because
 // cloud-init sends no event; cloud-init status --wait polls the same file.

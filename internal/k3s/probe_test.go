@@ -474,3 +474,12 @@ func FuzzParseProbe(f *testing.F) {
 		_, _ = ParseEtcdFiles(out)
 	})
 }
+
+func TestProbeReadsCloudInitsStatusAfterTheFilesThatMarkItsEnd(t *testing.T) {
+	before, _, _ := strings.Cut(cloudInitChecks, cloudInitStatus)
+	for _, file := range []string{cloudInitOnce, cloudInitResult} {
+		if !strings.Contains(before, file) {
+			t.Errorf("%s is read after the status, want before it:\n%s", file, cloudInitChecks)
+		}
+	}
+}
