@@ -193,9 +193,9 @@ printf '@@hl begin system\n'
 } 2>/dev/null
 printf '@@hl end system 0\n'
 [ ! -e /var/lib/hl/guest-agent-pending ] || section guest-agent 5 tail -c 300 /var/lib/hl/guest-agent-pending
-section cloud-init 5 cat /run/cloud-init/status.json
-section cloud-init-result 5 cat /run/cloud-init/result.json
 section cloud-init-files 5 ls -d /run/cloud-init/disabled /etc/cloud/cloud-init.disabled /etc/cloud /usr/bin/cloud-init /var/lib/cloud/instance/sem/config_ssh_authkey_fingerprints
+section cloud-init-result 5 cat /run/cloud-init/result.json
+section cloud-init 5 cat /run/cloud-init/status.json
 set -- 'k3s' 'kubectl' 'get' 'nodes,persistentvolumes' '-o' 'json' '--show-managed-fields'
 # shellcheck disable=SC2154 # find-units.sh sets the variables
 # The arguments are the command that lists the Nodes.
