@@ -61,7 +61,7 @@ func (s stuckServer) mustBeReplaced(l *lab) {
 	l.fault(s.fault, guest)
 	l.awaitHealthyAfterElection(l.guestsExcept(guest)...)
 	checkQuorum := l.watchQuorumOf(others...)
-	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, s.cause, fmt.Sprint("VM 20", s.n))
+	l.mustSay(l.hlctl("apply", "-f", l.spec, "--yes"), 0, s.cause, guest+" on pve", "1 to recreate")
 	checkQuorum()
 
 	checkRecreated(guestNames(3)...)
