@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -45,7 +46,7 @@ func isDestroyedWithRetainedDisks(s *controllerv1.StatusResponse) bool {
 
 // showDestroyedSpecs prints the ways on from each destroyed Spec. Nothing depends on this advice, so it ignores errors.
 func showDestroyedSpecs(ctx context.Context, env *command.Env) {
-	status, _ := command.Ask(ctx, env, client.Controller.Status, &controllerv1.StatusRequest{Looks: true})
+	status, _ := env.Status(ctx, rpc.ProbeGuests)
 	snapshots, _ := command.Ask(ctx, env, client.Controller.ListSnapshots, &controllerv1.ListSnapshotsRequest{})
 	orphans, _ := command.Ask(ctx, env, client.Controller.Orphans, &controllerv1.OrphansRequest{})
 

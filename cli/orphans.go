@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -120,7 +121,7 @@ Exit code 0, whatever it shows. With --delete, the exit codes are those of apply
 				return err
 			}
 			return env.Print(orphansJSON(resp), func() {
-				status, _ := command.Ask(cmd.Context(), env, client.Controller.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true}) // it only adds details
+				status, _ := env.Status(cmd.Context(), rpc.ProbeGuests) // it only adds details
 				showOrphans(env, resp, status)
 			})
 		},

@@ -199,10 +199,10 @@ func (t *newGuests) oldDisksText() string {
 func (t *newGuests) clusterText() string {
 	text := ""
 	for _, r := range t.rows {
-		if firstStepWith(r.group.steps, homelabv1.Action_ACTION_INIT) != nil {
+		if r.group.has(homelabv1.Action_ACTION_INIT) {
 			return r.group.guest + " creates a new cluster, with k3s " + r.GetK3SVersion() + "."
 		}
-		if firstStepWith(r.group.steps, homelabv1.Action_ACTION_JOIN) != nil {
+		if r.group.has(homelabv1.Action_ACTION_JOIN) {
 			text = "New nodes join the existing cluster, with k3s " + r.GetK3SVersion() + "."
 		}
 	}
