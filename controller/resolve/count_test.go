@@ -51,6 +51,29 @@ func TestNewGuestWaitsForTheGuestThatMakesRoom(t *testing.T) {
 	expect.Contains(t, fmt.Sprint(after), "boot/pve1/vm-1")
 }
 
+// An adopted VM keeps its size unless its own entry sets one, also through a restart.
+func TestAdoptedGuestMakesNoRoomForADefault(t *testing.T) {
+	f := newFleet(t, 1)
+	f.Hosts["pve1"].MemoryBytes = 16 << 30
+	f.apply(head + lan + "guests:\n  old: {memory: 12G}\n")
+
+	rec := f.Records["old"]
+	rec.Generation = 0
+	f.Records["old"] = rec
+	vm := f.Hosts["pve1"].VMs[rec.VMID]
+	vm.Generation = 0
+	vm.Mark = f.Mark("old", vm.VMID, vm.UUID, 0)
+
+	text := head + lan + "defaults: {memory: 2G}\nguests:\n  old: {cpus: 4}\n  new: {memory: 6G%s}\n"
+	_, r := f.resolve(fmt.Sprintf(text, ""))
+	expect.Contains(t, questionsAndNotes(r), "6 GiB of memory needed")
+
+	f.Spec, _ = f.mustResolve(fmt.Sprintf(text, ", host: pve1"))
+	p := f.Plan()
+	expect.Equal(t, "restarts", stepsOf(p, homelabv1.Action_ACTION_STOP), 1)
+	expect.Equal(t, "creations", stepsOf(p, homelabv1.Action_ACTION_CREATE), 0)
+}
+
 func TestFixForSafetyLimitStaysShortInLargeCount(t *testing.T) {
 	f := newFleet(t, 3)
 	for _, h := range f.Hosts {

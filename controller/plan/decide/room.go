@@ -43,9 +43,16 @@ func findShrink(p *planner, g *assess.Guest) *Decision {
 	if g.SurplusMemory() == 0 {
 		return nil
 	}
+
+	isPending := g.VM.GetHardware().GetMemoryBytes() == g.Want.Memory.Bytes
+	startsSmaller := isPending || p.lastDecision(g, setsMemory) != nil
 	return p.lastDecision(g, func(d *Decision) bool {
 		restarts := d.Restarting != nil && d.Restarting.VM != ""
-		changesAtOnce := !g.NotStopped() && setsKey(d.Changes, "memory")
-		return restarts || changesAtOnce || d.Kind == Recreate
+		changesAtOnce := !g.NotStopped() && setsMemory(d)
+		return (restarts && startsSmaller) || changesAtOnce || d.Kind == Recreate
 	})
+}
+
+func setsMemory(d *Decision) bool {
+	return setsKey(d.Changes, "memory") || (d.Offline != nil && setsKey(d.Offline.Others, "memory"))
 }
