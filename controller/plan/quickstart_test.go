@@ -25,6 +25,7 @@ func newQuickStart(t rapid.TB, hosts int) *plantest.World {
 	w := plantest.New(bare)
 	for i, name := range bare.HostNames() {
 		w.Hosts[name].Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: fmt.Sprintf("192.0.2.%d/24", 11+i), Gateway: "192.0.2.1"}}
+		w.Hosts[name].Containers = []int32{int32(100 + i)}
 	}
 
 	short, faults := spec.Parse("homelab.yaml", firstspectest.Spec(plantest.Fleet, hosts, "192.0.2"))

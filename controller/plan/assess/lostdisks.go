@@ -66,6 +66,10 @@ func checkStorageSearched(h *inventory.Host, name string) blocker.Reason {
 // whyMayHoldDisk says why a VM may have a data disk that the guest had on host h, or returns "".
 func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 	vm := at.VM
+	if vm == nil { // it is a container
+		return ""
+	}
+
 	claimed, err := mark.Parse(vm.GetMark())
 	name, isPlaceholder := GuestOfPlaceholder(claimed.Guest)
 	hasMarker := err == nil && (name == g.Name || name == g.Want.Was)
