@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -181,6 +182,12 @@ func TestRehearsalTriesTheLossOfTheServers(t *testing.T) {
 	h.Storages[0].FreeBytes = 1 << 30
 	expect.None(t, "obstacles on a host that has room only in place of the server", rehearse())
 
+	h.Leftovers = []int32{w.Records["server-1"].VMID}
+	obstacle := rehearse()[0]
+	expect.Contains(t, human.FirstLine(obstacle.GetText()), "an orphaned volume")
+	expect.Equal(t, "cause", obstacle.GetCause(), homelabv1.Cause_CAUSE_ASSUMED_LOSS)
+
+	h.Leftovers = nil
 	h.Bridges = nil
 	expect.Contains(t, fmt.Sprint(rehearse()), "if the servers' VMs were lost", "vmbr0")
 }

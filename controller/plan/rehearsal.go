@@ -31,6 +31,7 @@ func RehearseRestore(st *assess.State, seen assess.Observed, snap *homelabv1.Sna
 	obstacles := Obstacles(planWithoutDigest(want, down, st.Now))
 	for _, n := range obstacles {
 		n.Text = "if the servers' VMs were lost, " + n.GetText()
+		n.Cause = homelabv1.Cause_CAUSE_ASSUMED_LOSS
 	}
 	return obstacles
 }

@@ -43,6 +43,9 @@ func (w fixDoc) command() string {
 
 // runsPlan reports whether a fix begins with a command that asks before it changes something.
 func (w fixDoc) runsPlan() bool {
+	if slices.Contains(w.Args, "--dry-run") {
+		return false
+	}
 	return slices.ContainsFunc([]remediation.Command{
 		remediation.Apply, remediation.Start, remediation.Stop, remediation.Restart, remediation.Recreate, remediation.Adopt, remediation.Undo,
 		remediation.Join, remediation.Remove, remediation.Rejoin, remediation.Restore, remediation.Defrag, remediation.Undrain, remediation.Update, remediation.RebootHost,

@@ -36,7 +36,11 @@ func lostSlots(g *assess.Guest) []string {
 
 // checkEmptyDisks adds to a refusal why the guest gets no empty disks in the slots. It returns the zero Reason if the guest may get them.
 func checkEmptyDisks(p *planner, g *assess.Guest, slots []string, refusal blocker.Reason) blocker.Reason {
-	if doubt := p.CheckDisksLost(g, slots); doubt.Blocks() {
+	doubt := p.CheckDisksLost(g, slots)
+	if doubt.Blocks() && p.Desired.OutageAssumed && g.VM == nil { // the disk is not missing yet, so only the doubt is news
+		return doubt.WithPrefix("data disk " + strings.Join(slots, ", ") + " could not be replaced: ")
+	}
+	if doubt.Blocks() {
 		return refusal.And(doubt)
 	}
 

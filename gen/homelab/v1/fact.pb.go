@@ -128,6 +128,8 @@ const (
 	Cause_CAUSE_VERSION_REFUSED Cause = 810
 	// The plan takes a data disk from under claims that exist, so the guest must be confirmed by name.
 	Cause_CAUSE_UNMOUNTS_CLAIMS Cause = 950
+	// The obstacle arises only if the servers' VMs are lost, so no plan shows it now.
+	Cause_CAUSE_ASSUMED_LOSS Cause = 960
 )
 
 // Enum value maps for Cause.
@@ -155,6 +157,7 @@ var (
 		781: "CAUSE_HAS_BACKUP",
 		810: "CAUSE_VERSION_REFUSED",
 		950: "CAUSE_UNMOUNTS_CLAIMS",
+		960: "CAUSE_ASSUMED_LOSS",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -179,6 +182,7 @@ var (
 		"CAUSE_HAS_BACKUP":           781,
 		"CAUSE_VERSION_REFUSED":      810,
 		"CAUSE_UNMOUNTS_CLAIMS":      950,
+		"CAUSE_ASSUMED_LOSS":         960,
 	}
 )
 
@@ -287,7 +291,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\x95\x04\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xae\x04\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -311,7 +315,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
 	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06\x12\x1a\n" +
 	"\x15CAUSE_VERSION_REFUSED\x10\xaa\x06\x12\x1a\n" +
-	"\x15CAUSE_UNMOUNTS_CLAIMS\x10\xb6\aB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x15CAUSE_UNMOUNTS_CLAIMS\x10\xb6\a\x12\x17\n" +
+	"\x12CAUSE_ASSUMED_LOSS\x10\xc0\aB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_fact_proto_rawDescOnce sync.Once

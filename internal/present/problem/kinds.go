@@ -471,8 +471,8 @@ var Kinds = []KindInfo{
 	},
 	{
 		Kind: RestoreBlocked, Check: CheckRestore, Severity: Warning, Delay: longDelay,
-		Meaning: "If Kubernetes were down now, the restore of the newest etcd snapshot would be refused",
-		Fix:     "the fix that the problem names. `hlctl k3s restore SNAPSHOT --dry-run` shows the whole refusal",
+		Meaning: "If Kubernetes or its servers' VMs were lost now, the restore of the newest etcd snapshot would be refused",
+		Fix:     "the fix that the problem names",
 	},
 	{
 		Kind: RestoreLimited, Check: CheckRestore, Severity: Info,

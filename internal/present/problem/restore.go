@@ -27,7 +27,12 @@ func (j *judge) judgeRehearsal(r *controllerv1.RestoreRehearsal) {
 		return
 	}
 
-	fixes = append(fixes, remediation.Restore.To("to see the whole refusal", r.GetSnapshot(), "--dry-run"))
+	if obstacle.GetCause() != homelabv1.Cause_CAUSE_ASSUMED_LOSS {
+		fixes = append(fixes, remediation.Restore.To("to see the whole refusal", r.GetSnapshot(), "--dry-run"))
+	} else if len(fixes) == 0 {
+		fixes = append(fixes, remediation.Manual("correct the cause"))
+	}
+
 	fixes[0].Because = "" // it is the detail
 	p := j.add(RestoreBlocked, wholeCluster, fixes[0], "The newest etcd snapshot cannot be restored")
 	p.Detail = detail

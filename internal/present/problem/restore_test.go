@@ -46,3 +46,17 @@ func TestRehearsalIsReportedOnce(t *testing.T) {
 		}
 	}
 }
+
+// A dry run plans with the VMs that exist, so it would show no refusal.
+func TestAssumedLossOffersNoDryRun(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	f := problemtest.Healthy(now)
+	obstacle := &homelabv1.Note{Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: "the bridge is missing", Cause: homelabv1.Cause_CAUSE_ASSUMED_LOSS}
+	f.Status.Cluster.Rehearsal = &controllerv1.RestoreRehearsal{Snapshot: "newest", Obstacles: []*homelabv1.Note{obstacle}}
+
+	p := problem.Of(f.Status, now)[0]
+	if p.Kind != problem.RestoreBlocked || p.Fix.Command != "" {
+		t.Errorf("problem = %v with the fix %q, want %v without a command", p.Kind, p.Fix, problem.RestoreBlocked)
+	}
+}
