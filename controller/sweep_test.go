@@ -150,8 +150,8 @@ func TestSweepOfCommandsLeavesNothingDown(t *testing.T) {
 				}
 				step := clean.sent[i/len(sweepFaults)]
 				fault := sweepFaults[i%len(sweepFaults)]
+				// Go keeps a parallel subtest in memory, with its fleet, until the whole test ends. All points would need 16 GB.
 				t.Run(fmt.Sprint(fault, " ", strings.ReplaceAll(step, "/", ":")), func(t *testing.T) {
-					t.Parallel()
 					points.Add(1)
 					runWithFault(t, command, fault, step).check(clean)
 				})
