@@ -108,7 +108,7 @@ func (r *resolver) reserveCurrentAddress(g *guest, nic int, taken map[netip.Addr
 		case err == nil && subnet.Contains(has.Addr()):
 			address = has
 			byDHCP = false
-		case err != nil && !g.earlier.record.Adopted: // an adopted guest may set its address itself
+		case err != nil && !g.earlier.adopted: // an adopted guest may set its address itself
 			byDHCP = true
 		}
 	}

@@ -42,13 +42,7 @@ func TestNewGuestWaitsForTheGuestThatMakesRoom(t *testing.T) {
 	postponed := f.PlanWith(func(want *assess.Desired) { want.NoRestart = true })
 	expect.Equal(t, "creations with --no-restart", stepsOf(postponed, homelabv1.Action_ACTION_CREATE), 0)
 
-	var after []string
-	for _, s := range f.Plan().GetSteps() {
-		if s.GetAction() == homelabv1.Action_ACTION_CREATE {
-			after = s.GetAfter()
-		}
-	}
-	expect.Contains(t, fmt.Sprint(after), "boot/pve1/vm-1")
+	expect.Contains(t, stepsBeforeCreation(f.Plan()), "boot/pve1/vm-1")
 }
 
 // An adopted VM keeps its size unless its own entry sets one, also through a restart.
@@ -72,6 +66,45 @@ func TestAdoptedGuestMakesNoRoomForADefault(t *testing.T) {
 	p := f.Plan()
 	expect.Equal(t, "restarts", stepsOf(p, homelabv1.Action_ACTION_STOP), 1)
 	expect.Equal(t, "creations", stepsOf(p, homelabv1.Action_ACTION_CREATE), 0)
+
+	f.loseRecords()
+	_, r = f.resolve("hosts: {pve1: {}}\n" + fmt.Sprintf(text, ""))
+	expect.Contains(t, questionsAndNotes(r), "6 GiB of memory needed")
+}
+
+func TestNewGuestGetsTheMemoryThatIsPendingForAnother(t *testing.T) {
+	f := newFleet(t, 1)
+	f.Hosts["pve1"].MemoryBytes = 16 << 30
+	text := head + lan + "guests:\n  vm: {count: %d, memory: %s}\n"
+	f.apply(fmt.Sprintf(text, 1, "12G"))
+
+	vm := f.vm("vm-1")
+	vm.Hardware.MemoryBytes = 6 << 30
+	vm.Pending = []string{"memory"}
+
+	f.Spec, _ = f.mustResolve(fmt.Sprintf(text, 2, "6G"))
+	expect.Contains(t, stepsBeforeCreation(f.Plan()), "boot/pve1/vm-1")
+}
+
+// With memory hotplug, the new size is set between the stop and the start.
+func TestNewGuestGetsTheMemoryOfAGuestWithHotplug(t *testing.T) {
+	f := newFleet(t, 1)
+	f.Hosts["pve1"].MemoryBytes = 16 << 30
+	text := head + lan + "guests:\n  vm: {count: %d, memory: %s, options: {hotplug: memory, numa: 1}}\n"
+	f.apply(fmt.Sprintf(text, 1, "12G"))
+
+	f.Spec, _ = f.mustResolve(fmt.Sprintf(text, 2, "6G"))
+	expect.Contains(t, stepsBeforeCreation(f.Plan()), "boot/pve1/vm-1")
+}
+
+func stepsBeforeCreation(p *homelabv1.Plan) string {
+	var before []string
+	for _, s := range p.GetSteps() {
+		if s.GetAction() == homelabv1.Action_ACTION_CREATE {
+			before = append(before, s.GetAfter()...)
+		}
+	}
+	return fmt.Sprint(before)
 }
 
 func TestFixForSafetyLimitStaysShortInLargeCount(t *testing.T) {

@@ -20,7 +20,7 @@ func (r *resolver) reserveCapacity(h *host, g *guest) {
 	if assess.TakesMemory(g.Guest) {
 		r.account.ReserveMemory(h.Host, r.memoryOn(h, g))
 	}
-	keepsItsSize := g.earlier.record.Adopted && !g.SetsKey("memory")
+	keepsItsSize := g.earlier.adopted && !g.SetsKey("memory")
 	if g.earlier.vmHost == h.Name && !keepsItsSize {
 		r.account.ReleaseMemory(h.Host, capacity.Surplus(g.earlier.vm, g.Memory.Bytes))
 	}

@@ -52,6 +52,8 @@ type earlierState struct {
 	// stale is true if the VM may be newer than the record and the last Spec, as after the restore of a backup.
 	stale bool
 	gone  bool // it is known to have no VM
+	// adopted is true if homelab has not built its VM. The VM's marker tells that, also when the records are lost.
+	adopted bool
 	// ended is true if a person has deleted it, and no undo can bring it back. Its image, sizes and keys are assigned again.
 	ended bool
 }
@@ -60,7 +62,7 @@ type earlierState struct {
 type record struct {
 	Host, UUID, Image, User, SSHKeys string
 	Applied                          *homelabv1.Hardware
-	Recreating, Deleted, Adopted     bool
+	Recreating, Deleted              bool
 }
 
 // exists reports whether the guest has or may have a VM. Such a guest is never skipped, because it would count as dropped.
@@ -177,7 +179,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlierState {
 	e := earlierState{name: name, guest: r.Last.Guests[name]}
 	if rec, ok := r.Records[name]; ok {
 		deleted := rec.Lifecycle().VM == records.VMDeleted
-		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.GuestSettings[change.SSHKeys], rec.Applied, rec.Recreating, deleted, rec.Generation == 0}
+		e.record = record{rec.Host, rec.UUID, rec.Image, rec.User, rec.GuestSettings[change.SSHKeys], rec.Applied, rec.Recreating, deleted}
 	}
 
 	here := func(places []inventory.Place) (found inventory.Place) {
@@ -196,6 +198,7 @@ func (r *resolver) earlierOf(g *guest, name string) earlierState {
 	e.placeholder = placeholder.VM
 	e.vm = vm.VM
 	e.vmHost = vm.Host
+	e.adopted = vm.VM != nil && vm.Owner.Generation == 0
 
 	e.hardware = cmp.Or(vm.VM.GetHardware(), e.record.Applied)
 	if uuid := cmp.Or(vm.VM.GetUuid(), e.record.UUID); e.hardware == nil && uuid != "" { // its host may have shown it before it went off
