@@ -59,6 +59,8 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 	otherHost := map[string]string{"pve1": "pve2", "pve2": "pve1"}[rec.Host]
 
 	type vm = homelabv1.VirtualMachine
+	type container = homelabv1.ClusterVmid
+	guestVolume := []string{fmt.Sprintf("local:%d/vm-%[1]d-disk-1.raw", rec.VMID)}
 	volume := func(slot string, owner int32) []*homelabv1.Volume {
 		return []*homelabv1.Volume{{Slot: slot, Volid: fmt.Sprintf("local:%d/vm-%[1]d-disk-1.raw", owner)}}
 	}
@@ -71,6 +73,7 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 		leftover int32
 		host     string
 		vm       *vm
+		ct       *container
 		want     string
 	}{
 		"nothing":              {active: yes, want: "create/"},
@@ -88,6 +91,8 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 		"attached to another VM": {active: yes, host: rec.Host, vm: &vm{Readable: yes, Volumes: volume("scsi3", rec.VMID)}, want: "(scsi3)"},
 		"unreadable VM":          {active: yes, host: rec.Host, vm: &vm{}, want: "cannot be"},
 		"restore in progress":    {active: yes, host: otherHost, vm: &vm{Readable: yes, Tasks: []string{"UPID:pve:1:1:1:qmrestore:700:root@pam:"}}, want: "is restoring"},
+		"mounted in a container": {active: yes, ct: &container{Node: rec.Host, Volumes: guestVolume}, want: "container 700"},
+		"container elsewhere":    {active: yes, ct: &container{Node: otherHost, Volumes: guestVolume}, want: "create/"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := w.Observed()
@@ -102,12 +107,17 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 				there := seen.Hosts[c.host].Observation
 				there.Vms = append(there.Vms, c.vm)
 			}
+			if c.ct != nil {
+				c.ct.Vmid = 700
+				c.ct.Type = "lxc"
+				o.ClusterVmids = append(o.ClusterVmids, c.ct)
+			}
 
 			want := w.Desired()
 			want.Destroy = map[string]bool{"worker-1": true}
 			text := render(plan.Make(want, seen, w.Now))
 			expect.Contains(t, text, c.want)
-			expect.Equal(t, "the guest is created", strings.Contains(text, "create/"), name == "nothing")
+			expect.Equal(t, "the guest is created", strings.Contains(text, "create/"), c.want == "create/")
 		})
 	}
 }

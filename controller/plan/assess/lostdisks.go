@@ -2,6 +2,7 @@ package assess
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -46,7 +48,28 @@ func (st *State) CheckDisksLost(g *Guest, slots []string) blocker.Reason {
 			}
 		}
 	}
+	for _, ct := range h.Obs.GetClusterVmids() {
+		f.AddOnce(checkContainer(g, h, ct))
+	}
 	return f.Reason()
+}
+
+// checkContainer returns why a container may have a data disk that the guest had on host h. People mount a disk there to rescue its files.
+func checkContainer(g *Guest, h *inventory.Host, ct *homelabv1.ClusterVmid) blocker.Reason {
+	for _, volid := range ct.GetVolumes() {
+		isReachable := ct.GetNode() == h.Obs.GetNodeName() || h.Storages[parse.Storage(volid)].GetShared()
+		if isReachable && isBorrowed(g, ct.GetVmid(), volid) {
+			text := fmt.Sprintf("container %d on %s may have the disk, because it has the volume %s", ct.GetVmid(), ct.GetNode(), volid)
+			return blocker.Refused(text).With(
+				remediation.OnHost(ct.GetNode(), "detach the volume from the container; to see the container's disks", "pct config %d", ct.GetVmid()))
+		}
+	}
+	return blocker.Reason{}
+}
+
+// isBorrowed reports whether a volume of the VM or container with the VMID was created for the guest's VM.
+func isBorrowed(g *Guest, vmid int32, volid string) bool {
+	return vmid != g.Record.VMID && parse.Owner(volid) == g.Record.VMID
 }
 
 // checkStorageSearched returns why a storage may have volumes that its host does not show. A storage that was removed from both Proxmox
@@ -66,7 +89,7 @@ func checkStorageSearched(h *inventory.Host, name string) blocker.Reason {
 // whyMayHoldDisk says why a VM may have a data disk that the guest had on host h, or returns "".
 func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 	vm := at.VM
-	if vm == nil { // it is a container
+	if vm == nil { // see checkContainer
 		return ""
 	}
 
@@ -90,8 +113,7 @@ func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 		hasKnownSlot := slices.Contains(StandardSlots, v.GetSlot()) || slices.Contains(g.Disks().Data(), v.GetSlot())
 		isDetached := isOwn && parse.IsUnusedSlot(v.GetSlot())
 		isInOtherSlot := vm == g.VM && !hasKnownSlot && parse.Owner(v.GetVolid()) == vm.GetVmid()
-		isBorrowed := isOnHost && vm.GetVmid() != g.Record.VMID && parse.Owner(v.GetVolid()) == g.Record.VMID
-		if isDetached || isInOtherSlot || isBorrowed {
+		if isDetached || isInOtherSlot || (isOnHost && isBorrowed(g, vm.GetVmid(), v.GetVolid())) {
 			return "it has the volume " + v.GetVolid() + InBrackets(v.GetSlot())
 		}
 	}

@@ -821,7 +821,9 @@ type ClusterVmid struct {
 	// The VM's uuid; empty when its configuration could not be read through /etc/pve.
 	Uuid string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// The fixed IP addresses in its configuration, without prefix length; empty for a template, and from older agents.
-	Addresses     []string `protobuf:"bytes,170,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Addresses []string `protobuf:"bytes,170,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The volumes in a container's configuration; empty for a VM, and from older agents.
+	Volumes       []string `protobuf:"bytes,171,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -901,6 +903,13 @@ func (x *ClusterVmid) GetUuid() string {
 func (x *ClusterVmid) GetAddresses() []string {
 	if x != nil {
 		return x.Addresses
+	}
+	return nil
+}
+
+func (x *ClusterVmid) GetVolumes() []string {
+	if x != nil {
+		return x.Volumes
 	}
 	return nil
 }
@@ -2818,7 +2827,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x10metadata_percent\x18\x03 \x01(\x01R\x0fmetadataPercent\x12%\n" +
 	"\x0emetadata_bytes\x18\x04 \x01(\x03R\rmetadataBytes\x12+\n" +
 	"\x11threshold_percent\x18\x05 \x01(\x01R\x10thresholdPercent\x12\x1b\n" +
-	"\tread_only\x18\x06 \x01(\bR\breadOnly\"\xa4\x01\n" +
+	"\tread_only\x18\x06 \x01(\bR\breadOnly\"\xbf\x01\n" +
 	"\vClusterVmid\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -2826,7 +2835,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
 	"\x04mark\x18\x05 \x01(\tR\x04mark\x12\x12\n" +
 	"\x04uuid\x18\x06 \x01(\tR\x04uuid\x12\x1d\n" +
-	"\taddresses\x18\xaa\x01 \x03(\tR\taddresses\"O\n" +
+	"\taddresses\x18\xaa\x01 \x03(\tR\taddresses\x12\x19\n" +
+	"\avolumes\x18\xab\x01 \x03(\tR\avolumes\"O\n" +
 	"\aPveNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06online\x18\x02 \x01(\bR\x06online\x12\x18\n" +
