@@ -241,6 +241,10 @@ func orphansResponse() *controllerv1.OrphansResponse {
 				Host: "pve1", Volid: "local:999/vm-999-disk-0.qcow2", Vmid: 999, Storage: "local", SizeBytes: 1 << 40,
 				Ours: fact(homelabv1.Truth_TRUTH_NO, "nothing of ours ever named VM 999"),
 			},
+			{
+				Host: "pve2", Volid: "local-zfs:vm-204-disk-1", Vmid: 204, Storage: "local-zfs", SizeBytes: 32 << 30, Guest: "k3s-4",
+				Ours: fact(homelabv1.Truth_TRUTH_NO, "it may be a data disk of k3s-4; keep it until that guest has all its disks"),
+			},
 			{Host: "pve2", Volid: "nfs:backup-copy", Storage: "nfs", Ours: fact(homelabv1.Truth_TRUTH_UNKNOWN, "its name tells no VM")},
 		},
 		Unknown: []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, "", "pve5", "host silent since 13:58 (4 min)")},

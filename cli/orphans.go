@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
@@ -316,4 +317,11 @@ func showVolumes(env *command.Env, orphans []*homelabv1.Orphan) {
 	if ours < len(orphans) {
 		env.Println("\nhomelab never deletes volumes that it may not own, because they may hold data.\nProxmox lists them under VM Disks of each storage.")
 	}
+	if slices.ContainsFunc(orphans, mayBeDiskOfGuest) {
+		env.Println("\nTo give a data disk back to its guest, see\ndocs/reference/guests.md#reuse-an-orphaned-data-disk")
+	}
+}
+
+func mayBeDiskOfGuest(o *homelabv1.Orphan) bool {
+	return o.GetGuest() != "" && !fact.IsYes(o.GetOurs())
 }
