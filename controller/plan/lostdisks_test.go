@@ -195,6 +195,7 @@ func TestRehearsalTriesTheLossOfTheServers(t *testing.T) {
 	h.Leftovers = []int32{w.Records["server-1"].VMID}
 	obstacle := rehearse()[0]
 	expect.Contains(t, human.FirstLine(obstacle.GetText()), "an orphaned volume")
+	expect.Contains(t, obstacle.GetText(), "pvesm free", "hlctl orphans")
 	expect.Equal(t, "cause", obstacle.GetCause(), homelabv1.Cause_CAUSE_ASSUMED_LOSS)
 
 	h.Leftovers = nil

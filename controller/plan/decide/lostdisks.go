@@ -38,7 +38,7 @@ func lostSlots(g *assess.Guest) []string {
 func checkEmptyDisks(p *planner, g *assess.Guest, slots []string, refusal blocker.Reason) blocker.Reason {
 	doubt := p.CheckDisksLost(g, slots)
 	if doubt.Blocks() && p.Desired.OutageAssumed && g.VM == nil { // the disk is not missing yet, so only the doubt is news
-		return doubt.WithPrefix("data disk " + strings.Join(slots, ", ") + " could not be replaced: ")
+		return doubt.WithPrefix("data disk " + strings.Join(slots, ", ") + " could not be replaced: ").With(refusal.Fixes()...)
 	}
 	if doubt.Blocks() {
 		return refusal.And(doubt)

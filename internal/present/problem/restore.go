@@ -33,7 +33,13 @@ func (j *judge) judgeRehearsal(r *controllerv1.RestoreRehearsal) {
 		fixes = append(fixes, remediation.Manual("correct the cause"))
 	}
 
-	fixes[0].Because = "" // it is the detail
+	described := fixes[0].Because // the detail has this obstacle
+	for i := range fixes {
+		if fixes[i].Because == described {
+			fixes[i].Because = ""
+		}
+	}
+
 	p := j.add(RestoreBlocked, wholeCluster, fixes[0], "The newest etcd snapshot cannot be restored")
 	p.Detail = detail
 	if len(fixes) > 1 {

@@ -9,6 +9,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/problem/problemtest"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestRehearsalIsReportedOnce(t *testing.T) {
@@ -59,4 +61,20 @@ func TestAssumedLossOffersNoDryRun(t *testing.T) {
 	if p.Kind != problem.RestoreBlocked || p.Fix.Command != "" {
 		t.Errorf("problem = %v with the fix %q, want %v without a command", p.Kind, p.Fix, problem.RestoreBlocked)
 	}
+}
+
+func TestObstacleIsNotRepeatedBeforeItsFixes(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	f := problemtest.Healthy(now)
+	fix := remediation.Orphans.To("to see the volume")
+	fix.Because = "a volume is in the way"
+	obstacle := &homelabv1.Note{
+		Kind: homelabv1.NoteKind_NOTE_KIND_REFUSED, Text: fix.Because, Cause: homelabv1.Cause_CAUSE_ASSUMED_LOSS, WaysOut: remediation.ToProtos([]remediation.Fix{fix, fix}),
+	}
+	f.Status.Cluster.Rehearsal = &controllerv1.RestoreRehearsal{Snapshot: "newest", Obstacles: []*homelabv1.Note{obstacle}}
+
+	p := problem.Of(f.Status, now)[0]
+	expect.Equal(t, "detail", p.Detail, fix.Because)
+	expect.Equal(t, "obstacles of the fixes", p.Fix.Because+p.Else.Because, "")
 }
