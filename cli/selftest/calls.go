@@ -41,8 +41,9 @@ type request struct {
 type outcome struct {
 	plan     *homelabv1.Plan // of the first run
 	failures []*homelabv1.Event
-	calls    int32           // the mutating ones
-	touched  map[string]bool // the guests that got a mutating call
+	undone   *homelabv1.Event // the last note about work that a run has skipped or refused
+	calls    int32            // the mutating ones
+	touched  map[string]bool  // the guests that got a mutating call
 }
 
 // withTestSpec returns a context whose calls are about the temporary Spec.
@@ -108,7 +109,7 @@ func (t *Test) planAndRun(ctx context.Context, q request) (outcome, error) {
 	case err != nil:
 		return out, err
 	case len(out.failures) > 0:
-		return out, stepFailure(out.failures[0])
+		return out, eventFailure(out.failures[0])
 	case len(left) > 0:
 		return out, failedError(seeDoctor, "%s", guestMessage(left[0].GetGuest(), left[0]))
 	}
@@ -194,6 +195,10 @@ func (t *Test) followRuns(ctx context.Context, out *outcome, req *controllerv1.A
 			t.Progress.ShowStep(action.Describe(steps[e.GetStep()]))
 		case homelabv1.EventKind_EVENT_KIND_STEP_FAILED:
 			out.failures = append(out.failures, e)
+		case homelabv1.EventKind_EVENT_KIND_NOTE:
+			if e.GetNote() == "skipped" || e.GetNote() == "refused" {
+				out.undone = e
+			}
 		case homelabv1.EventKind_EVENT_KIND_CALL:
 			out.touched[e.GetGuest()] = out.touched[e.GetGuest()] || e.GetCall().GetMutating()
 		default:
@@ -208,17 +213,19 @@ func (t *Test) checkRunFinished(last *homelabv1.Summary, out *outcome) error {
 		return nil
 	case last.GetApiSilent():
 		return failedError(showRunFix(t.lastRun), "the cluster's API does not answer")
-	case last == nil || last.GetFailed()+last.GetSkipped()+last.GetRefused() > 0:
-		return failedError(showRunFix(t.lastRun), "the run did not complete all steps")
+	case last != nil && last.GetFailed()+last.GetSkipped()+last.GetRefused() == 0:
+		return nil
+	case out.undone != nil:
+		return eventFailure(out.undone)
 	}
-	return nil
+	return failedError(showRunFix(t.lastRun), "the run did not complete all steps")
 }
 
 func showRunFix(run int64) remediation.Fix {
 	return remediation.Command("runs show").To("to see each step", strconv.FormatInt(run, 10))
 }
 
-func stepFailure(e *homelabv1.Event) error {
+func eventFailure(e *homelabv1.Event) error {
 	return failedError(showRunFix(e.GetRun()), "%s", guestMessage(e.GetGuest(), e))
 }
 

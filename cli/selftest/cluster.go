@@ -138,15 +138,24 @@ func (t *Test) testCreate(ctx context.Context) (string, error) {
 func (t *Test) testSecondRun(ctx context.Context) (string, error) {
 	began := t.Now()
 	out, err := t.apply(ctx, t.current)
-	switch steps := out.plan.GetSteps(); {
-	case err != nil:
+	if err != nil {
 		return "", err
-	case len(steps) > 0:
-		return "", failedError(showRunFix(t.lastRun), "the second apply changed %s again: %s", steps[0].GetGuest(), human.FirstLine(steps[0].GetReason()))
-	case out.calls > 0:
-		return "", failedError(showRunFix(t.lastRun), "the second apply made %d mutating calls", out.calls)
+	}
+	if err := t.checkNothingChanged(out); err != nil {
+		return "", err
 	}
 	return "the second apply changed nothing", t.checkDuration(began, secondRunTimeout)
+}
+
+// checkNothingChanged fails the row of the second apply if that apply had work to do.
+func (t *Test) checkNothingChanged(out outcome) error {
+	switch steps := out.plan.GetSteps(); {
+	case len(steps) > 0:
+		return failedError(showRunFix(t.lastRun), "the second apply changed %s again: %s", steps[0].GetGuest(), human.FirstLine(steps[0].GetReason()))
+	case out.calls > 0:
+		return failedError(showRunFix(t.lastRun), "the second apply made %d mutating calls", out.calls)
+	}
+	return nil
 }
 
 func (t *Test) testUpgrade(ctx context.Context) (string, error) {

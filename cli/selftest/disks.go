@@ -32,7 +32,7 @@ func (t *Test) checkDisks(ctx context.Context) {
 			case h.Skip != "":
 				return "", skippedError("%s", h.Skip)
 			case failure >= 0:
-				return "", stepFailure(created.failures[failure])
+				return "", eventFailure(created.failures[failure])
 			case err != nil && !created.touched[guest]:
 				return "", err
 			}

@@ -139,30 +139,31 @@ func TestSelftestWorksOnANewHostWith4GiBToSpare(t *testing.T) {
 
 func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 	runInParallel(t)
-	for i, c := range []struct {
+	for _, c := range []struct {
+		row   int
 		fault []string
 		says  string
 	}{
-		{[]string{"qm-fail", "pve1", "disk move"}, "qm disk move"},
-		{[]string{"wan-down", "all"}, "network is unreachable"},
-		{nil, "the second apply changed hl-selftest-server-1 again"},
-		{[]string{"wan-down", "all"}, "cannot fetch"},
-		{[]string{"qm-fail", "pve1", "create"}, "create hl-selftest-agent-2"},
-		{[]string{"qm-fail", "pve1", "start"}, "start hl-selftest-agent-1"},
-		{[]string{"path-mtu", "pve1", "1400"}, "MTU"},
-		{[]string{"k3s-silent", "hl-selftest-server-1"}, "hl-selftest-server-1"},
-		{[]string{"qm-fail", "pve1", "create"}, "create hl-selftest-server-"},
-		{[]string{"qm-fail", "pve1", "destroy"}, "to finish the cleanup: hlctl selftest"},
+		{0, []string{"qm-fail", "pve1", "disk move"}, "qm disk move"},
+		{1, []string{"wan-down", "all"}, "network is unreachable"},
+		{1, nil, "some work needs another apply: change settings of hl-selftest-server-1"},
+		{3, []string{"wan-down", "all"}, "cannot fetch"},
+		{4, []string{"qm-fail", "pve1", "create"}, "create hl-selftest-agent-2"},
+		{5, []string{"qm-fail", "pve1", "start"}, "start hl-selftest-agent-1"},
+		{6, []string{"path-mtu", "pve1", "1400"}, "MTU"},
+		{7, []string{"k3s-silent", "hl-selftest-server-1"}, "hl-selftest-server-1"},
+		{8, []string{"qm-fail", "pve1", "create"}, "create hl-selftest-server-"},
+		{9, []string{"qm-fail", "pve1", "destroy"}, "to finish the cleanup: hlctl selftest"},
 	} {
-		if i > 0 && !sweepsAll() {
+		if c.row > 0 && !sweepsAll() {
 			break // a later row needs all rows before it
 		}
 
-		t.Run(selftestRows[i], func(t *testing.T) {
+		t.Run(selftestRows[c.row], func(t *testing.T) {
 			runInParallel(t)
 			l := newLab(t, options{hosts: 1})
 			cause := func() { l.fault(c.fault[0], c.fault[1], c.fault[2:]...) }
-			if i == 0 {
+			if c.row == 0 {
 				cause()
 			}
 
@@ -174,17 +175,17 @@ func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 				switch {
 				case c.fault == nil && len(states) == 1:
 					meddling.Go(func() { l.clearOnbootOf("hl-selftest-server-1") })
-				case c.fault != nil && len(states) == i:
+				case c.fault != nil && len(states) == c.row:
 					cause()
 				}
-				return i == 0 || len(states) <= i || len(states) == len(selftestRows)
+				return c.row == 0 || len(states) <= c.row || len(states) == len(selftestRows)
 			}, "-f", l.withShortTimeouts(l.spec, l.fromTheInternet))
 
-			want := append(slices.Repeat([]string{"passed"}, i), "failed")
-			if len(states) <= i || !slices.Equal(states[:i+1], want) || !strings.Contains(inOneLine(output), c.says) {
+			want := append(slices.Repeat([]string{"passed"}, c.row), "failed")
+			if len(states) <= c.row || !slices.Equal(states[:c.row+1], want) || !strings.Contains(inOneLine(output), c.says) {
 				t.Errorf("states = %v, want %v and %q in the output", states, want, c.says)
 			}
-			if i == 0 {
+			if c.row == 0 {
 				expect.Contains(t, inOneLine(output), "would fail in the same way", "not worth trying yet")
 				expect.Contains(t, l.readBundle(regexp.MustCompile(`selftest-\S+gz`).FindString(output)), "output of qm disk move", "configuration of VM")
 			}
@@ -193,7 +194,7 @@ func TestSelftestRowsFailUnderTheirFaults(t *testing.T) {
 	}
 }
 
-// clearOnbootOf changes a setting of a guest while it boots. The second run is too short to cause a fault in time.
+// clearOnbootOf changes a setting of a guest while it boots, so that its apply leaves work.
 func (l *lab) clearOnbootOf(guest string) {
 	running := regexp.MustCompile(`(\d+) +` + guest + ` +running`)
 	for range 200 {
