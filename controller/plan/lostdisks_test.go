@@ -60,7 +60,7 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 
 	type vm = homelabv1.VirtualMachine
 	type container = homelabv1.ClusterVmid
-	guestVolume := []string{fmt.Sprintf("local:%d/vm-%[1]d-disk-1.raw", rec.VMID)}
+	guestVolume := &homelabv1.ContainerConfig{Volumes: []string{fmt.Sprintf("local:%d/vm-%[1]d-disk-1.raw", rec.VMID)}}
 	volume := func(slot string, owner int32) []*homelabv1.Volume {
 		return []*homelabv1.Volume{{Slot: slot, Volid: fmt.Sprintf("local:%d/vm-%[1]d-disk-1.raw", owner)}}
 	}
@@ -91,8 +91,8 @@ func TestDiskIsNotReplacedWhileItMayExist(t *testing.T) {
 		"attached to another VM": {active: yes, host: rec.Host, vm: &vm{Readable: yes, Volumes: volume("scsi3", rec.VMID)}, want: "(scsi3)"},
 		"unreadable VM":          {active: yes, host: rec.Host, vm: &vm{}, want: "cannot be"},
 		"restore in progress":    {active: yes, host: otherHost, vm: &vm{Readable: yes, Tasks: []string{"UPID:pve:1:1:1:qmrestore:700:root@pam:"}}, want: "is restoring"},
-		"mounted in a container": {active: yes, ct: &container{Node: rec.Host, Volumes: guestVolume}, want: "container 700"},
-		"container elsewhere":    {active: yes, ct: &container{Node: otherHost, Volumes: guestVolume}, want: "create/"},
+		"mounted in a container": {active: yes, ct: &container{Node: rec.Host, Container: guestVolume}, want: "container 700"},
+		"container elsewhere":    {active: yes, ct: &container{Node: otherHost, Container: guestVolume}, want: "create/"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			seen := w.Observed()

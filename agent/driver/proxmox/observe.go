@@ -172,7 +172,7 @@ func (d *Driver) observeCluster(s *driverv1.ObserveResponse, m parse.Members) ([
 			if ct, err := d.host.CachedContainer(g.Node, g.VMID); err == nil {
 				v.Name = ct.Name
 				v.Addresses = ct.Addresses
-				v.Volumes = ct.Volumes
+				v.Container = &homelabv1.ContainerConfig{Volumes: ct.Volumes}
 			}
 		} else if c, err := d.host.CachedVM(g.Node, g.VMID); err == nil {
 			v.Name = c.Name()

@@ -269,7 +269,7 @@ func TestClusterIsObservedThroughEtcPve(t *testing.T) {
 	if got := ct.GetName(); got != "dns" {
 		t.Errorf("a container: name = %q, want dns", got)
 	}
-	expect.DeepEqual(t, "a container's volumes", ct.GetVolumes(), []string{"local:400/vm-400-disk-0.raw"})
+	expect.DeepEqual(t, "a container's volumes", ct.GetContainer().GetVolumes(), []string{"local:400/vm-400-disk-0.raw"})
 
 	if got := seen.GetVms(); len(got) != 1 {
 		t.Fatalf("VMs = %v, want 1", got)

@@ -56,7 +56,7 @@ func (st *State) CheckDisksLost(g *Guest, slots []string) blocker.Reason {
 
 // checkContainer returns why a container may have a data disk that the guest had on host h. People mount a disk there to rescue its files.
 func checkContainer(g *Guest, h *inventory.Host, ct *homelabv1.ClusterVmid) blocker.Reason {
-	for _, volid := range ct.GetVolumes() {
+	for _, volid := range ct.GetContainer().GetVolumes() {
 		isReachable := ct.GetNode() == h.Obs.GetNodeName() || h.Storages[parse.Storage(volid)].GetShared()
 		if isReachable && isBorrowed(g, ct.GetVmid(), volid) {
 			text := fmt.Sprintf("container %d on %s may have the disk, because it has the volume %s", ct.GetVmid(), ct.GetNode(), volid)

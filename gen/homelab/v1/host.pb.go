@@ -822,8 +822,8 @@ type ClusterVmid struct {
 	Uuid string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	// The fixed IP addresses in its configuration, without prefix length; empty for a template, and from older agents.
 	Addresses []string `protobuf:"bytes,170,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// The volumes in a container's configuration; empty for a VM, and from older agents.
-	Volumes       []string `protobuf:"bytes,171,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	// What only a container has; unset for a VM, and from older agents.
+	Container     *ContainerConfig `protobuf:"bytes,171,opt,name=container,proto3" json:"container,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -907,7 +907,54 @@ func (x *ClusterVmid) GetAddresses() []string {
 	return nil
 }
 
-func (x *ClusterVmid) GetVolumes() []string {
+func (x *ClusterVmid) GetContainer() *ContainerConfig {
+	if x != nil {
+		return x.Container
+	}
+	return nil
+}
+
+// ContainerConfig is the part of a ClusterVmid that only a container has. It is a separate message, because each host lists all
+// VMIDs of its cluster, so every further field in a ClusterVmid costs much memory.
+type ContainerConfig struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The volumes in its configuration.
+	Volumes       []string `protobuf:"bytes,1,rep,name=volumes,proto3" json:"volumes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContainerConfig) Reset() {
+	*x = ContainerConfig{}
+	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContainerConfig) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContainerConfig) ProtoMessage() {}
+
+func (x *ContainerConfig) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContainerConfig.ProtoReflect.Descriptor instead.
+func (*ContainerConfig) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ContainerConfig) GetVolumes() []string {
 	if x != nil {
 		return x.Volumes
 	}
@@ -929,7 +976,7 @@ type PveNode struct {
 
 func (x *PveNode) Reset() {
 	*x = PveNode{}
-	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	mi := &file_homelab_v1_host_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +988,7 @@ func (x *PveNode) String() string {
 func (*PveNode) ProtoMessage() {}
 
 func (x *PveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[5]
+	mi := &file_homelab_v1_host_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1001,7 @@ func (x *PveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PveNode.ProtoReflect.Descriptor instead.
 func (*PveNode) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PveNode) GetName() string {
@@ -1006,7 +1053,7 @@ type Intent struct {
 
 func (x *Intent) Reset() {
 	*x = Intent{}
-	mi := &file_homelab_v1_host_proto_msgTypes[6]
+	mi := &file_homelab_v1_host_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1065,7 @@ func (x *Intent) String() string {
 func (*Intent) ProtoMessage() {}
 
 func (x *Intent) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[6]
+	mi := &file_homelab_v1_host_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1078,7 @@ func (x *Intent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Intent.ProtoReflect.Descriptor instead.
 func (*Intent) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Intent) GetIdentity() *Identity {
@@ -1116,7 +1163,7 @@ type StepInFlight struct {
 
 func (x *StepInFlight) Reset() {
 	*x = StepInFlight{}
-	mi := &file_homelab_v1_host_proto_msgTypes[7]
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1175,7 @@ func (x *StepInFlight) String() string {
 func (*StepInFlight) ProtoMessage() {}
 
 func (x *StepInFlight) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[7]
+	mi := &file_homelab_v1_host_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1188,7 @@ func (x *StepInFlight) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepInFlight.ProtoReflect.Descriptor instead.
 func (*StepInFlight) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StepInFlight) GetStep() string {
@@ -1214,7 +1261,7 @@ type ImageCopy struct {
 
 func (x *ImageCopy) Reset() {
 	*x = ImageCopy{}
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1226,7 +1273,7 @@ func (x *ImageCopy) String() string {
 func (*ImageCopy) ProtoMessage() {}
 
 func (x *ImageCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[8]
+	mi := &file_homelab_v1_host_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1239,7 +1286,7 @@ func (x *ImageCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageCopy.ProtoReflect.Descriptor instead.
 func (*ImageCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ImageCopy) GetName() string {
@@ -1358,7 +1405,7 @@ type ImagePart struct {
 
 func (x *ImagePart) Reset() {
 	*x = ImagePart{}
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1417,7 @@ func (x *ImagePart) String() string {
 func (*ImagePart) ProtoMessage() {}
 
 func (x *ImagePart) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[9]
+	mi := &file_homelab_v1_host_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1430,7 @@ func (x *ImagePart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagePart.ProtoReflect.Descriptor instead.
 func (*ImagePart) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ImagePart) GetName() string {
@@ -1459,7 +1506,7 @@ type Processor struct {
 
 func (x *Processor) Reset() {
 	*x = Processor{}
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1471,7 +1518,7 @@ func (x *Processor) String() string {
 func (*Processor) ProtoMessage() {}
 
 func (x *Processor) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[10]
+	mi := &file_homelab_v1_host_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1484,7 +1531,7 @@ func (x *Processor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Processor.ProtoReflect.Descriptor instead.
 func (*Processor) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Processor) GetModel() string {
@@ -1532,7 +1579,7 @@ type MemoryUse struct {
 
 func (x *MemoryUse) Reset() {
 	*x = MemoryUse{}
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1591,7 @@ func (x *MemoryUse) String() string {
 func (*MemoryUse) ProtoMessage() {}
 
 func (x *MemoryUse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[11]
+	mi := &file_homelab_v1_host_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1604,7 @@ func (x *MemoryUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemoryUse.ProtoReflect.Descriptor instead.
 func (*MemoryUse) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MemoryUse) GetAvailableBytes() int64 {
@@ -1742,7 +1789,7 @@ type Observation struct {
 
 func (x *Observation) Reset() {
 	*x = Observation{}
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +1801,7 @@ func (x *Observation) String() string {
 func (*Observation) ProtoMessage() {}
 
 func (x *Observation) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[12]
+	mi := &file_homelab_v1_host_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +1814,7 @@ func (x *Observation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Observation.ProtoReflect.Descriptor instead.
 func (*Observation) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Observation) GetHost() string {
@@ -2282,7 +2329,7 @@ type K3SCache struct {
 
 func (x *K3SCache) Reset() {
 	*x = K3SCache{}
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2341,7 @@ func (x *K3SCache) String() string {
 func (*K3SCache) ProtoMessage() {}
 
 func (x *K3SCache) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[13]
+	mi := &file_homelab_v1_host_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2354,7 @@ func (x *K3SCache) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use K3SCache.ProtoReflect.Descriptor instead.
 func (*K3SCache) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *K3SCache) GetArch() string {
@@ -2347,7 +2394,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2406,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[14]
+	mi := &file_homelab_v1_host_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2419,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{14}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Fence) GetFleet() string {
@@ -2440,7 +2487,7 @@ type HostStatus struct {
 
 func (x *HostStatus) Reset() {
 	*x = HostStatus{}
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2499,7 @@ func (x *HostStatus) String() string {
 func (*HostStatus) ProtoMessage() {}
 
 func (x *HostStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[15]
+	mi := &file_homelab_v1_host_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2512,7 @@ func (x *HostStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostStatus.ProtoReflect.Descriptor instead.
 func (*HostStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{15}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HostStatus) GetName() string {
@@ -2606,7 +2653,7 @@ type HostDrain struct {
 
 func (x *HostDrain) Reset() {
 	*x = HostDrain{}
-	mi := &file_homelab_v1_host_proto_msgTypes[16]
+	mi := &file_homelab_v1_host_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2665,7 @@ func (x *HostDrain) String() string {
 func (*HostDrain) ProtoMessage() {}
 
 func (x *HostDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[16]
+	mi := &file_homelab_v1_host_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2678,7 @@ func (x *HostDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostDrain.ProtoReflect.Descriptor instead.
 func (*HostDrain) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{16}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HostDrain) GetHost() string {
@@ -2693,7 +2740,7 @@ type Orphan struct {
 
 func (x *Orphan) Reset() {
 	*x = Orphan{}
-	mi := &file_homelab_v1_host_proto_msgTypes[17]
+	mi := &file_homelab_v1_host_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2752,7 @@ func (x *Orphan) String() string {
 func (*Orphan) ProtoMessage() {}
 
 func (x *Orphan) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_host_proto_msgTypes[17]
+	mi := &file_homelab_v1_host_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2765,7 @@ func (x *Orphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
 func (*Orphan) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{17}
+	return file_homelab_v1_host_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Orphan) GetHost() string {
@@ -2827,7 +2874,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x10metadata_percent\x18\x03 \x01(\x01R\x0fmetadataPercent\x12%\n" +
 	"\x0emetadata_bytes\x18\x04 \x01(\x03R\rmetadataBytes\x12+\n" +
 	"\x11threshold_percent\x18\x05 \x01(\x01R\x10thresholdPercent\x12\x1b\n" +
-	"\tread_only\x18\x06 \x01(\bR\breadOnly\"\xbf\x01\n" +
+	"\tread_only\x18\x06 \x01(\bR\breadOnly\"\xe0\x01\n" +
 	"\vClusterVmid\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -2835,8 +2882,10 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x12\n" +
 	"\x04mark\x18\x05 \x01(\tR\x04mark\x12\x12\n" +
 	"\x04uuid\x18\x06 \x01(\tR\x04uuid\x12\x1d\n" +
-	"\taddresses\x18\xaa\x01 \x03(\tR\taddresses\x12\x19\n" +
-	"\avolumes\x18\xab\x01 \x03(\tR\avolumes\"O\n" +
+	"\taddresses\x18\xaa\x01 \x03(\tR\taddresses\x12:\n" +
+	"\tcontainer\x18\xab\x01 \x01(\v2\x1b.homelab.v1.ContainerConfigR\tcontainer\"+\n" +
+	"\x0fContainerConfig\x12\x18\n" +
+	"\avolumes\x18\x01 \x03(\tR\avolumes\"O\n" +
 	"\aPveNode\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06online\x18\x02 \x01(\bR\x06online\x12\x18\n" +
@@ -3072,7 +3121,7 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
 	(Provisioning)(0),             // 1: homelab.v1.Provisioning
@@ -3084,101 +3133,103 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*Storage)(nil),               // 7: homelab.v1.Storage
 	(*ThinPool)(nil),              // 8: homelab.v1.ThinPool
 	(*ClusterVmid)(nil),           // 9: homelab.v1.ClusterVmid
-	(*PveNode)(nil),               // 10: homelab.v1.PveNode
-	(*Intent)(nil),                // 11: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 12: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 13: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 14: homelab.v1.ImagePart
-	(*Processor)(nil),             // 15: homelab.v1.Processor
-	(*MemoryUse)(nil),             // 16: homelab.v1.MemoryUse
-	(*Observation)(nil),           // 17: homelab.v1.Observation
-	(*K3SCache)(nil),              // 18: homelab.v1.K3sCache
-	(*Fence)(nil),                 // 19: homelab.v1.Fence
-	(*HostStatus)(nil),            // 20: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 21: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 22: homelab.v1.Orphan
-	nil,                           // 23: homelab.v1.Storage.FoldersEntry
-	nil,                           // 24: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 25: homelab.v1.Fact
-	(*Identity)(nil),              // 26: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
-	(Verification)(0),             // 28: homelab.v1.Verification
-	(ImageType)(0),                // 29: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 30: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 31: homelab.v1.GuestLook
-	(*Packages)(nil),              // 32: homelab.v1.Packages
-	(*Uptimes)(nil),               // 33: homelab.v1.Uptimes
-	(*BackupJob)(nil),             // 34: homelab.v1.BackupJob
-	(*Maintenance)(nil),           // 35: homelab.v1.Maintenance
+	(*ContainerConfig)(nil),       // 10: homelab.v1.ContainerConfig
+	(*PveNode)(nil),               // 11: homelab.v1.PveNode
+	(*Intent)(nil),                // 12: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 13: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 14: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 15: homelab.v1.ImagePart
+	(*Processor)(nil),             // 16: homelab.v1.Processor
+	(*MemoryUse)(nil),             // 17: homelab.v1.MemoryUse
+	(*Observation)(nil),           // 18: homelab.v1.Observation
+	(*K3SCache)(nil),              // 19: homelab.v1.K3sCache
+	(*Fence)(nil),                 // 20: homelab.v1.Fence
+	(*HostStatus)(nil),            // 21: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 22: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 23: homelab.v1.Orphan
+	nil,                           // 24: homelab.v1.Storage.FoldersEntry
+	nil,                           // 25: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 26: homelab.v1.Fact
+	(*Identity)(nil),              // 27: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(Verification)(0),             // 29: homelab.v1.Verification
+	(ImageType)(0),                // 30: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 31: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 32: homelab.v1.GuestLook
+	(*Packages)(nil),              // 33: homelab.v1.Packages
+	(*Uptimes)(nil),               // 34: homelab.v1.Uptimes
+	(*BackupJob)(nil),             // 35: homelab.v1.BackupJob
+	(*Maintenance)(nil),           // 36: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	25, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	25, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	25, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	26, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	26, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	26, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
 	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
-	25, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	26, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
 	6,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
-	25, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	25, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	26, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	26, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
 	2,  // 8: homelab.v1.Storage.assignment:type_name -> homelab.v1.Assignment
-	23, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	25, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	24, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	26, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
 	1,  // 11: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
 	8,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
-	26, // 13: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	25, // 14: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	27, // 15: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	26, // 16: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	27, // 17: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	28, // 18: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	29, // 19: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	29, // 20: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	27, // 21: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	25, // 22: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	25, // 23: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	10, // 24: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	25, // 25: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	5,  // 26: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	25, // 27: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	7,  // 28: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	25, // 29: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	30, // 30: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	25, // 31: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	9,  // 32: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	25, // 33: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	16, // 34: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
-	11, // 35: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	12, // 36: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	13, // 37: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	31, // 38: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	25, // 39: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	19, // 40: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	14, // 41: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	25, // 42: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	15, // 43: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	25, // 44: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
-	18, // 45: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	32, // 46: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
-	33, // 47: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
-	4,  // 48: homelab.v1.Observation.capabilities:type_name -> homelab.v1.Capability
-	34, // 49: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
-	13, // 50: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	14, // 51: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 52: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	27, // 53: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	17, // 54: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	27, // 55: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	21, // 56: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	24, // 57: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	27, // 58: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
-	35, // 59: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	27, // 60: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	25, // 61: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	10, // 13: homelab.v1.ClusterVmid.container:type_name -> homelab.v1.ContainerConfig
+	27, // 14: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	26, // 15: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	28, // 16: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	27, // 17: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	28, // 18: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	29, // 19: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	30, // 20: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	30, // 21: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	28, // 22: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	26, // 23: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	26, // 24: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	11, // 25: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	26, // 26: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	5,  // 27: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	26, // 28: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	7,  // 29: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	26, // 30: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	31, // 31: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	26, // 32: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	9,  // 33: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	26, // 34: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	17, // 35: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
+	12, // 36: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	13, // 37: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	14, // 38: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	32, // 39: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	26, // 40: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	20, // 41: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	15, // 42: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	26, // 43: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	16, // 44: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	26, // 45: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
+	19, // 46: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	33, // 47: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
+	34, // 48: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
+	4,  // 49: homelab.v1.Observation.capabilities:type_name -> homelab.v1.Capability
+	35, // 50: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
+	14, // 51: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	15, // 52: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 53: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	28, // 54: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	18, // 55: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	28, // 56: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	22, // 57: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	25, // 58: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	28, // 59: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	36, // 60: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	28, // 61: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	26, // 62: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -3196,7 +3247,7 @@ func file_homelab_v1_host_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
