@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"maps"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
@@ -26,13 +27,8 @@ type clusterInitializer struct {
 // only find the effects of the first.
 func (f *clusterInitializer) fillInit(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	if !f.checked {
-		w, err := f.run.observe(ctx)
-		if err != nil {
+		if err := f.checkInit(ctx, s.GetGuest()); err != nil {
 			return err
-		}
-		want, seen := f.run.plannerInputs(w)
-		if why := plan.WhyInitBlocked(want, seen, f.progress.newGuests(), f.run.fleet.Now()); why != "" {
-			return f.run.unknownIfUnreachable(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
 		}
 		f.checked = true
 	}
@@ -44,6 +40,27 @@ func (f *clusterInitializer) fillInit(ctx context.Context, s *homelabv1.Step, re
 	want.ClusterInit = true
 	req.K3S = want
 	return f.cluster.recordClusterInit(ctx, s.GetGuest())
+}
+
+// checkInit returns an error unless a new observation allows the first server to start a cluster. It does not probe the other
+// new guests: they belong to no cluster, and the probe of a guest that still boots takes seconds.
+func (f *clusterInitializer) checkInit(ctx context.Context, first string) error {
+	r := f.run
+	created := f.progress.newGuests()
+	options := r.state.Request
+	options.Unprobed = maps.Clone(created)
+	delete(options.Unprobed, first)
+
+	w, err := r.fleet.Observe(ctx, r.sp, options, false)
+	if err != nil {
+		return err
+	}
+
+	want, seen := r.plannerInputs(w)
+	if why := plan.WhyInitBlocked(want, seen, created, r.fleet.Now()); why != "" {
+		return r.unknownIfUnreachable(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
+	}
+	return nil
 }
 
 // fillRestore is fillInit with the data of an etcd snapshot.

@@ -78,6 +78,8 @@ type PlanOptions struct {
 	Inspection assess.Inspection
 	// Prune makes this apply delete all guests that left the Spec.
 	Prune bool
+	// Unprobed are the guests that an observation does not probe. Such an observation must not be persisted.
+	Unprobed map[string]bool
 }
 
 // IsBusy reports whether a run of this controller works on a guest.

@@ -233,7 +233,7 @@ func (f *Fleet) probeRequests(sp *spec.Spec, mem Stored, op *assess.Operation, g
 	var probes []*agentv1.LookRequest
 	for _, rec := range guests {
 		name := rec.Name
-		if rec.UUID == "" || sp.Guests[name] == nil {
+		if rec.UUID == "" || sp.Guests[name] == nil || mem.Request.Unprobed[name] {
 			continue
 		}
 		want, err := f.Signer.GuestWant(sp, rec)

@@ -1,0 +1,88 @@
+package controller
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/fleettest"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// probeCounter is an agent that counts the probes of its guests.
+type probeCounter struct {
+	*fakeAgent
+	probes *atomic.Int64
+}
+
+func (a probeCounter) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
+	a.probes.Add(int64(len(req.GetLooks())))
+	return a.fakeAgent.Observe(ctx, req)
+}
+
+func TestFirstServerWaitsForNoProbeOfAnotherNewGuest(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
+	var probes atomic.Int64
+	f.stopAgent("pve2")
+	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return probeCounter{a, &probes} }
+	f.startAgent("pve2")
+	c := f.startController()
+
+	var secondStarted sync.WaitGroup
+	secondStarted.Add(1)
+	var probesBeforeInit atomic.Int64
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
+		switch when + " " + s.GetId() {
+		case "after start/pve2/k3s-2":
+			secondStarted.Done()
+		case "before boot/pve1/k3s-1":
+			secondStarted.Wait()
+			probes.Store(0)
+		case "before init/pve1/k3s-1":
+			probesBeforeInit.Store(probes.Load())
+		}
+	}
+
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustComplete(t)
+	expect.Equal(t, "probes of k3s-2 before the cluster was created", probesBeforeInit.Load(), 0)
+	expect.Equal(t, "k3s-2 was probed afterwards", probes.Load() > 0, true)
+}
+
+func TestClusterIsNotCreatedIfAnExistingServerGetsK3sDuringTheRun(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	f.fail = func(s *homelabv1.Step) error {
+		if s.GetId() == "start/pve1/k3s-1" {
+			return errdefs.Errorf(errdefs.ErrRefused, "the VM does not start")
+		}
+		return nil
+	}
+	c := f.startController()
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustRun(t)
+
+	f.fail = nil
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
+		if when != "after" || s.GetId() != "boot/pve1/k3s-1" {
+			return
+		}
+
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, vm := range f.agents["pve2"].vms {
+			vm.k3s = vm.name
+			f.etcdMembers[vm.name] = &homelabv1.EtcdMember{}
+		}
+	}
+
+	o := c.apply(t.Context(), fleettest.Spec(3), "", true)
+	expect.Contains(t, o.failures(), "the cluster was not created", "k3s was found on k3s-2")
+	expect.Equal(t, "the cluster was created", slices.Contains(f.steps, "init/pve1/k3s-1"), false)
+}
