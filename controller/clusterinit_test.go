@@ -15,25 +15,37 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// probeCounter is an agent that counts the probes of its guests.
-type probeCounter struct {
+// watchedAgent is an agent that calls a function before each observation.
+type watchedAgent struct {
 	*fakeAgent
-	probes *atomic.Int64
+	beforeObserve func(*agentv1.ObserveRequest)
 }
 
-func (a probeCounter) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
-	a.probes.Add(int64(len(req.GetLooks())))
+func (a watchedAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
+	a.beforeObserve(req)
 	return a.fakeAgent.Observe(ctx, req)
+}
+
+// watchSecondHost calls beforeObserve before each observation of pve2. It turns off the observations in the background.
+func (f *fakeFleet) watchSecondHost(beforeObserve func(*agentv1.ObserveRequest)) {
+	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
+	f.stopAgent("pve2")
+	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return watchedAgent{a, beforeObserve} }
+	f.startAgent("pve2")
+}
+
+func failStartOfFirstServer(s *homelabv1.Step) error {
+	if s.GetId() == "start/pve1/k3s-1" {
+		return errdefs.Errorf(errdefs.ErrRefused, "the VM does not start")
+	}
+	return nil
 }
 
 func TestFirstServerWaitsForNoProbeOfAnotherNewGuest(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
 	var probes atomic.Int64
-	f.stopAgent("pve2")
-	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return probeCounter{a, &probes} }
-	f.startAgent("pve2")
+	f.watchSecondHost(func(req *agentv1.ObserveRequest) { probes.Add(int64(len(req.GetLooks()))) })
 	c := f.startController()
 
 	var secondStarted sync.WaitGroup
@@ -56,15 +68,48 @@ func TestFirstServerWaitsForNoProbeOfAnotherNewGuest(t *testing.T) {
 	expect.Equal(t, "k3s-2 was probed afterwards", probes.Load() > 0, true)
 }
 
+func TestServerThatIsCreatedDuringTheCheckDoesNotBlockTheCluster(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	var firstBooted atomic.Bool
+	checking := make(chan struct{})
+	beginCheck := sync.OnceFunc(func() { close(checking) })
+	secondStarted := make(chan struct{})
+	f.watchSecondHost(func(*agentv1.ObserveRequest) {
+		if firstBooted.Load() {
+			beginCheck()
+			<-secondStarted
+		}
+	})
+	c := f.startController()
+
+	// pve1 gets the image first, so that it does not wait for the fetch that is held on pve2.
+	f.fail = failStartOfFirstServer
+	c.apply(t.Context(), fleettest.Spec(1), "", true).mustRun(t)
+	f.fail = nil
+
+	fetched := make(chan struct{})
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
+		switch when + " " + s.GetId() {
+		case "after boot/pve1/k3s-1":
+			<-fetched
+			firstBooted.Store(true)
+		case "after fetch/pve2/noble":
+			close(fetched)
+			<-checking
+		case "after start/pve2/k3s-2":
+			close(secondStarted)
+		}
+	}
+
+	c.apply(t.Context(), fleettest.Spec(3), "", true).mustComplete(t)
+	f.mustBeHealthy(3, 3)
+}
+
 func TestClusterIsNotCreatedIfAnExistingServerGetsK3sDuringTheRun(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.fail = func(s *homelabv1.Step) error {
-		if s.GetId() == "start/pve1/k3s-1" {
-			return errdefs.Errorf(errdefs.ErrRefused, "the VM does not start")
-		}
-		return nil
-	}
+	f.fail = failStartOfFirstServer
 	c := f.startController()
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustRun(t)
 

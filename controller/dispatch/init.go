@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"maps"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan"
@@ -46,9 +45,8 @@ func (f *clusterInitializer) fillInit(ctx context.Context, s *homelabv1.Step, re
 // new guests: they belong to no cluster, and the probe of a guest that still boots takes seconds.
 func (f *clusterInitializer) checkInit(ctx context.Context, first string) error {
 	r := f.run
-	created := f.progress.newGuests()
 	options := r.state.Request
-	options.Unprobed = maps.Clone(created)
+	options.Unprobed = f.progress.newGuests()
 	delete(options.Unprobed, first)
 
 	w, err := r.fleet.Observe(ctx, r.sp, options, false)
@@ -56,6 +54,7 @@ func (f *clusterInitializer) checkInit(ctx context.Context, first string) error 
 		return err
 	}
 
+	created := f.progress.newGuests() // the run may have created more guests during the observation
 	want, seen := r.plannerInputs(w)
 	if why := plan.WhyInitBlocked(want, seen, created, r.fleet.Now()); why != "" {
 		return r.unknownIfUnreachable(w, errdefs.Errorf(errdefs.ErrRefused, "the cluster was not created: %s", why))
