@@ -78,7 +78,7 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 			FollowedBy(st.SetKeyFix("then ", "guests."+g.Name+".host", h.Name))
 	}
 
-	fix := remediation.Manual(what)
+	fix := remediation.Manual(what + "; keep that archive")
 	if !a.GetProtected() {
 		path := fmt.Sprintf("/nodes/%s/storage/%s/content/%s", h.Obs.GetNodeName(), storage, a.GetVolid())
 		fix = remediation.OnHost(h.Name, what+"; protect the archive from pruning", "pvesh set %s --protected 1", path)

@@ -154,7 +154,7 @@ func checkStaleRemoval(p *planner, g *assess.Guest, why string) (cluster.Removal
 			return l, blocker.Refused(owner + " is no longer in the Spec, but still runs as node " + g.Want.NodeName()).With(assess.RenameOrDeleteFixes(g.Name, owner)...)
 		}
 		return l, blocker.Skipped(why+"; that node is still active, so an old VM or another machine may be using the same name").With(
-			remediation.K3sStatus.To("to see its address"), remediation.Manual("power off that machine").Then(remediation.Apply))
+			remediation.K3sStatus.To("to see its address"), remediation.Manual("power off that machine if it runs, wait a minute").Then(remediation.Apply))
 	}
 
 	if _, reason := healthyServer(p, g); reason.Blocks() {
