@@ -92,6 +92,13 @@ guests:
 		expect.Contains(l.t, l.read("calls.jsonl"), "nas:cloudinit")
 		expect.Absent(l.t, l.hlctl("doctor").stdout, "Proxmox backups of")
 	})
+	l.stage("a data disk that outlived its VM is reused", func(l *lab) {
+		orphanedDiskIsReused(&reader{l: l, dir: g.dir, timeout: g.timeout})
+		l.mustAnswer("worker", "cat "+folder+"/data", "rows")
+		l.mustSay(l.hlctl("volumes"), 0, "apps/photos")
+		expect.Absent(l.t, l.hlctl("status").stdout, "apps/photos")
+		l.mustChangeNothing(g.dir + "/homelab.yaml")
+	})
 	l.stage("a deleted ISO file fails doctor", func(l *lab) {
 		iso := l.host("pve1", "var/lib/vz/template/iso/a.iso")
 		mustWrite(l.t, iso, "CD001")
@@ -99,6 +106,35 @@ guests:
 		expect.NoError(l.t, "Remove", os.Remove(iso))
 		l.mustSay(l.hlctl("doctor", "-o", "json"), 3, "guest-cannot-start:worker", `"check": "volumes"`)
 	})
+}
+
+// orphanedDiskIsReused destroys the VM of worker except for its data disk, and types the steps of the reference.
+func orphanedDiskIsReused(r *reader) {
+	const section = "Reuse an orphaned data disk"
+	l := r.l
+
+	l.mustDo(0, "guests", "stop", "worker")
+	_, disk, _ := strings.Cut(l.qm("pve1", "config", "202"), "\nscsi1: ")
+	volume, _, _ := strings.Cut(disk, ",")
+	r.must("sed -i /^scsi1:/d ../pmxcfs/nodes/pve1/qemu-server/202.conf")
+	l.qm("pve1", "destroy", "202")
+	l.eventually("the old node is NotReady", func() (bool, string) {
+		nodes := l.hlctl("exec", "server", "--", "k3s", "kubectl", "get", "nodes").stdout
+		return strings.Contains(nodes, "NotReady"), nodes
+	})
+	l.mustSay(l.hlctl("orphans"), 0, volume, "guests.md#reuse-an-orphaned-data-disk")
+
+	parts := partsOfPage(l.t, "../reference/guests.md")
+	heading := slices.Index(parts, guidePart{heading: section})
+	if heading < 0 {
+		l.t.Fatalf("the reference has no heading %q", section)
+	}
+
+	r.must(`printf '#!/bin/sh\nexec hl-lab qm --dir %s pve1 "$@"\n' ` + l.dir + ` >path/qm; chmod +x path/qm`)
+	here := strings.NewReplacer("&&\n", "&& ", "VOLUME", volume, "worker-1", "worker", "201", "202")
+	for line := range strings.Lines(here.Replace(parts[heading+1].code)) {
+		r.typeAndSee(strings.TrimSpace(line), "")
+	}
 }
 
 func lostVolumesAreReported(l *lab) {
