@@ -85,3 +85,27 @@ func TestPlanNamesEachClaimThatLosesItsFiles(t *testing.T) {
 		}
 	})
 }
+
+// An undo records the mounts of the old system disk before it starts the guest. If that start fails, nothing has seen the files.
+func TestUnmountedClaimIsNotLostBeforeItsGuestIsProbedAgain(t *testing.T) {
+	t.Parallel()
+	w := applyFirstPlan(t, newQuickStart(t, 1))
+	record := w.Records[claimGuest]
+	w.ClaimDisks = map[string]string{claimGuest: w.Hosts[record.Host].VMs[record.VMID].DataDisks["scsi1"]}
+	firstMounts := record.Mounts
+	w.Plan()
+
+	w.Spec.Guests[claimGuest].DataDisks[0].Mount = "/mnt/media"
+	w.Apply(w.Plan(), alwaysSucceed)
+	w.Plan()
+
+	w.RunOperation(assess.Operation{Kind: assess.OpStop, Guest: claimGuest})
+	record = w.Records[claimGuest]
+	record.Mounts = firstMounts
+	w.Records[claimGuest] = record
+
+	v := assess.Of(w.Desired(), w.Observed(), w.Now).CoverageOf(claimGuest)[0]
+	if v.GetLost() || v.GetPlace() != homelabv1.FilesPlace_FILES_PLACE_UNMOUNTED {
+		t.Errorf("volume = %v, want its files on the unmounted disk", v)
+	}
+}

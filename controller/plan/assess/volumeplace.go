@@ -43,7 +43,8 @@ func locateFiles(st *State, v *records.Volume, s *homelabv1.VolumeStatus) (onNoD
 
 	slot := v.Slot
 	mount := g.Disks().Mounts()[slot]
-	isElsewhere := v.Mount != "" && (mount != v.Mount || g.Disks().MountFailed(slot))
+	lastSeenUnmounted := state == folderUnknown && v.Folder == records.FolderMissing && v.Disk.UUID == g.UUID
+	isElsewhere := v.Mount != "" && (mount != v.Mount || g.Disks().MountFailed(slot) || lastSeenUnmounted)
 	s.Slot = slot
 	switch at := findRetainingVM(st, g, v, slot); {
 	case v.Erased:
