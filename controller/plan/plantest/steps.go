@@ -243,10 +243,15 @@ var standbyActions = []homelabv1.Action{
 	homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_CHANGE, homelabv1.Action_ACTION_MIGRATE, homelabv1.Action_ACTION_ADOPT, homelabv1.Action_ACTION_BOOT,
 }
 
-// mayTouchStandby reports whether a standby may get a step. One that runs also stops with its host, or with all guests.
-func (w *World) mayTouchStandby(s *homelabv1.Step) bool {
+// k3sUpdateActions are the steps that update the k3s of a node.
+var k3sUpdateActions = []homelabv1.Action{homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_UPDATE}
+
+// mayTouchStandby reports whether a standby may get a step. One that runs also gets updates of k3s, and stops with its
+// host, or with all guests.
+func (w *World) mayTouchStandby(s *homelabv1.Step, vm *VM) bool {
+	updatesK3s := vm.Power == homelabv1.Power_POWER_RUNNING && slices.Contains(k3sUpdateActions, s.GetAction())
 	stopsWithOthers := s.GetAction() == homelabv1.Action_ACTION_STOP && (w.op.Is(assess.OpHostUpdate) || s.GetPausesCluster())
-	return stopsWithOthers || slices.Contains(w.named, s.GetGuest()) || slices.Contains(standbyActions, s.GetAction())
+	return updatesK3s || stopsWithOthers || slices.Contains(w.named, s.GetGuest()) || slices.Contains(standbyActions, s.GetAction())
 }
 
 // runVMStep runs a step on an existing VM.
@@ -263,7 +268,7 @@ func (w *World) runVMStep(h *Host, s *homelabv1.Step, before records.Guest, how 
 	case vm.HA || vm.Protection || vm.Lock != "" || w.Spec.Protected(int(vm.VMID)):
 		w.recordViolation("step %s is on VM %d, which must not be changed", s.GetId(), vm.VMID)
 		return errStep
-	case w.guest(vm.Guest).IsStandby() && !w.mayTouchStandby(s):
+	case w.guest(vm.Guest).IsStandby() && !w.mayTouchStandby(s, vm):
 		w.recordViolation("step %s is on the standby %s", s.GetId(), vm.Guest)
 		return errStep
 	case how == Fails:
