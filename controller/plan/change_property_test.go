@@ -129,7 +129,7 @@ func (w *editableFleet) differingSettings(g *spec.Guest, vm *plantest.VM) []stri
 	}
 
 	hw, host := vm.Hardware, w.Spec.Hosts[w.HostOf(vm).Name]
-	differs("the Spec places", host.Name, g.Host)
+	differs(g.Host, host.Name, g.Host)
 	differs("cpus", hw.GetCpus(), g.CPUs)
 	if g.Memory.Percent == 0 {
 		differs("memory", hw.GetMemoryBytes(), g.Memory.Bytes)
