@@ -405,6 +405,9 @@ func versionMismatchFixes(p *planner, g *assess.Guest, has string) []remediation
 		return []remediation.Fix{remediation.Remove.To("to remove the old etcd member, which blocks the upgrade", g.Name).Then(remediation.Apply)}
 	case begun: // k3s does not go back
 		return []remediation.Fix{upgrade}
+	case fails && p.Node(g).GetVersion() == p.Spec.K3s.Version: // the new version may be the cause, and its Node forbids the old one
+		remove := remediation.Remove.To("to go back, remove the only server that has the new version", g.Name)
+		return []remediation.Fix{remove.FollowedBy(p.SetKeyFix("then ", "k3s.version", has)).Then(remediation.Apply).Then(remediation.Recreate, g.Name)}
 	case fails || len(p.UnhealthyNodes) > 0:
 		return []remediation.Fix{p.SetKeyFix("the upgrade requires healthy nodes; to repair them first, ", "k3s.version", has).Then(remediation.Apply)}
 	}
