@@ -67,6 +67,8 @@ const (
 	// unreachableProbeAge replaces probeAge if QEMU did not answer. It may only have been busy for a moment,
 	// or serving pvestatd.
 	unreachableProbeAge = time.Second
+	// freshWaitAge replaces probeAge for the last full wait on which a fresh probe may rely.
+	freshWaitAge = 2 * time.Second
 	// agentStart is the time after a VM's start in which its guest agent cannot answer yet. It outlasts
 	// qm start. Until bootTime the agent may come up at any moment, so it is probed more often.
 	agentStart = 2 * time.Second
@@ -153,6 +155,14 @@ func (p Probe) isRecent(stillBoots bool) bool {
 	return time.Since(p.at) < probeAge
 }
 
+// hasWaitedRecently reports whether the guest agent has had all of socketTimeout so recently that a brief query is enough.
+func (p Probe) hasWaitedRecently(fresh bool) bool {
+	if fresh {
+		return time.Since(p.waited) < freshWaitAge
+	}
+	return time.Since(p.waited) < probeAge
+}
+
 // Probe queries a VM's sockets, or returns the cached result. The cache expires after probeAge, or
 // when the process changes. fresh bypasses the cache.
 func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh bool) Probe {
@@ -185,7 +195,7 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 		patience := socketTimeout
 		p.waited = p.at
 		// Each step of a guest would otherwise wait for a guest agent that is still being installed.
-		if !fresh && sameProcess && stillBoots && time.Since(last.waited) < probeAge {
+		if sameProcess && stillBoots && last.hasWaitedRecently(fresh) {
 			patience = repeatTimeout
 			p.waited = last.waited
 		}

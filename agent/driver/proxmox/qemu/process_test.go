@@ -21,3 +21,15 @@ func TestProbeWithoutAnAnswerExpiresAfterASecond(t *testing.T) {
 		expect.Equal(t, "the probe of a running VM is recent", running.isRecent(false), true)
 	})
 }
+
+func TestFreshProbeReliesOnAFullWaitForOnlyTwoSeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		last := Probe{waited: time.Now()}
+		expect.Equal(t, "a fresh probe relies on no wait", Probe{}.hasWaitedRecently(true), false)
+		expect.Equal(t, "a fresh probe relies on a new wait", last.hasWaitedRecently(true), true)
+
+		time.Sleep(2 * time.Second)
+		expect.Equal(t, "a fresh probe relies on an older wait", last.hasWaitedRecently(true), false)
+		expect.Equal(t, "another probe relies on an older wait", last.hasWaitedRecently(false), true)
+	})
+}
