@@ -60,7 +60,8 @@ publish:
 
 # Install hlctl below PREFIX, with the package that hlctl hosts add installs on a host.
 PREFIX := $(if $(filter 0,$(shell id -u)),/usr/local,$(HOME)/.local)
-install: dist
+install: $(NFPM)
+	VERSION='$(VERSION)' deploy/packages/build.sh install
 	PREFIX='$(PREFIX)' deploy/packages/install.sh
 
 uninstall:
@@ -302,8 +303,8 @@ tools: $(BUF) $(PROTOC_GEN_GO) $(PROTOC_GEN_GO_GRPC) $(GOLANGCI_LINT) $(DEADCODE
 # install NAME, PACKAGE, VERSION builds a tool. Its stamp file is named after the version, so a new version rebuilds the tool.
 define install
 	@mkdir -p bin
-	@go version -m bin/$(1) 2>/dev/null | grep -qE '\smod\s+\S+\s+$(3)(\s|$$)' || \
-		{ echo "building $(1) $(3)"; GOBIN=$(BIN) GOFLAGS=-trimpath go install $(2)@$(3); }
+	@go version -m bin/$(1) 2>/dev/null | awk '$$1 == "mod" && $$3 == "$(3)" { found = 1 } END { exit !found }' || \
+		{ echo "building $(1) $(3)"; GOBIN='$(BIN)' GOFLAGS=-trimpath go install $(2)@$(3); }
 	@rm -f bin/.$(1)-v*
 	@touch $@
 endef

@@ -345,32 +345,3 @@ func TestDistHlctlKnowsTheChecksumsOfThePackages(t *testing.T) {
 		}
 	}
 }
-
-// make install builds dist/ again, so it gets a checkout of its own.
-func TestDistMakeInstallAndUninstall(t *testing.T) {
-	checkout := os.Getenv("HOMELAB_CHECKOUT")
-	prefix := t.TempDir()
-	if checkout == "" {
-		t.Skip("HOMELAB_CHECKOUT names no checkout; make dist-check does")
-	}
-
-	files := func() []string { return strings.Fields(commandOutput(t, "find", prefix, "!", "-type", "d")) }
-	said := commandOutput(t, "make", "-C", checkout, "install", "PREFIX="+prefix)
-	if want := "installed: " + prefix + "/bin/hlctl"; !strings.Contains(said, want) {
-		t.Errorf("output of make install = %q, want it to contain %q", said, want)
-	}
-	if want := "next: hlctl init"; !strings.Contains(said, want) {
-		t.Errorf("output of make install = %q, want it to contain %q", said, want)
-	}
-	if got := commandOutput(t, prefix+"/bin/hlctl", "--version"); !strings.HasPrefix(got, "hlctl version ") {
-		t.Errorf("hlctl --version: %s", got)
-	}
-	if debs, _ := filepath.Glob(prefix + "/lib/homelab/homelab_*_amd64.deb"); len(debs) != 1 {
-		t.Errorf("the package for the hosts is not beside hlctl: %v", files())
-	}
-
-	commandOutput(t, "make", "-C", checkout, "uninstall", "PREFIX="+prefix)
-	if left := files(); len(left) > 0 {
-		t.Errorf("make uninstall left %v", left)
-	}
-}

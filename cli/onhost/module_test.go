@@ -152,7 +152,7 @@ func TestUsersUmaskDoesNotReachTheHost(t *testing.T) {
 // versionOfMake returns the version of the package that make builds, for a commit of 2026-01-02 03:04:05.
 func versionOfMake(t *testing.T, described string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "sh", "../../deploy/packages/version.sh", described, "1767323045").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "sh", "../../deploy/packages/version.sh", described, "20260102.030405").CombinedOutput()
 	if err != nil {
 		t.Fatalf("run version.sh: %v: %s", err, out)
 	}

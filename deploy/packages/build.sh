@@ -4,32 +4,42 @@
 # is released, for every platform, with a bill of materials of each program. make dist and
 # make dist-all call it.
 #
+# With "install" it builds into bin/install/ only what make install needs. That part also runs
+# on macOS, so it may use only the programs and options that macOS ships.
+#
 # The build is reproducible: timestamps come from the commit, paths are trimmed, lists
 # are sorted, and nothing depends on the build machine.
 set -eu
 
 cd "$(dirname "$0")/../.."
+mode=${1:-dist}
 out=dist
 module=github.com/homeiac/homelab
 version=${VERSION:?is set by make dist}
+system=$(uname -s)
+export CGO_ENABLED=0 LC_ALL=C TZ=UTC GOFLAGS=-buildvcs=false
+umask 022
 
-# The daemons run here to write their man pages, and they exist only for Linux.
-if [ "$(uname -s)" != Linux ]; then
-	echo "The packages can only be built on Linux. Run make dist-all there, and copy hlctl's archive from dist/." >&2
+if [ "$mode" = install ]; then
+	out=bin/install
+elif [ "$system" != Linux ]; then
+	echo "The files of a release can only be built on Linux. To install hlctl on this machine: make install" >&2
 	exit 1
 fi
 
-# In an archive of the source, the files have the time of the commit.
-SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date -r go.mod +%s)}
-export SOURCE_DATE_EPOCH CGO_ENABLED=0 LC_ALL=C TZ=UTC GOFLAGS=-buildvcs=false
-umask 022
+# commit_time FORMAT prints the time of the commit. In an archive of the source, the files have that time.
+commit_time() {
+	git log -1 --format=%cd --date="format-local:$1" 2>/dev/null || date -r go.mod "+$1"
+}
+export SOURCE_DATE_EPOCH="${SOURCE_DATE_EPOCH:-$(commit_time %s)}"
+file_time=$(commit_time %Y%m%d%H%M.%S)
 
-deb_version=$(deploy/packages/version.sh "$version" "$SOURCE_DATE_EPOCH")
+deb_version=$(deploy/packages/version.sh "$version" "$(commit_time %Y%m%d.%H%M%S)")
 export DEB_VERSION="$deb_version"
 
 this=$(go env GOHOSTOS)/$(go env GOHOSTARCH)
 hosts=amd64 machines=$this # Proxmox VE runs on amd64 only
-if [ "${1-}" = all ]; then
+if [ "$mode" = all ]; then
 	hosts='amd64 arm64' machines='linux/amd64 linux/arm64 darwin/amd64 darwin/arm64'
 fi
 
@@ -66,9 +76,13 @@ build() {
 # Generate the manual with builds that include the generator. The default paths in the
 # manual must not depend on the user who builds it.
 echo "building the manual"
-build "$this" -tags manual ./agent/hl-agent ./controller/hl-controller ./cli/hlctl
-for program in hl-agent hl-controller hlctl; do
-	HOME='~' XDG_CONFIG_HOME='' "$stage/$this/$program" manual "$out"
+documented=./cli/hlctl
+# The daemons run only on Linux. A package that is built elsewhere has no manual for them.
+[ "$system" != Linux ] || documented="$documented ./agent/hl-agent ./controller/hl-controller"
+# shellcheck disable=SC2086 # a list of packages
+build "$this" -tags manual $documented
+for program in $documented; do
+	HOME='~' XDG_CONFIG_HOME='' "$stage/$this/${program##*/}" manual "$out"
 done
 
 # share NAME fills a package's /usr/share.
@@ -79,7 +93,7 @@ share() {
 		"$root/zsh/vendor-completions" "$root/fish/vendor_completions.d"
 	cp deploy/packages/copyright "$root/doc/$1/copyright"
 	printf '%s (%s) unstable; urgency=medium\n\n  * Built from %s; what changed is in its log.\n\n -- homelab maintainers <maintainers@users.noreply.github.com>  %s\n' \
-		"$1" "$deb_version" "$version" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$root/doc/$1/changelog.gz"
+		"$1" "$deb_version" "$version" "$(commit_time '%a, %d %b %Y %H:%M:%S +0000')" | gzip -9n >"$root/doc/$1/changelog.gz"
 	cp "deploy/packages/$1.lintian" "$root/lintian/overrides/$1"
 	case $1 in
 	hlctl) programs=hlctl section=1 ;;
@@ -87,6 +101,7 @@ share() {
 	esac
 	mkdir -p "$root/man/man$section"
 	for p in $programs; do
+		[ -e "$out/man/$p.$section" ] || continue
 		cp "$out/completions/$p.bash" "$root/bash-completion/completions/$p"
 		cp "$out/completions/_$p" "$root/zsh/vendor-completions/_$p"
 		cp "$out/completions/$p.fish" "$root/fish/vendor_completions.d/$p.fish"
@@ -95,12 +110,20 @@ share() {
 		done
 	done
 	find "$root" -type d -empty -delete
-	find "$root" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
+	find "$root" -exec touch -t "$file_time" {} +
 }
 
 # package NAME ARCH
 package() {
 	ARCH=$2 STAGE=$stage bin/nfpm package --config "deploy/packages/$1.yaml" --packager deb --target "$out/$1_${deb_version}_$2.deb" >/dev/null
+}
+
+# checksums FILE... uses shasum on macOS, which has sha256sum only in its newest versions.
+checksums() {
+	case $system in
+	Darwin) shasum -a 256 "$@" ;;
+	*) sha256sum "$@" ;;
+	esac
 }
 
 # archive OS/ARCH packs hlctl with the package for the hosts beside it.
@@ -129,25 +152,29 @@ finish
 
 # hlctl comes with the package that it installs on hosts, and knows it by its checksum.
 for_hosts=homelab_${deb_version}_amd64.deb
-sums=$(cd "$out" && sha256sum homelab_*.deb | awk '{ printf "%s%s=%s", sep, $2, $1; sep = "," }')
+sums=$(cd "$out" && checksums homelab_*.deb | awk '{ printf "%s%s=%s", sep, $2, $1; sep = "," }')
 echo "building hlctl for $machines"
-share hlctl
-mkdir "$stage/hlctl/homelab"
-cp "$out/$for_hosts" "$stage/hlctl/homelab/"
-touch -d "@$SOURCE_DATE_EPOCH" "$stage/hlctl/homelab/$for_hosts" "$stage/hlctl/homelab" "$stage/hlctl"
 for machine in $machines; do
 	start build "$machine" ./cli/hlctl
 done
 finish
 for machine in $machines; do
 	cp "$stage/$machine/hlctl" "$out/hlctl-${machine%/*}-${machine#*/}"
+done
+[ "$mode" != install ] || exit 0
+
+share hlctl
+mkdir "$stage/hlctl/homelab"
+cp "$out/$for_hosts" "$stage/hlctl/homelab/"
+touch -t "$file_time" "$stage/hlctl/homelab/$for_hosts" "$stage/hlctl/homelab" "$stage/hlctl"
+for machine in $machines; do
 	start archive "$machine"
 	case $machine in linux/*) start package hlctl "${machine#*/}" ;; esac
 done
 finish
 
 # List the modules in the built programs. go.mod also has modules that only tests use.
-if [ "${1-}" = all ]; then
+if [ "$mode" = all ]; then
 	for program in hlctl hl-agent hl-controller; do
 		bin/cyclonedx-gomod bin -json -std -noserial -notimestamp -version "$version" -output "$out/$program.cdx.json" "$out/$program-linux-amd64" 2>"$stage/log" ||
 			{ cat "$stage/log" >&2; exit 1; }

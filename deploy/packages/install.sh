@@ -1,17 +1,17 @@
 #!/bin/sh
-# Installs hlctl from dist/ below PREFIX. The package for Proxmox VE hosts goes beside the
-# program, where hlctl looks for it. make install calls it.
+# Installs hlctl from bin/install/ below PREFIX. The package for Proxmox VE hosts goes beside the
+# program, where hlctl looks for it. make install calls it, also on macOS.
 set -eu
 
 cd "$(dirname "$0")/../.."
 lib=$PREFIX/lib/homelab man=$PREFIX/share/man/man1 completions=$PREFIX/share/bash-completion/completions
 mkdir -p "$lib" "$PREFIX/bin" "$man" "$completions"
 rm -f "$lib"/homelab_*.deb
-cp dist/homelab_*_amd64.deb "$lib/"
-install -m 755 dist/hlctl-* "$lib/hlctl"
+cp bin/install/homelab_*_amd64.deb "$lib/"
+install -m 755 bin/install/hlctl-* "$lib/hlctl"
 ln -sf ../lib/homelab/hlctl "$PREFIX/bin/hlctl"
-cp dist/man/hlctl.1 dist/man/hlctl-*.1 "$man/"
-cp dist/completions/hlctl.bash "$completions/hlctl"
+cp bin/install/man/hlctl.1 bin/install/man/hlctl-*.1 "$man/"
+cp bin/install/completions/hlctl.bash "$completions/hlctl"
 
 echo "installed: $PREFIX/bin/hlctl"
 case :$PATH: in

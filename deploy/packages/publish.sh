@@ -16,7 +16,7 @@ git tag --points-at HEAD --list 'v[0-9]*' | grep -qxF "$tag" ||
 	refuse "$tag is not a version tag at HEAD; create one: git tag -a vX.Y.Z"
 
 # make dist-all empties dist/ first, and writes SHA256SUMS last. No other target builds for macOS.
-version=$(deploy/packages/version.sh "$tag" "$(git log -1 --format=%ct)")
+version=$(deploy/packages/version.sh "$tag" "$(TZ=UTC git log -1 --format=%cd --date=format-local:%Y%m%d.%H%M%S)")
 grep -qsF "  hlctl_${version}_darwin_arm64.tar.gz" dist/SHA256SUMS ||
 	refuse "dist/ does not hold all platforms of $tag; build them: make dist-all"
 (cd dist && sha256sum --check --quiet SHA256SUMS) ||

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Prints the version of the packages. Arguments: the output of git describe, and the time
-# of the commit in seconds. An hlctl from go install derives the same version from Go's
+# of the commit in UTC, as 20260102.030405. An hlctl from go install derives the same version from Go's
 # name for the commit, which has no count of commits (cli/onhost/module.go).
 #
 #   v1.2.3             1.2.3
@@ -13,7 +13,7 @@ set -eu
 
 described=${1%-dirty}
 of_tag() { echo "${1#v}" | sed -E 's/-(alpha|beta|pre|rc)/~\1/g; s/-/+/; s/-/./g'; }
-commit=git$(date -u -d "@$2" +%Y%m%d.%H%M%S).$(printf %.7s "${described##*-g}" | tr - .)
+commit=git$2.$(printf %.7s "${described##*-g}" | tr - .)
 case $described in
 v[0-9]*-[0-9]*-g*) version=$(of_tag "${described%-*-g*}")+$commit ;;
 v[0-9]*) version=$(of_tag "$described") ;;
