@@ -30,7 +30,7 @@ var (
 // containerAddress is the address of all containers of a site.
 const containerAddress = siteNet + ".254"
 
-// A UPS runs low. Real NUT, set up as docs/reference/shutdown.md says, shuts two hosts down, and one of them its node. There a
+// A UPS runs low. Real NUT, set up as examples/ups/README.md says, shuts two hosts down, and one of them its node. There a
 // real kubelet ends the application, then the storage, and systemd then stops k3s. The node got the product's
 // hook while it ran.
 func TestUPSShutdownStopsApplicationsBeforeStorage(t *testing.T) {
@@ -123,10 +123,10 @@ func (c *container) installShutdownHook() {
 	expect.Equal(t, "state of k3s", c.must("systemctl is-active k3s"), "active")
 }
 
-// setUpNUT writes the files of the manual, with a simulated UPS, and runs its commands.
+// setUpNUT writes the files of the example, with a simulated UPS, and runs its commands.
 func setUpNUT(t *testing.T, hosts ...*container) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/shutdown.md")
+	page, err := os.ReadFile("../../examples/ups/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func setUpNUT(t *testing.T, hosts ...*container) {
 	text = regexp.MustCompile(`(?m)^(off|on)delay = .*\n`).ReplaceAllString(text, "") // dummy-ups has neither
 	blocks := regexp.MustCompile("(?s)```ini\n(.*?)```\n\nThen run `(.*?)`").FindAllStringSubmatch(text, -1)
 	if len(blocks) != len(hosts) {
-		t.Fatalf("the manual sets up %d hosts", len(blocks))
+		t.Fatalf("the example sets up %d hosts", len(blocks))
 	}
 	for i, host := range hosts {
 		for _, file := range strings.Split(blocks[i][1], "# /etc/nut/")[1:] {
