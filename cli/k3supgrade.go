@@ -27,9 +27,8 @@ run the same command again.
 If another tool installed k3s on a node, homelab must take over that installation first.
 Confirm this once with --take-over.
 
-You cannot skip a minor version. From v1.33.11 on, k3s has etcd 3.6: upgrade first to
-a release with etcd 3.5.26, such as v1.33.7+k3s3. v1.37 has etcd 3.7: upgrade first to
-v1.36.2+k3s1 or later. --back allows an earlier release of the same minor version.` + operationExits,
+You cannot skip a minor version. If an upgrade needs another release first, the
+refusal names that release. --back allows an earlier release of the same minor version.` + operationExits,
 		Example: "  hlctl k3s upgrade\n  hlctl k3s upgrade v1.35.1+k3s1\n  hlctl k3s upgrade v1.35.0+k3s1 --back",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
