@@ -55,8 +55,13 @@ only probed on port 6443 (k3s). If any host cannot be read, nothing is created.
 The Spec is the same as with --from-hosts. Without --controller, the controller is
 on HOST. The exit code is 3 if a host was skipped, or the token cannot see everything.
 
-With --from-env, unknown keys are neither shown nor written.
-See docs/reference/existing.md.`,
+--from-env writes the Spec from the following keys of a .env file, where n is the
+number of a host: NODE_n, STORAGE_n, IMG_STORAGE_n, NETWORK_IFACES_n, CPU_RATIO_n,
+MEMORY_RATIO_n, VM_NAME_TEMPLATE, VM_DISK_SIZE, ISO_URL, ISO_NAME, CLOUD_USER,
+SSH_PUBKEY_PATH, CLOUD_IP_CONFIG and K3S_EXISTING_NODE_IP. Other keys are neither
+shown nor written, and variables are not expanded. The file's storages and first
+network take precedence over --from-hosts. List the VMs that already exist under
+protect until you adopt them.`,
 		Example: `  hlctl init
   hlctl init home --controller pve1@192.0.2.11
   hlctl init --from-api https://192.0.2.11:8006
@@ -102,7 +107,7 @@ See docs/reference/existing.md.`,
 	cmd.Flags().StringVar(&f.spec, "out", "homelab.yaml", "the Spec to write")
 	cmd.Flags().StringVar(&f.admin, "name", "admin", "your name, for your certificate")
 	cmd.Flags().StringVar(&passphrase, "passphrase-file", "", "a file with the passphrase of the root key in its first line")
-	cmd.Flags().StringVar(&envFile, "from-env", "", "a .env file of the earlier Python tool")
+	cmd.Flags().StringVar(&envFile, "from-env", "", "write the Spec from the settings in this .env file")
 	cmd.Flags().StringSliceVar(&from.targets, "from-hosts", nil, "Proxmox VE hosts to read, as root@HOST[:PORT], separated by commas")
 	cmd.Flags().StringArrayVar(&from.hostKeys, "host-key", nil, "SHA256:... of an unknown SSH host key; once for each of --from-hosts, or for the host of --from-api")
 	from.api.Add(cmd)
@@ -142,7 +147,7 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 		d = firstspec.ParseDotenv(data)
 		if !d.HasKnownKey() {
 			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
-				"  it needs lines such as NODE_1=pve1; docs/reference/existing.md lists all keys\n"+
+				"  it needs lines such as NODE_1=pve1; hlctl help init lists all keys\n"+
 				"  to continue without the file, omit --from-env", envFile, unreadableLineText(d.Unread))
 		}
 	}
