@@ -14,8 +14,8 @@ type KindInfo struct {
 	Severity Severity // the usual one
 	// Delay is how long the problem must last before people are notified.
 	Delay time.Duration
-	// Meaning and Fix are Markdown for docs/reference/troubleshooting.md.
-	Meaning, Fix string
+	// Meaning is one line of Markdown for docs/reference/troubleshooting.md. It gives a fix only if the problem prints none.
+	Meaning string
 }
 
 const (

@@ -32,9 +32,9 @@ func kindTables() string {
 	var b strings.Builder
 	for _, k := range Kinds {
 		if h := headings[k.Kind]; h != "" {
-			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | meaning | what to do |\n|---|---|---|---|\n", h)
+			fmt.Fprintf(&b, "\n### %s\n\n| kind | severity | meaning |\n|---|---|---|\n", h)
 		}
-		fmt.Fprintf(&b, "| `%s` | %s%s | %s | %s |\n", k.Kind, k.Severity, unusualDelay(k.Severity, k.Delay), k.Meaning, k.Fix)
+		fmt.Fprintf(&b, "| <a id=\"%s\"></a>`%[1]s` | %s%s | %s |\n", k.Kind, k.Severity, unusualDelay(k.Severity, k.Delay), k.Meaning)
 	}
 	return b.String() + "\n"
 }
