@@ -52,11 +52,11 @@ var Keys = []Key{
 	},
 	{
 		Path: "updates", Form: section,
-		Description: "[automatic package updates](os-updates.md#maintenance-window) for guests",
+		Description: "automatic package updates for guests",
 	},
 	{
 		Path: "updates.window", Form: textForm("days, time and time zone", window.Example, nil).required(),
-		Description: "maintenance window in which a guest's update may start. Write the days as `daily`, `sat,sun` or `mon-fri`",
+		Description: "[maintenance window](os-updates.md#maintenance-window) in which a guest's package update may start. Write the days as `daily`, `sat,sun` or `mon-fri`",
 		Change:      Live,
 	},
 
@@ -134,25 +134,25 @@ var Keys = []Key{
 	{
 		Path: "images.*.template", Form: numberForm(minVMID, maxVMID),
 		Description: "VMID of [your own Proxmox template](guests.md#an-image-from-your-own-template), whose disk is copied",
-		Change:      Live, How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
+		Change:      Live, How: "for new guests",
 	},
 	{
 		Path: "images.*.host", Form: textForm("key of `hosts`", "pve1", nil),
 		Description: "host of the template, if several hosts have a template with that VMID", Change: Live,
-		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
+		How: "for new guests",
 	},
 	{Path: "images.*.mirrors", Form: anyURL.list(), Description: "alternative URLs for the same file", Change: Live},
 	{
 		Path: "images.*.checksums", Form: anyURL, Description: "URL of a checksum file, such as SHA256SUMS",
-		Change: Live, How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
+		Change: Live, How: "for new guests",
 	},
 	{
 		Path: "images.*.sha256", Form: digestForm(64), Description: "checksum of the file", Change: Live,
-		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
+		How: "for new guests",
 	},
 	{
 		Path: "images.*.sha512", Form: digestForm(128), Description: "checksum of the file", Change: Live,
-		How: "for new guests. Update existing guests with `hlctl guests recreate --outdated`",
+		How: "for new guests",
 	},
 
 	{Path: "defaults", Form: section, Description: "default settings for all guests"},
@@ -190,7 +190,7 @@ var Keys = []Key{
 	{
 		Path:        "guests.*.clone",
 		Form:        oneOf(CloneAuto, CloneLinked, CloneFull, CloneOff).withDefault("auto"),
-		Description: "how the system disk is cloned from a template", Change: Live, How: "for new guests",
+		Description: "how the system disk is cloned from a template. `auto` uses a linked clone if several guests on a host share an image and the storage supports it, and otherwise imports the image", Change: Live, How: "for new guests",
 	},
 	{
 		Path: "guests.*.cdrom", Form: textForm("key of `images`", "tools", nil), Description: "ISO file in the CD-ROM drive",
@@ -302,7 +302,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "guests.*.usb", Form: textForm("device", "18d1:9302", nil).list(),
-		Description: "USB devices for passthrough, in `qm` syntax. They do not have to be plugged in", Change: Live,
+		Description: "USB devices for passthrough, in `qm` syntax. A new guest without `host` is placed only on a host where its devices are plugged in. Other guests start without them", Change: Live,
 	},
 	{
 		Path: "guests.*.hookscript", Form: textForm("snippet", "local:snippets/NAME", hookPattern),
@@ -353,7 +353,7 @@ var Keys = []Key{
 	{
 		Path:        "guests.*.onUnhealthy",
 		Form:        oneOf(PolicyRecreate, PolicyRepair, PolicyRestart, PolicyReport),
-		Description: "policy for an unhealthy guest. Defaults to `recreate` for nodes, and `restart` for other guests. `repair` starts or resets the VM and, if that fails, recreates a node that has no pod volumes. `restart` takes the same steps, but only one per apply. `report` only reports the problem",
+		Description: "[repair policy](repair.md#repair-policies) for an unhealthy guest. Defaults to `recreate` for nodes, and `restart` for other guests. Every policy except `report` can recreate a node",
 		Change:      Live,
 	},
 	{

@@ -91,7 +91,7 @@ guests:
   worker: {count: 3, memory: 8GiB, dataDisks: *volumes, k3s: {role: agent}}
 '''
 
-Most keys are optional, and [short Specs](assigned-values.md) explains how missing values are assigned. For a longer example, see
+Most keys are optional. [Assigned values](assigned-values.md) explains how missing values are assigned. For a longer example, see
 [examples/homelab.yaml](../examples/homelab.yaml). 'hlctl schema' prints a JSON Schema for your editor.
 
 ## Keys
@@ -114,49 +114,19 @@ The last column shows what 'hlctl apply' does to existing guests when you change
 const afterTheKeys = `
 ## Networks
 
-A bridge can be a Linux bridge, an Open vSwitch bridge or an SDN VNet. It must support the MTU, VLAN tag and 'trunks'
-that you set, and the bridge of a guest’s first interface must be up.
+A bridge can be a Linux bridge, an Open vSwitch bridge or an SDN VNet.
 
 Each host must be able to reach its guests over SSH. This requires a router if the guests are in a VLAN, or on a bridge where
-the host has no address. Nodes must also reach each other without NAT. The plan warns about the problems that it can detect.
+the host has no address. Nodes must also reach each other without NAT.
 
-## Templates
+## Sizes and paths
 
-With 'clone: auto', a guest is a linked clone of a template if two or more guests on its host use the same image, and the
-storage supports linked clones. Otherwise, the guest’s disk is imported from the image.
-
-- On thin-provisioned storage, the template is as large as the smallest 'disk' among those guests, so clones of that size need
-  no resize. If you later add a guest with a smaller disk, homelab creates a second template.
-- Hosts in a Proxmox cluster share one template if they use the same shared storage for 'disks'. The host that owns the template
-  creates the clones, so the other hosts call it through the SSH connections of the Proxmox cluster. While that host is down, another host creates its own template.
-
-## Other spellings
-
-The Spec also accepts the notations of Proxmox, Kubernetes and Ansible where they are unambiguous.
-
-| value | also accepted |
-|---|---|
-| sizes | '4G', '4Gi', '4GB', '4096M'. All units are binary, as in Proxmox |
-| a size without a unit | memory: GiB below 128, MiB from 512. Disks: GiB below 1024 |
-| durations | '90 sec', '2w'. Under 'timeouts', a number is seconds |
-| 'true' and 'false' | 'yes', 'no', 'on', 'off', '1', '0', also for boolean k3s settings in 'config' and for 'discard' |
-| roles | 'master' and 'control-plane' for 'server', 'worker' for 'agent' |
-| lists | one entry without brackets; 'tags: a;b'; labels as '[key=value]'; taints as '{key, value, effect}' |
-| keys | any case, with '_' or '-' ('ssh_keys'), and names such as 'cores', 'ram' and 'nameserver'. Keys in 'config' and 'options' are passed on as written, with a warning for unknown ones |
-| paths | '~/', '$HOME/', backslashes. A relative path starts in the folder of the Spec |
+All units are binary, as in Proxmox, so '4G', '4GB' and '4GiB' are the same size. A relative path starts in the folder of the Spec.
 
 ## cloudInit
 
 'cloudInit' accepts a standard '#cloud-config'. Scripts, MIME archives and templates are not supported.
-
-Settings that would lock the host agent out or erase a data disk are errors:
-
-- a different hostname, SSH host key or login user
-- an expiring password for the login user
-- an sshd configuration that rejects the host agent
-- 'power_state' and 'overwrite: true'
-
-Settings that cloud-init would ignore or misread cause a warning. Examples are an unknown key, 'permissions: 644' and '[chmod, 0644, FILE]'.
+The plan refuses settings that would lock the host agent out or erase a data disk.
 
 ## Limits
 
@@ -167,7 +137,7 @@ Settings that cloud-init would ignore or misread cause a warning. Examples are a
 | the 'cloudInit' of one guest | %d KiB |
 | a file of SSH keys | %d KiB |
 
-A YAML alias counts towards the size each time it is used. The sections 'defaults' and 'k3s' (without manifests) count once per guest.
+A YAML alias counts each time it is used, and 'defaults' and 'k3s' (without manifests) count once per guest. Install large charts with a 'HelmChart'.
 `
 
 // valueCell describes a key's value. The default of a time or a size also serves as its example.
@@ -183,6 +153,12 @@ func valueCell(f Form) string {
 	return f.String() + "; default `" + f.Default + "`"
 }
 
+// plainSections have no row in the reference, because the rows of their keys say everything.
+var plainSections = []string{
+	"updates", "networks", "hosts.*.reserve", "hosts.*.limits", "images", "defaults", "guests", "guests.*.timeouts",
+	"k3s", "k3s.source", "k3s.servers", "k3s.agents", "backups.s3",
+}
+
 // docs/reference/spec.md is generated from the table of keys.
 func TestReferenceIsCurrent(t *testing.T) {
 	const file = "../../docs/reference/spec.md"
@@ -190,6 +166,9 @@ func TestReferenceIsCurrent(t *testing.T) {
 	markdown := strings.NewReplacer("'", "`", "’", "'")
 	b.WriteString(markdown.Replace(fmt.Sprintf(beforeTheKeys, strings.Join(perGuestKeys, "', '"))))
 	for _, k := range Keys {
+		if slices.Contains(plainSections, k.Path) {
+			continue
+		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", k.Path, k.Description, valueCell(k.Form), k.OnChange())
 	}
 	b.WriteString(markdown.Replace(fmt.Sprintf(afterTheKeys, MaxBytes/MiB, k3s.MaxManifestBytes/MiB, cloudinit.MaxBytes/KiB, maxKeyFile/KiB)))
