@@ -226,7 +226,7 @@ const (
 )
 
 // safetyPolicy has the response to each hazard, for each request. Where it refuses, a risk that is unknown is skipped.
-// docs/reference/safety-checks.md is generated from it.
+// An empty response means that the request cannot cause the hazard.
 var safetyPolicy = map[assess.Hazard][requestKinds]response{
 	assess.EtcdQuorum:    {refuse, refuse, refuse, refuse, refuse, refuse, warn},
 	assess.ClusterPause:  {warn, warn, warn, warn, refuse, warn, warn},

@@ -1,13 +1,6 @@
 package decide
 
 import (
-	"cmp"
-	"flag"
-	"maps"
-	"os"
-	"regexp"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -50,35 +43,36 @@ func TestAllWorkOfHealCountsAsARepair(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the table in docs/reference/safety-checks.md")
-
-func TestReferenceShowsTheSafetyPolicy(t *testing.T) {
-	const file = "../../../docs/reference/safety-checks.md"
-	columns := [requestKinds]string{
-		namedGuest: "named guest", includedGuest: "included guest", inWindow: "window", forRepair: "repair",
-		hostDrain: "host drain", hostReboot: "host reboot", emergencyExit: "emergency exit",
-	}
-	want := "| policy | " + strings.Join(columns[:], " | ") + " |\n" + strings.Repeat("|---", len(columns)+1) + "|\n"
-	for _, hazard := range slices.Sorted(maps.Keys(safetyPolicy)) {
-		want += "| `" + string(hazard) + "` |"
-		for _, r := range safetyPolicy[hazard] {
-			want += " " + cmp.Or(string(r), "-") + " |"
+// TestSafetyOfEachCommandAndHazard in package plan shows what the single responses do to each command.
+func TestSafetyPolicyIsConsistent(t *testing.T) {
+	blocks := func(r response) bool { return r != "" && r != warn }
+	for hazard, to := range safetyPolicy {
+		if blocks(to[emergencyExit]) {
+			t.Errorf("%s blocks an emergency exit", hazard)
 		}
-		want += "\n"
-	}
-
-	page, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	table := regexp.MustCompile(`\| policy .*\n(\|.*\n)*`)
-	if *update {
-		page = table.ReplaceAllLiteral(page, []byte(want))
-		if err := os.WriteFile(file, page, 0o600); err != nil {
-			t.Fatal(err)
+		if blocks(to[namedGuest]) && !blocks(to[includedGuest]) {
+			t.Errorf("%s blocks a named guest, but not an included guest", hazard)
+		}
+		if blocks(to[includedGuest]) && !blocks(to[inWindow]) {
+			t.Errorf("%s blocks a person's command, but not a maintenance window", hazard)
+		}
+		if to[hostReboot] == "" {
+			t.Errorf("%s has no response for a host's reboot, which can cause every hazard", hazard)
+		}
+		for by, r := range to {
+			if r == deferRestart && request(by) != inWindow {
+				t.Errorf("%s defers request %d, but only a window can defer a restart", hazard, by)
+			}
 		}
 	}
-	if got := string(table.Find(page)); got != want {
-		t.Errorf("%s has\n%s\nwant (run with -update)\n%s", file, got, want)
+}
+
+func TestOnlyAnEmergencyExitMayCostTheQuorumOrSkipADrain(t *testing.T) {
+	for _, hazard := range []assess.Hazard{assess.EtcdQuorum, assess.UndrainedNode} {
+		for by := range requestKinds {
+			if got := safetyPolicy[hazard][by]; got != refuse && by != emergencyExit {
+				t.Errorf("response to %s for request %d = %q, want %q", hazard, by, got, refuse)
+			}
+		}
 	}
 }
