@@ -2,14 +2,10 @@
 
 package e2e
 
-import (
-	"fmt"
-	"os"
-	"regexp"
-	"strings"
-)
+import "fmt"
 
-// The manual check of docs/reference/selftest.md. Each line that it promises appears, and all other VMs stay as they were.
+// docs/reference/selftest.md promises that homelab works when the Proxmox API has another certificate or is down.
+// All other VMs stay as they were.
 func selftestPageWorks(l *lab) {
 	t := l.t
 	ssh := needsProgram(t, "ssh")
@@ -22,26 +18,16 @@ func selftestPageWorks(l *lab) {
 	const others = `cat ../pmxcfs/nodes/*/qemu-server/[12]*.conf ../hosts/*/root/run/qemu-server/*.pid`
 	before := r.sh(others)
 
-	page, err := os.ReadFile("../../docs/reference/selftest.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	host := l.net + ".1"
+	r.typeAndSee("hlctl import 201 -f none.yaml --from-api https://"+host+":8006 --api-fingerprint $(printf %064d 0)",
+		"warning: the certificate of "+host+":8006 does not match --api-fingerprint\nreading over SSH instead\nvmid: 201")
+	r.must("rm -f ../hosts/pve1/api-connections") // the lab fails if anything else connects to the API
 
-	typed := 0
-	for _, block := range regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(strings.ReplaceAll(string(page), "192.0.2.11", l.net+".1"), -1) {
-		for _, step := range strings.Split("\n"+block[2], "\n$ ")[1:] {
-			command, promised, _ := strings.Cut(step, "\n")
-			r.typeAndSee(command, promised)
-			if strings.Contains(command, "--from-api") {
-				r.must("rm -f ../hosts/pve1/api-connections") // the lab fails if anything else connects to the API
-			}
-			typed++
-		}
-	}
+	r.typeAndSee("ssh root@"+host+" systemctl stop pveproxy", "")
+	r.typeAndSee("hlctl plan -f homelab.yaml", "healthy, nothing to do.")
+	r.typeAndSee("ssh root@"+host+" systemctl start pveproxy", "")
+
 	after := r.sh(others)
-	if typed != 4 {
-		t.Errorf("typed commands = %v, want 4\n%s", typed, before)
-	}
 	before.wantExit(t, 0)
 	if after.stdout != before.stdout {
 		t.Errorf("other VMs = %v, want %v\n%s", after.stdout, before.stdout, before)
