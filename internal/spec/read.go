@@ -100,7 +100,11 @@ func (r *reader) readMapping(n *yaml.Node, path string) *mapping {
 			continue
 		}
 		if before := m.by[key.Value].key; before != nil {
-			r.addFault(key, joinPath(path, key.Value), "duplicate key (first in line %d): remove or rename one", before.Line)
+			fix := "remove or rename one"
+			if path == "" && value.Kind == yaml.MappingNode { // a section was pasted from an example
+				fix = "move the keys of this section into the first one"
+			}
+			r.addFault(key, joinPath(path, key.Value), "duplicate key (first in line %d): %s", before.Line, fix)
 			continue
 		}
 		m.by[key.Value] = entry{key, value}
