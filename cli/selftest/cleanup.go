@@ -139,5 +139,5 @@ func (t *Test) cleanUp(ctx context.Context) (string, error) {
 	case len(volumes) > 0:
 		return "", failedError(remediation.Orphans.To("to see them"), "these volumes are left without a VM: %s", human.Enumerate(volumes))
 	}
-	return "VMs, volumes and records are as before", nil
+	return "the test's VMs, volumes and Spec are removed", nil
 }
