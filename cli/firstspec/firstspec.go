@@ -126,7 +126,7 @@ name: %s
 	user := w.putDefaults(d, w.putImages(d), networks)
 	w.putHeal(d)
 	w.putBackups(f)
-	w.putRegion(fleet, d, hosts, f)
+	w.putK3s(fleet, d, hosts, f)
 	w.putGuests(d, hosts, f)
 	w.putExistingCluster(d, user, f)
 	return []byte(strings.TrimRight(w.String(), "\n") + "\n")
@@ -343,13 +343,14 @@ func startsCluster(d *Dotenv, hosts []EnvHost, f *Found) bool {
 	return len(hosts) == 0 && d.Values["K3S_EXISTING_NODE_IP"] == "" && !f.mayHaveCluster()
 }
 
-// putRegion writes k3s.region for a new cluster. The Nodes of an existing cluster may have such labels already.
-func (w *specText) putRegion(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
+// putK3s writes the section k3s for a new cluster. The Nodes of an existing cluster may have a region already.
+func (w *specText) putK3s(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
 	if !startsCluster(d, hosts, f) {
 		return
 	}
 	w.put(0, true, "k3s:", "")
 	w.put(1, true, "region: "+yamlString(fleet), "each host is a zone, so pods can spread by host")
+	w.put(1, false, "manifests: [hello.yaml]", "files or folders that apply deploys")
 	w.endSection()
 }
 
@@ -391,7 +392,7 @@ func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string
 	from := "VM_NAME_TEMPLATE"
 	if names == "" {
 		names = pythonToolNameTemplate
-		from = "the default of the earlier Python tool"
+		from = "the default of VM_NAME_TEMPLATE"
 	}
 
 	seen := map[string]bool{}

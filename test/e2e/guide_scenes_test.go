@@ -66,7 +66,12 @@ func (g *guideReader) restoreSavedKeys() {
 func (g *guideReader) scenes() map[string]func() {
 	l := g.l
 	return map[string]func(){
-		"5. Back up the volume": g.addNAS,
+		"4. Run an application": func() { g.must(`sed -i 's/^  # manifests:/  manifests:/' homelab.yaml`) },
+		"5. Back up the volume": func() {
+			g.addNAS()
+			g.must(`sed -i -E 's/^# (backups:|  storage:)/\1/' homelab.yaml`)
+		},
+		"GitOps: plan on a pull request, apply on a merge": g.runWorkflow,
 		"Your existing VMs": func() {
 			l.qm("pve2", "create", "117", "--name", "media", "--memory", "512", "--scsi0", "local-lvm:4", "--net0", "virtio,bridge=vmbr0")
 		},

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	guideFolder  = "../../docs/guide/"
-	workflowFile = ".github/workflows/homelab.yml"
+	guideFolder = "../../docs/guide/"
+	// workflowExample is the example that the guide's section about GitOps links to.
+	workflowExample = "../../examples/github-actions/"
 )
 
 // guidePart is a heading of the guide, or one of its code blocks.
@@ -32,7 +33,7 @@ type guidePart struct {
 func guideParts(t *testing.T) (parts []guidePart) {
 	t.Helper()
 	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(readGuidePage(t, "README.md"), -1)
-	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-4 { // planned-changes.md, takeover.md and volumes.md have tests of their own
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-5 { // leave.md, planned-changes.md, takeover.md and volumes.md have tests of their own
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
 	for _, page := range listed {
@@ -165,9 +166,6 @@ func (g *guideReader) save(block string) {
 		t.Fatal(err)
 	}
 	mustWrite(t, file, text)
-	if name == workflowFile {
-		g.runWorkflow(text)
-	}
 }
 
 // withDefaults adds lines to the section defaults of a Spec, and adds the section if it is missing.
@@ -191,10 +189,16 @@ func removeKeys(from, change doc) {
 	}
 }
 
-// runWorkflow runs the scripts of both jobs with their secrets, as a runner without keys of its own would: for a pull request
-// with a change, for one with a mistake, and for the merge.
-func (g *guideReader) runWorkflow(text string) {
+// runWorkflow sets up the example for GitHub Actions. It then runs the scripts of both jobs with their secrets, as a runner
+// without keys of its own would: for a pull request with a change, for one with a mistake, and for the merge.
+func (g *guideReader) runWorkflow() {
 	t := g.l.t
+	for _, command := range codeOf(t, workflowExample+"README.md") {
+		g.follow(command, "")
+	}
+
+	text, err := os.ReadFile(workflowExample + "homelab.yml")
+	expect.NoError(t, "ReadFile", err)
 	var workflow struct {
 		Jobs map[string]struct {
 			Steps []struct {
@@ -203,7 +207,7 @@ func (g *guideReader) runWorkflow(text string) {
 			}
 		}
 	}
-	if err := yaml.Unmarshal([]byte(text), &workflow); err != nil {
+	if err := yaml.Unmarshal(text, &workflow); err != nil {
 		t.Fatal(err)
 	}
 
@@ -225,8 +229,7 @@ func (g *guideReader) runWorkflow(text string) {
 
 func TestGuideWorkflowPassesActionlint(t *testing.T) {
 	needsProgram(t, "actionlint")
-	cmd := exec.CommandContext(t.Context(), "actionlint", "-")
-	cmd.Stdin = strings.NewReader(guideFile(t, workflowFile))
+	cmd := exec.CommandContext(t.Context(), "actionlint", workflowExample+"homelab.yml")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("actionlint: %v\n%s", err, out)
 	}

@@ -6,7 +6,7 @@ import "fmt"
 
 // docs/reference/selftest.md promises that homelab works when the Proxmox API has another certificate or is down.
 // All other VMs stay as they were.
-func selftestPageWorks(l *lab) {
+func worksWithoutTheProxmoxAPI(l *lab) {
 	t := l.t
 	ssh := needsProgram(t, "ssh")
 

@@ -181,7 +181,7 @@ func TestManualCommandsWork(t *testing.T) {
 	runInParallel(t)
 	l := newLab(t, options{hosts: 4, more: realNodeGrace})
 
-	l.stage("the page of the selftest", selftestPageWorks)
+	l.stage("the Proxmox API has another certificate, or is down", worksWithoutTheProxmoxAPI)
 	l.stage("the README and the reference", referenceCommandsWork)
 }
 

@@ -24,7 +24,6 @@ func plannedChangesInLab(l *lab) []guidePart {
 		"ssh root@192.0.2.11 systemctl disable --now hl-controller",
 		fault+" controller-kill controller-1; "+fault+" controller-start controller-1 "+l.path("pki/controller-controller-1")+
 			`; for i in $(seq 180); do [ "$(hlctl hosts | grep -c online)" = 2 ] && break; sleep 1; done`,
-		"you@laptop2", "anna", // the second key of newGuideReader
 	)
 
 	parts := partsOfPage(l.t, "planned-changes.md")
@@ -72,15 +71,14 @@ guests:
 			l.mustHave("worker-1", "ip="+l.net+".131/25,gw="+l.net+".253")
 			expect.Contains(t, l.output("worker-1", "cat /etc/resolv.conf"), "nameserver "+l.net+".253")
 		},
-		"Work from a second laptop": func() {
+		"Upgrade Proxmox from 8 to 9": func() {
 			l.mustBeHealthy("server-1", "worker-1")
+
+			// A second laptop finds the controller on its new host.
 			g.must("rm -r .config/homelab/* .kube")
 			g.restoreSavedKeys()
-		},
-		"Upgrade Proxmox from 8 to 9": func() {
+			g.follow("hlctl recover root@192.0.2.11 --name laptop2", "")
 			l.mustSay(l.hlctl("trust"), 0, "admin laptop2")
-			secondKey := strings.Fields(l.read("anna.pub"))[1]
-			expect.Contains(t, l.output("worker-1", "cat /home/ubuntu/.ssh/authorized_keys"), secondKey)
 		},
 	})
 

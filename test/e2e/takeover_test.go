@@ -186,13 +186,13 @@ func TestTakeoverGuideLeadsInAndOut(t *testing.T) {
 	g := newGuideReader(l)
 	g.must("mkdir -p .config/homelab; cp ../hlctl.yaml ../hlctl.ssh_config .config/homelab")
 	l.spec = g.dir + "/homelab.yaml"
-	g.followParts(partsOfPage(t, "takeover.md"), map[string]func(){
+	g.followParts(append(partsOfPage(t, "takeover.md"), partsOfPage(t, "leave.md")...), map[string]func(){
 		"2. Adopt the nodes": func() { g.must(`sed -i 's/^defaults:$/&\n  timeouts: {soak: 1s}/' homelab.yaml`) },
 		"3. Switch off the old tool": func() {
 			l.mustChangeNothing(l.spec)
 			l.inGuest("worker", "! grep x-homelab /etc/fstab")
 		},
-		"Leave homelab": func() {
+		"Remove homelab": func() {
 			g.must("sed -i s/v1.35.0/v1.35.1/ homelab.yaml")
 			l.mustApply(l.spec, 0)
 			l.mustSay(l.hlctl("guests", "recreate", "worker", "--yes", "--destroy", "worker"), 0, "debian-12")
