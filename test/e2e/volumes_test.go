@@ -65,6 +65,7 @@ guests:
 	g.followParts(parts, map[string]func(){"Get a volume back after its host is lost": func() {
 		l.fault("host-off", "pve3")
 		l.awaitState("pve3", "silent")
+		l.awaitNodeNotReady() // a VM whose node is still Ready does not count as lost
 	}})
 	l.mustAnswer("worker", "cat "+folder+"/data", "rows")
 
@@ -106,6 +107,15 @@ guests:
 	})
 }
 
+// awaitNodeNotReady waits until Kubernetes has noticed that a node of the guest server's cluster is gone.
+func (l *lab) awaitNodeNotReady() {
+	l.t.Helper()
+	l.eventually("the old node is NotReady", func() (bool, string) {
+		nodes := l.hlctl("exec", "server", "--", "k3s", "kubectl", "get", "nodes").stdout
+		return strings.Contains(nodes, "NotReady"), nodes
+	})
+}
+
 // orphanedDiskIsReused destroys the VM of worker except for its data disk, and types the steps of the reference.
 func orphanedDiskIsReused(r *reader) {
 	const section = "Reuse an orphaned data disk"
@@ -116,10 +126,7 @@ func orphanedDiskIsReused(r *reader) {
 	volume, _, _ := strings.Cut(disk, ",")
 	r.must("sed -i /^scsi1:/d ../pmxcfs/nodes/pve1/qemu-server/202.conf")
 	l.qm("pve1", "destroy", "202")
-	l.eventually("the old node is NotReady", func() (bool, string) {
-		nodes := l.hlctl("exec", "server", "--", "k3s", "kubectl", "get", "nodes").stdout
-		return strings.Contains(nodes, "NotReady"), nodes
-	})
+	l.awaitNodeNotReady()
 	l.mustSay(l.hlctl("orphans"), 0, volume, "guests.md#reuse-an-orphaned-data-disk")
 
 	parts := partsOfPage(l.t, "../reference/guests.md")
