@@ -173,7 +173,7 @@ You must type the name of the guest, or add --destroy GUEST.`,
 current system disk is retained instead, so a second undo switches back. Data disks do
 not change.
 
-Old disks are retained for a week, or as set by keep: in the Spec. hlctl status lists
+Old disks are retained for a week, or as set by keep: in the Spec. hlctl orphans lists
 them. For a deleted guest, first add it to the Spec again and run hlctl apply.
 
 A node leaves the cluster first, and joins again with its old disk. On a server, the old

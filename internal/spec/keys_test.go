@@ -121,7 +121,10 @@ the host has no address. Nodes must also reach each other without NAT.
 
 ## Sizes and paths
 
-All units are binary, as in Proxmox, so '4G', '4GB' and '4GiB' are the same size. A relative path starts in the folder of the Spec.
+All units are binary, as in Proxmox, so '4G', '4GB' and '4GiB' are the same size.
+A number without a unit is GiB for memory below 128 and for a disk below 1024, and MiB for memory from 512. Under 'timeouts', a number is seconds.
+
+A relative path starts in the folder of the Spec.
 
 ## cloudInit
 

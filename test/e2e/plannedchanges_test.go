@@ -78,7 +78,7 @@ guests:
 			g.must("rm -r .config/homelab/* .kube")
 			g.restoreSavedKeys()
 			g.follow("hlctl recover root@192.0.2.11 --name laptop2", "")
-			l.mustSay(l.hlctl("trust"), 0, "admin laptop2")
+			g.typeAndSee("hlctl trust", "admin laptop2")
 		},
 	})
 
