@@ -153,6 +153,7 @@ finish
 # hlctl comes with the package that it installs on hosts, and knows it by its checksum.
 for_hosts=homelab_${deb_version}_amd64.deb
 sums=$(cd "$out" && checksums homelab_*.deb | awk '{ printf "%s%s=%s", sep, $2, $1; sep = "," }')
+: "${sums:?the package has no checksum}"
 echo "building hlctl for $machines"
 for machine in $machines; do
 	start build "$machine" ./cli/hlctl
