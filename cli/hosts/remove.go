@@ -90,9 +90,10 @@ certificates, and rotates the gossip key. The guests keep running but are no lon
 managed, so first delete any that you do not need. If SSH does not respond, the host is
 only locked out of the fleet.
 
-If the host is permanently gone, the next apply brings its guests back on other hosts: from
-a backup, or with new disks. If a guest sets host: in the Spec, change that key first.
-Keep the old host powered off, because its VMs have the same addresses as the new VMs.
+If the host is permanently gone, the next apply brings its guests back on other hosts:
+from a backup, or with new disks. If a guest sets host: in the Spec, change that key
+first. Keep the old host powered off, because its VMs have the same addresses as the
+new VMs.
 
 HOST is the name in the Spec. homelab's data stays on the host. --purge deletes it, but
 moves keys, snapshots and saved configurations to a folder and prints the path.
