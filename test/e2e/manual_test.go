@@ -232,9 +232,6 @@ func manualCommands(t *testing.T) []string {
 
 	var first, late, last []string
 	for _, page := range append(pages, "../../README.md") {
-		if filepath.Base(page) == "selftest.md" { // it has a test of its own
-			continue
-		}
 		for _, line := range codeOf(t, page) {
 			other := slices.IndexFunc(notTyped, func(n struct{ command, by string }) bool { return regexp.MustCompile(n.command).MatchString(line) })
 			switch {

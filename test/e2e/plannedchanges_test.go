@@ -79,6 +79,10 @@ guests:
 			g.restoreSavedKeys()
 			g.follow("hlctl recover root@192.0.2.11 --name laptop2", "")
 			g.typeAndSee("hlctl trust", "admin laptop2")
+
+			g.changeAndApply(`defaults: {sshKeys: ["ssh-ed25519 AAAA... you@laptop", "ssh-ed25519 AAAA... anna@laptop"]}`)
+			secondKey := strings.Fields(l.read("anna.pub"))[1]
+			expect.Contains(t, l.output("worker-1", "cat /home/ubuntu/.ssh/authorized_keys"), secondKey)
 		},
 	})
 

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"cmp"
+	"strings"
 	"testing"
 	"time"
 
@@ -8,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func plannerForOneHost(want assess.Desired) *planner {
@@ -41,6 +44,31 @@ func TestAllWorkOfHealCountsAsARepair(t *testing.T) {
 	if got := requestFor(p, &Decision{Kind: Recreate, Guest: &assess.Guest{}}); got != forRepair {
 		t.Errorf("got request %d, want %d", got, forRepair)
 	}
+}
+
+// The responses are for a named guest, an included guest, a window, a repair, a host's drain, its reboot, and an emergency exit.
+func TestSafetyPolicyHasEachResponse(t *testing.T) {
+	want := map[assess.Hazard]string{
+		"blocked-kernel": "warn skip defer warn - refuse warn",
+		"cannot-start":   "refuse refuse defer warn warn refuse warn",
+		"caution":        "- - - - warn warn warn",
+		"cluster-pause":  "warn warn warn warn refuse warn warn",
+		"etcd-quorum":    "refuse refuse refuse refuse refuse refuse warn",
+		"ha-reset":       "- - - - refuse refuse -",
+		"proxmox-quorum": "- - - - warn warn -",
+		"storage":        "warn skip defer warn refuse refuse warn",
+		"undrained-node": "refuse refuse refuse refuse refuse refuse warn",
+	}
+
+	got := map[assess.Hazard]string{}
+	for hazard, responses := range safetyPolicy {
+		var words []string
+		for _, r := range responses {
+			words = append(words, cmp.Or(string(r), "-"))
+		}
+		got[hazard] = strings.Join(words, " ")
+	}
+	expect.DeepEqual(t, "the policy", got, want)
 }
 
 // TestSafetyOfEachCommandAndHazard in package plan shows what the single responses do to each command.
