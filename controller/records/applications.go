@@ -24,8 +24,6 @@ func (a Application) equal(b Application) bool {
 
 func (a Application) key() string { return a.Seen.GetKind() + " " + a.Seen.GetName() }
 
-func (a Application) lacksReadyPod() bool { return a.Seen.GetWanted() > 0 && a.Seen.GetReady() == 0 }
-
 // ObserveApplications replaces the applications with those that a check has found, some time after the last check.
 func (c *ClusterCheck) ObserveApplications(found []*homelabv1.Application, elapsed time.Duration) {
 	before := map[string]Application{}
@@ -40,7 +38,7 @@ func (c *ClusterCheck) ObserveApplications(found []*homelabv1.Application, elaps
 		old := before[app.key()]
 		app.WasReady = old.WasReady || seen.GetReady() > 0
 
-		if old.lacksReadyPod() && app.lacksReadyPod() {
+		if workload.LacksReadyPod(old.Seen) && workload.LacksReadyPod(seen) {
 			app.Down = min(old.Down+gap, workload.ReadyGrace)
 			if !old.Seen.GetAwaitsNode() && !seen.GetAwaitsNode() {
 				app.DownByItself = min(old.DownByItself+gap, workload.ReadyGrace)

@@ -18,6 +18,9 @@ func (o Owner) wantedPods() int {
 	return *o.Spec.Replicas
 }
 
+// LacksReadyPod reports whether an application wants pods, and has no Ready one.
+func LacksReadyPod(a *homelabv1.Application) bool { return a.GetWanted() > 0 && a.GetReady() == 0 }
+
 // isInDoubt reports whether only its pods can tell if a workload is Ready. One that has just become available may be between two crashes.
 func (c *Cluster) isInDoubt(o Owner) bool {
 	justChanged := c.Now.Sub(o.Status.Conditions.get("Available").LastTransitionTime).Abs() < steadyAfter

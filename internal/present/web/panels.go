@@ -7,6 +7,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -64,7 +65,7 @@ func applicationRows(r *report) (rows []panelRow) {
 			switch {
 			case a.GetWanted() == 0:
 				row.State = state{"scaled to zero", idle}
-			case words.IsDown(a):
+			case workload.LacksReadyPod(a):
 				row.State.Class = warn
 			case a.GetReady() < a.GetWanted():
 				row.State.Class = busy

@@ -8,11 +8,9 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/text/human"
 )
-
-// IsDown reports whether an application wants pods, and has no Ready one.
-func IsDown(a *homelabv1.Application) bool { return a.GetWanted() > 0 && a.GetReady() == 0 }
 
 // KnowsApplications reports whether the applications of a cluster are from a current reading.
 func KnowsApplications(c *controllerv1.ClusterStatus) bool {
@@ -36,7 +34,7 @@ func Applications(specs []*controllerv1.StatusResponse) string {
 			if a.GetWanted() > 0 {
 				wanted++
 			}
-			if IsDown(a) {
+			if workload.LacksReadyPod(a) {
 				down = append(down, a.GetName())
 			}
 		}
