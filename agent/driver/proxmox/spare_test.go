@@ -78,17 +78,24 @@ func (w *spareHost) mustAttach() {
 }
 
 // detach uses a new driver, as after a crash.
-func (w *spareHost) detach() error {
+func (w *spareHost) detach() error { return w.detachWith(w.driver()) }
+
+func (w *spareHost) detachWith(d *proxmox.Driver) error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 20*time.Second)
 	defer cancel()
-	_, err := w.driver().DetachArchive(ctx, &driverv1.DetachArchiveRequest{Identity: drivertest.Identity(201), Spare: w.spare, Storage: "local"}, ignoreEvents)
+	_, err := d.DetachArchive(ctx, &driverv1.DetachArchiveRequest{Identity: drivertest.Identity(201), Spare: w.spare, Storage: "local"}, ignoreEvents)
 	return err
 }
 
 // wantCleanDetach checks that the host is then as it was before the test.
 func (w *spareHost) wantCleanDetach() {
 	w.t.Helper()
-	if err := w.detach(); err != nil {
+	w.wantCleanDetachWith(w.driver())
+}
+
+func (w *spareHost) wantCleanDetachWith(d *proxmox.Driver) {
+	w.t.Helper()
+	if err := w.detachWith(d); err != nil {
 		w.t.Fatalf("DetachArchive: %v", err)
 	}
 
@@ -189,9 +196,15 @@ func TestKilledUnpackingLeavesNothing(t *testing.T) {
 
 func TestDetachInterruptsTheUnpacking(t *testing.T) {
 	w := newSpareHost(t)
+
+	// With its first program, a driver removes the output of the finished programs of its predecessor, which is normally dead.
+	// Here the predecessor still reads that output, so the new driver must run its first program before qm ends.
+	successor := w.driver()
+	_, err := successor.ListArchives(t.Context(), &driverv1.ListArchivesRequest{Storage: "local", Vmids: []int32{201}})
+	expect.NoError(t, "ListArchives", err)
 	result := w.beginAttach()
 
-	w.wantCleanDetach()
+	w.wantCleanDetachWith(successor)
 
 	expect.ErrorText(t, "AttachArchive", <-result, "interrupted by signal")
 }
