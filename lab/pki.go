@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 )
 
@@ -103,8 +102,7 @@ func (l *Lab) loadOrMakeCA(now time.Time) (*pki.CA, error) {
 	return ca, ca.Write(cert, key)
 }
 
-// ensureIssuingCAs creates the controllers' missing issuing CAs and returns the first. The root of an older lab may not sign
-// CAs, so such a lab keeps using the root alone.
+// ensureIssuingCAs creates the controllers' missing issuing CAs and returns the first.
 func (l *Lab) ensureIssuingCAs(root *pki.CA, now time.Time) (*pki.CA, error) {
 	var first *pki.CA
 	for _, name := range l.controllerNames() {
@@ -115,9 +113,6 @@ func (l *Lab) ensureIssuingCAs(root *pki.CA, now time.Time) (*pki.CA, error) {
 			ca, err = pki.LoadCA(cert, key, nil)
 		} else if ca, err = root.NewIssuingCA(name, certLifetime, now); err == nil {
 			err = ca.Write(cert, key)
-		}
-		if errors.Is(err, errdefs.ErrRefused) {
-			return root, nil
 		}
 		if err != nil {
 			return nil, err

@@ -19,10 +19,10 @@ const (
 var errNewerPasswd = errors.New(passwdFile + " newer than datastore and could cause a cluster outage. Remove the file(s) from disk and restart to be recreated from datastore")
 
 // comparePasswd returns an error if the server's file differs from the copy and is newer. k3s tolerates 3 s. The lab does not,
-// because a whole lab can be built in that time. The data of an older lab has no copy.
+// because a whole lab can be built in that time.
 func (s *server) comparePasswd(stored map[string][]byte) error {
 	var saved time.Time
-	if stored[passwdEntry] == nil || !exists(s.v, passwdFile) {
+	if !exists(s.v, passwdFile) {
 		return nil
 	}
 

@@ -278,8 +278,7 @@ func (s *store) checkPassword(ctx context.Context, nodeName, password string) er
 	if err != nil {
 		return err
 	}
-	released := "$1:" + hashCA([]byte(nodeName+":"+password)) // as in lab folders of earlier releases
-	if stored := string(old.Data["hash"]); stored != string(hash) && stored != released {
+	if string(old.Data["hash"]) != string(hash) {
 		return errPassword
 	}
 	return nil

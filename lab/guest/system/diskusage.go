@@ -21,13 +21,10 @@ func (d DataDisk) growFileSystem() error {
 	return os.WriteFile(filepath.Join(d.Dir, "size"), []byte(strconv.FormatInt(size, 10)), 0o644)
 }
 
-// fileSystemSize returns the size in bytes. A file system of an earlier release has none, and fills its disk.
+// fileSystemSize returns the size in bytes. It is 0 for a disk that is not formatted.
 func (d DataDisk) fileSystemSize() int64 {
 	text, _ := os.ReadFile(filepath.Join(d.Dir, "size"))
-	size, err := strconv.ParseInt(string(text), 10, 64)
-	if err != nil {
-		_, size, _ = disk.Info(d.Volume)
-	}
+	size, _ := strconv.ParseInt(string(text), 10, 64)
 	return size
 }
 
