@@ -259,6 +259,23 @@ func TestOpenTakesAFileOfAnyNameOrAFolder(t *testing.T) {
 	}
 }
 
+func TestCommentIsNotPartOfTheSecretKey(t *testing.T) {
+	for written, want := range map[string]string{
+		"abc # the NAS":       "abc",
+		"abc\t# the NAS":      "abc",
+		" abc ; the NAS #2":   "abc",
+		`"abc" # the "NAS"`:   "abc",
+		`'a #b ;c' # the NAS`: "a #b ;c",
+		"a#b;c":               "a#b;c",
+		"#a;b # the NAS":      "#a;b",
+	} {
+		creds, err := ParseCredentials([]byte("AWS_ACCESS_KEY_ID=id\r\nAWS_SECRET_ACCESS_KEY=" + written + "\r\n"))
+		if err != nil || creds.secret != want {
+			t.Errorf("%q: secret = %q, %v; want %q", written, creds.secret, err, want)
+		}
+	}
+}
+
 func TestBucketNeedsServerAndBothKeys(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")

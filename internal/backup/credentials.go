@@ -2,6 +2,7 @@ package backup
 
 import (
 	"crypto/x509"
+	"regexp"
 	"strings"
 
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -36,7 +37,7 @@ func ParseCredentials(text []byte) (Credentials, error) {
 		assignment := strings.TrimPrefix(strings.TrimSpace(line), "export ")
 		key, value, _ := strings.Cut(assignment, "=")
 		key = strings.ToUpper(strings.TrimSpace(key))
-		value = strings.Trim(strings.TrimSpace(value), `"'`)
+		value = plainValue(value)
 		switch field := fields[key]; {
 		case field == nil:
 		case *field != "":
@@ -50,6 +51,20 @@ func ParseCredentials(text []byte) (Credentials, error) {
 		return Credentials{}, errdefs.Errorf(errdefs.ErrInvalid, "the file must contain %s", CredentialsForm)
 	}
 	return c, nil
+}
+
+var (
+	quotedValue = regexp.MustCompile(`^\s*(?:"([^"]*)"|'([^']*)')(?:\s+[#;].*)?$`)
+	comment     = regexp.MustCompile(`[\s\p{Zs}][#;].*`)
+)
+
+// plainValue returns the text after = without its quotes and its comment. A comment begins with # or ; after white space,
+// because a key may contain these characters.
+func plainValue(text string) string {
+	if m := quotedValue.FindStringSubmatch(text); m != nil {
+		return m[1] + m[2]
+	}
+	return strings.Trim(strings.TrimSpace(comment.ReplaceAllString(text, "")), `"'`)
 }
 
 // rootCAs returns the system's CAs and those of caBundle. It returns ErrRefused if this machine lacks that file, so that
