@@ -264,13 +264,10 @@ func TestInputFilesMayHaveEditorEncodings(t *testing.T) {
 	good := before + "sshKeys: [./id.pub]" + after
 
 	for name, save := range map[string]func(string) string{
-		"UTF-16":           utf16,
-		"a mark":           func(text string) string { return "\ufeff" + text },
-		"CR only":          func(text string) string { return strings.ReplaceAll(text, "\n", "\r") },
-		"CR and LF":        func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") },
-		"no-break spaces":  func(text string) string { return strings.ReplaceAll(text, " ", "\u00a0") },
-		"a Markdown fence": func(text string) string { return "```yaml\n" + text + "```\n" },
-		"a Latin-1 remark": func(text string) string { return text + "\n# Gr\xfc\xdfe\n" },
+		"UTF-16":    utf16,
+		"a mark":    func(text string) string { return "\ufeff" + text },
+		"CR only":   func(text string) string { return strings.ReplaceAll(text, "\n", "\r") },
+		"CR and LF": func(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r.Write("homelab.yaml", save(good))
@@ -283,9 +280,6 @@ func TestInputFilesMayHaveEditorEncodings(t *testing.T) {
 
 			r.Write("homelab.yaml", save(strings.Replace(good, "memory: 2GiB", "memory: 2GBB", 1)))
 			line := strings.Count(good[:strings.Index(good, "memory: 2GiB")], "\n") + 1
-			if name == "a Markdown fence" {
-				line++
-			}
 			clitest.Wants(t, r.Run("validate"), 1, fmt.Sprintf("homelab.yaml:%d:11: defaults.memory", line))
 		})
 	}
@@ -294,6 +288,13 @@ func TestInputFilesMayHaveEditorEncodings(t *testing.T) {
 	clitest.Wants(t, r.Run("validate"), 1, "homelab.yaml:2:9: this character is not UTF-8: save the file with the encoding UTF-8")
 	r.Write("hlctl.yaml", "current: b\xfcro\n"+config)
 	clitest.Wants(t, r.Run("hosts"), 1, "hlctl.yaml:1: this character is not UTF-8")
+
+	for _, indent := range []string{"\n\u00a0\u00a0", "\n \u00a0"} {
+		r.Write("homelab.yaml", strings.ReplaceAll(good, "\n  ", indent))
+		clitest.Wants(t, r.Run("validate"), 1, "homelab.yaml:", "a no-break space or a similar character (U+00A0)")
+		r.Write("hlctl.yaml", config+"more:"+indent+"a: 1\n")
+		clitest.Wants(t, r.Run("hosts"), 1, "hlctl.yaml:", "a no-break space or a similar character (U+00A0)")
+	}
 }
 
 func TestPlanExitCodes(t *testing.T) {

@@ -3,15 +3,13 @@ package command
 import (
 	"fmt"
 	"time"
+
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // ParseSince parses the value of --since: a duration before now, a date (local midnight), or a time.
 func ParseSince(s string, now time.Time) (time.Time, error) {
-	var days int
-	if n, err := fmt.Sscanf(s, "%dd", &days); err == nil && n == 1 && s == fmt.Sprintf("%dd", days) && days >= 0 {
-		return now.AddDate(0, 0, -days), nil
-	}
-	if d, err := time.ParseDuration(s); err == nil && d >= 0 {
+	if d, err := human.ParseDuration(s); err == nil && d >= 0 {
 		return now.Add(-d), nil
 	}
 	if at, err := time.ParseInLocation(time.DateOnly, s, time.Local); err == nil {

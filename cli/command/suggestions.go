@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hbollon/go-edlib"
 	"github.com/spf13/cobra"
 )
 
@@ -121,7 +122,9 @@ func (s Suggestions) closestMatches(cmd *cobra.Command, word string) []string {
 	beginsReading := slices.ContainsFunc(s.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
 
 	for slips := range min(3, len(word)) {
-		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return editDistance(word, c.Name()) != slips })
+		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool {
+			return edlib.OSADamerauLevenshteinDistance(word, c.Name()) != slips
+		})
 		if reading := pathsInList(near, s.Reading); len(reading) > 0 {
 			return reading
 		}
@@ -162,28 +165,4 @@ func commandsNamed(c *cobra.Command, name string) (found []*cobra.Command) {
 		found = append(found, commandsNamed(sub, name)...)
 	}
 	return found
-}
-
-// editDistance counts the typos between two words: a letter that is missing, extra, wrong, or swapped with the next.
-func editDistance(a, b string) int {
-	d := make([][]int, len(a)+1)
-	for i := range d {
-		d[i] = make([]int, len(b)+1)
-		for j := range d[i] {
-			if i == 0 || j == 0 {
-				d[i][j] = i + j
-				continue
-			}
-
-			replaced := d[i-1][j-1]
-			if a[i-1] != b[j-1] {
-				replaced++
-			}
-			d[i][j] = min(d[i-1][j]+1, d[i][j-1]+1, replaced)
-			if min(i, j) > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				d[i][j] = min(d[i][j], d[i-2][j-2]+1)
-			}
-		}
-	}
-	return d[len(a)][len(b)]
 }

@@ -3,8 +3,6 @@ package firstspec
 import (
 	"regexp"
 	"strings"
-
-	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
 // Dotenv holds the last value of each key of a .env file. Nothing in the file is expanded or run.
@@ -17,24 +15,16 @@ type Dotenv struct {
 	disk   int64           // VM_DISK_SIZE in bytes, once Make has accepted it
 }
 
-var (
-	dotenvKey = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
-	colonLine = regexp.MustCompile(`^\s*(?:export\s+)?[A-Za-z_][A-Za-z0-9_]*\s*(:)\s`)
-)
+var dotenvKey = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // ParseDotenv parses KEY=VALUE lines like python-dotenv, which the earlier Python tool uses. It accepts export before a
-// key, spaces around =, comments, and quoted values over several lines. It does not expand ${NAME}. It also accepts
-// KEY: VALUE, which people know from YAML.
+// key, spaces around =, comments, and quoted values over several lines. It does not expand ${NAME}.
 func ParseDotenv(data []byte) *Dotenv {
 	d := &Dotenv{Values: map[string]string{}, used: map[string]bool{}}
-	text, _ := textfile.Decode(data) // a Spec takes only ASCII values from the file
-	rest := strings.ReplaceAll(string(text), "\r\n", "\n")
+	rest := strings.ReplaceAll(string(data), "\r\n", "\n")
 
 	for line := 1; rest != ""; {
 		text, after, _ := strings.Cut(rest, "\n")
-		if m := colonLine.FindStringSubmatchIndex(text); m != nil {
-			text = text[:m[2]] + "=" + text[m[3]:] // the same length, so that offsets stay valid
-		}
 		key, value, ok := strings.Cut(text, "=")
 		key = strings.TrimSpace(key)
 		if k, found := strings.CutPrefix(key, "export"); found && k != strings.TrimSpace(k) {

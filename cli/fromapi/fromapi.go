@@ -205,7 +205,9 @@ func (f *Flags) readToken(ctx context.Context, env *command.Env) (pveapi.Token, 
 			// The error's text would show a secret that was given in place of the name.
 			return pveapi.Token{}, fmt.Errorf("--token-file: %w", withoutPath(err))
 		}
-		data, _ = textfile.Decode(data) // ParseToken refuses what is not ASCII
+		if data, err = textfile.Decode(data); err != nil {
+			return pveapi.Token{}, fmt.Errorf("--token-file: %w", err)
+		}
 		text = string(data)
 		origin = "--token-file"
 	case text != "":

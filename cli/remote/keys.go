@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -139,6 +140,9 @@ func readPrivateKey(file string, ask func(string) (string, error)) (ssh.Signer, 
 	case !errors.As(err, &sealed):
 		if public, _, _, _, perr := ssh.ParseAuthorizedKey(data); perr == nil {
 			return nil, public, nil
+		}
+		if bytes.HasPrefix(data, []byte("PuTTY-User-Key-File")) {
+			return nil, nil, errors.New("the key is in PuTTY's format (.ppk); convert it in PuTTYgen with Conversions, Export OpenSSH key")
 		}
 		return nil, nil, err
 	}

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
@@ -54,7 +56,7 @@ func (s settings) get(key string) string {
 func readSettings(ctx context.Context, t Target, file, home string) (settings, error) {
 	program, err := exec.LookPath("ssh")
 	if err != nil {
-		return readWithoutSSH(t, file, home)
+		return nil, checkNoConfigIsIgnored(file, home)
 	}
 
 	// Ignore options that only the ssh of another system knows.
@@ -89,6 +91,18 @@ func readSettings(ctx context.Context, t Target, file, home string) (settings, e
 		s[strings.ToLower(key)] = append(s[strings.ToLower(key)], value)
 	}
 	return s, nil
+}
+
+// checkNoConfigIsIgnored is for a machine without ssh. It refuses to ignore the user's configuration, which may give a host
+// another address.
+func checkNoConfigIsIgnored(file, home string) error {
+	if file == "" {
+		file = filepath.Join(home, ".ssh", "config")
+		if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+	}
+	return errdefs.Errorf(errdefs.ErrUnsupported, "ssh is not installed here, so %s cannot be read\n  install ssh (openssh-client), or ignore the file with --ssh-config %s", file, NoConfig)
 }
 
 // configFile returns the configuration file to pass to ssh, or "" for ssh's default. read is false if no

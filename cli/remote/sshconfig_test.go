@@ -152,30 +152,20 @@ func TestSSHConfigurationThatSSHRefuses(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrUnsupported, "ProxyUseFdpass")
 }
 
-func TestConfigurationIsReadWhereSSHIsNotInstalled(t *testing.T) {
+func TestConfigurationIsNotIgnoredWhereSSHIsNotInstalled(t *testing.T) {
 	p := newDialRig(t)
 	t.Setenv("PATH", p.home)
-	own := filepath.Join(p.home, ".ssh", "config")
-	for _, file := range []string{"", own} {
-		p.write(own, "Host pve\n  HostName %h.example.org\n  Port 2222\n  IdentityFile ~/.ssh/hosts\nHost *\n  Port 1\n")
-		got, err := resolveEndpoint(t.Context(), Target{Address: "pve"}, Options{Config: file})
-		if err != nil {
-			t.Fatalf("resolve with the file %q: %v", file, err)
-		}
-		if want := "pve.example.org"; got.name != want {
-			t.Errorf("name = %q, want %q", got.name, want)
-		}
-		if got.port != 2222 {
-			t.Errorf("port = %v, want 2222", got.port)
-		}
-		if diff := cmp.Diff([]string{filepath.Join(p.home, ".ssh", "hosts")}, got.identities); diff != "" {
-			t.Errorf("identities (-want +got):\n%s", diff)
-		}
-
-		p.write(own, "Match exec true\n  Port 1\n")
-		_, err = resolveEndpoint(t.Context(), Target{Address: "pve"}, Options{Config: file})
-		expect.Error(t, err, errdefs.ErrUnsupported, "ssh is not installed here")
+	resolve := func(file string) error {
+		_, err := resolveEndpoint(t.Context(), Target{Address: "pve"}, Options{Config: file})
+		return err
 	}
+	expect.NoError(t, "resolve without a configuration", resolve(""))
+
+	own := filepath.Join(p.home, ".ssh", "config")
+	p.write(own, "Host pve\n  Port 2222\n")
+	expect.Error(t, resolve(""), errdefs.ErrUnsupported, "ssh is not installed here", own, "--ssh-config none")
+	expect.Error(t, resolve(own), errdefs.ErrUnsupported, "ssh is not installed here")
+	expect.NoError(t, "resolve with --ssh-config none", resolve(NoConfig))
 }
 
 // TestHelperProxy is not a test. It is the program of a ProxyCommand.

@@ -140,9 +140,9 @@ func (f *fleetSetup) parseController(controller string) error {
 func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphraseFile, envFile string, from *fromHosts) error {
 	d := &firstspec.Dotenv{}
 	if envFile != "" {
-		data, err := textfile.ReadRaw(envFile)
+		data, err := textfile.Read(envFile)
 		if err != nil {
-			return err
+			return fmt.Errorf("--from-env: %w", err)
 		}
 		d = firstspec.ParseDotenv(data)
 		if !d.HasKnownKey() {

@@ -54,13 +54,7 @@ func FormatCompactDuration(d time.Duration) string {
 }
 
 // FormatElapsed formats a duration as "1:07", with hours if needed.
-func FormatElapsed(d time.Duration) string {
-	s := int(d.Round(time.Second).Seconds())
-	if s >= 3600 {
-		return fmt.Sprintf("%d:%02d:%02d", s/3600, s/60%60, s%60)
-	}
-	return fmt.Sprintf("%d:%02d", s/60, s%60)
-}
+func FormatElapsed(d time.Duration) string { return human.Clock(d.Round(time.Second)) }
 
 // TimeOrNull formats a time for JSON as RFC 3339 in UTC. It returns nil for the zero time.
 func TimeOrNull(t time.Time) *string {

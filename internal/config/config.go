@@ -65,6 +65,11 @@ func Parse(name string, data []byte, v any) *File {
 		f.broken = true
 		return f
 	}
+	if m := yamlsyntax.SpecialIndent(&doc); m != nil {
+		f.addFault(m.Line, m.Message)
+		f.broken = true
+		return f
+	}
 	if len(doc.Content) == 1 && doc.Content[0].Kind == yaml.MappingNode {
 		f.root = doc.Content[0]
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"regexp"
 	"strings"
 
@@ -25,6 +26,8 @@ type Manifest struct {
 	Bytes   int // the size of the text, and of what its aliases repeat
 	// Incomplete names the first document that lacks apiVersion or kind, or is nil.
 	Incomplete error
+	// Misindented names the first line that is indented with no-break spaces, or is nil.
+	Misindented error
 	// LikelyMistake names the first object that will not do what its author meant, or is nil.
 	LikelyMistake error
 }
@@ -39,7 +42,13 @@ func isJSON(text string) bool { return strings.HasPrefix(strings.TrimSpace(text)
 var plainSlashes = strings.NewReplacer(`\\`, `\\`, `\/`, `/`).Replace
 
 // ReadManifest reads YAML documents or JSON. Its error may quote the text.
-func ReadManifest(text string) (Manifest, error) {
+func ReadManifest(text string) (Manifest, error) { return ReadManifestUpTo(text, math.MaxInt) }
+
+// ErrTooManyObjects means that ReadManifestUpTo has stopped at its limit.
+var ErrTooManyObjects = errors.New("the manifest has too many objects")
+
+// ReadManifestUpTo is ReadManifest with a limit on the number of objects.
+func ReadManifestUpTo(text string, maxObjects int) (Manifest, error) {
 	if isJSON(text) {
 		text = surrogate.ReplaceAllLiteralString(plainSlashes(text), `\ufffd`) // YAML has no such escape; the length stays the same
 	}
@@ -53,7 +62,7 @@ func ReadManifest(text string) (Manifest, error) {
 		case errors.Is(err, io.EOF):
 			return m, nil
 		case err != nil:
-			return Manifest{}, fmt.Errorf("is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+			return Manifest{}, syntaxError(text, err)
 		case len(doc.Content) == 0 || doc.Content[0].Tag == "!!null":
 			continue
 		}
@@ -65,6 +74,9 @@ func ReadManifest(text string) (Manifest, error) {
 			return Manifest{}, ErrManifestSize
 		}
 
+		if space := yamlsyntax.SpecialIndent(root); space != nil && m.Misindented == nil {
+			m.Misindented = fmt.Errorf("line %d: %s", space.Line, space.Message)
+		}
 		if dropped := tags.Dropped(root); len(dropped) > 0 && m.LikelyMistake == nil {
 			m.LikelyMistake = fmt.Errorf("line %d: YAML drops the ! at the start of %s: put the whole value in quotes", dropped[0].Node.Line, dropped[0].Path)
 		}
@@ -76,6 +88,9 @@ func ReadManifest(text string) (Manifest, error) {
 				m.Objects = append(m.Objects, o)
 			}
 		}
+		if len(m.Objects) > maxObjects {
+			return Manifest{}, ErrTooManyObjects
+		}
 
 		for _, key := range []string{"apiVersion", "kind"} {
 			if m.Incomplete == nil && textOf(root, key) == "" {
@@ -83,6 +98,14 @@ func ReadManifest(text string) (Manifest, error) {
 			}
 		}
 	}
+}
+
+// syntaxError describes an error of the YAML parser.
+func syntaxError(text string, err error) error {
+	if space := yamlsyntax.SpecialSpaceBehind([]byte(text), err); space != nil {
+		return fmt.Errorf("line %d: %s", space.Line, space.Message)
+	}
+	return fmt.Errorf("is not YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
 }
 
 // expansion holds the expanded size of each node with an anchor.

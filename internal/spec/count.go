@@ -11,7 +11,10 @@ import (
 )
 
 // maxCount is the highest count of one entry.
-const maxCount = 10000
+const maxCount = maxGuests
+
+// maxCountSum is the highest sum of counts that is expanded. A stored Spec may reach it.
+const maxCountSum = 20_000
 
 // SplitNumberedName splits a name such as worker-3 into the name of its entry and its number. ok is false for a name that no
 // count gives.
@@ -90,8 +93,8 @@ func (x countExpander) expand(guests *yaml.Node) *yaml.Node {
 	}
 
 	x.readMapping(guests, "guests") // reports names that are there twice
-	if total > 2*maxCount {
-		x.addFault(guests, "guests", "the counts add up to %d guests, more than the limit of %d", total, 2*maxCount)
+	if total > maxCountSum {
+		x.addFault(guests, "guests", "the counts add up to %d guests, more than the limit of %d", total, maxGuests)
 		return mappingAt(guests)
 	}
 

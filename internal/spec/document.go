@@ -45,14 +45,25 @@ func tooLargeFault(name, when string) Faults {
 	return Faults{{File: name, Message: fmt.Sprintf("is larger than the limit of %d MiB%s", MaxBytes/MiB, when)}}
 }
 
+// origin says where the text of a Spec comes from. Some checks apply only to a new text, because a stored Spec must always open.
+type origin int
+
+const (
+	storedText origin = iota
+	newText
+)
+
 // parseDocument parses data as one YAML mapping, resolves its aliases and respells it. root is nil only
 // if there are faults.
-func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyntax.DroppedTag, faults Faults) {
+func parseDocument(name string, data []byte, from origin) (root *yaml.Node, dropped []yamlsyntax.DroppedTag, faults Faults) {
 	if len(data) > MaxBytes {
 		return nil, nil, tooLargeFault(name, "")
 	}
 	if estimateEntries(data) > maxEntries {
 		return nil, nil, Faults{{File: name, Message: fmt.Sprintf("has more than %d lines and entries of lists", maxEntries)}}
+	}
+	if faults := checkBlockLimits(name, data); len(faults) > 0 && from == newText {
+		return nil, nil, faults
 	}
 
 	root, second, err := yamlsyntax.Document(data)
@@ -68,6 +79,10 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 			Message: "a Spec must be a single YAML document; remove the ---"}}
 	}
 
+	if m := yamlsyntax.SpecialIndent(root); m != nil && from == newText {
+		return nil, nil, Faults{{File: name, Line: m.Line, Column: m.Column, Message: m.Message}}
+	}
+
 	r := resolver{file: name, size: map[*yaml.Node]int{}}
 	size := r.resolve(root)
 	if size > MaxBytes && len(r.faults) == 0 {
@@ -79,6 +94,10 @@ func parseDocument(name string, data []byte) (root *yaml.Node, dropped []yamlsyn
 	if root.Kind != yaml.MappingNode {
 		return nil, nil, Faults{{File: name, Line: root.Line, Column: root.Column,
 			Message: fmt.Sprintf("%s is not a Spec: it must begin with apiVersion: %s", describeKind(root), APIVersion)}}
+	}
+
+	if faults := checkItemLimits(name, root); len(faults) > 0 && from == newText {
+		return nil, nil, faults
 	}
 
 	dropped = droppedYAMLTags(data, root)

@@ -46,7 +46,7 @@ var (
 	nicForm     = regexp.MustCompile(`^(dhcp|DHCP|[0-9a-fA-F.:]+(/\d+)?)$`)
 	loginForm   = regexp.MustCompile(`^[a-z_][A-Za-z0-9_.-]*@[0-9a-fA-F.:\[\]]+$`)
 	memoryForm  = regexp.MustCompile(sizePattern.String() + "|" + percentPattern.String())
-	periodForm  = regexp.MustCompile(timeInWords.String() + `|^(\d+|\+?(\d*\.?\d*(ns|us|µs|ms|s|m|h))+)$`)
+	periodForm  = regexp.MustCompile(human.DurationInWords.String() + `|^(\d+|\+?(\d*\.?\d*(ns|us|µs|ms|s|m|h))+)$`)
 	versionForm = regexp.MustCompile(`^(v?\d+\.\d+(\.\d+(-[0-9A-Za-z.]+)?[-+]k3s\d+)?|stable|latest)$`)
 )
 

@@ -23,7 +23,7 @@ import (
 // private key, is reported in faults, and that file is never inlined. Invalid YAML is returned
 // unchanged, for Parse to report. warnings name the files in manifest folders that were skipped.
 func InlineFiles(name string, data []byte, read func(path string) ([]byte, error), list func(path string) ([]string, error)) (inlined []byte, missing, warnings []Fault, faults Faults) {
-	root, _, bad := parseDocument(name, data)
+	root, _, bad := parseDocument(name, data, newText)
 	if len(bad) > 0 {
 		return data, nil, nil, nil
 	}
@@ -77,16 +77,17 @@ type edit struct {
 }
 
 type inliner struct {
-	name     string
-	read     func(string) ([]byte, error)
-	list     func(string) ([]string, error)
-	texts    map[string]string // cache by path, so that each file is read once
-	errs     map[string]error
-	done     map[*yaml.Node]bool // nodes already handled; an alias repeats a node
-	edits    []edit
-	missing  Faults
-	warnings []Fault
-	faults   Faults
+	name        string
+	read        func(string) ([]byte, error)
+	list        func(string) ([]string, error)
+	texts       map[string]string // cache by path, so that each file is read once
+	errs        map[string]error
+	done        map[*yaml.Node]bool // nodes already handled; an alias repeats a node
+	objectCount int                 // in the manifests that were read
+	edits       []edit
+	missing     Faults
+	warnings    []Fault
+	faults      Faults
 }
 
 // applyEdits makes the edits from last to first, so that the columns of the remaining edits stay valid.

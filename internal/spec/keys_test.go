@@ -50,7 +50,7 @@ updates: {}
 
 // A key without a row would be missing from the reference, and the cost of changing it would be unknown.
 func TestEveryKeyHasItsRow(t *testing.T) {
-	root, _, faults := parseDocument("x", []byte(specWithAllKeys))
+	root, _, faults := parseDocument("x", []byte(specWithAllKeys), newText)
 	mustBeNone(t, "faults", faults)
 
 	asked := map[string]bool{}
@@ -131,12 +131,18 @@ A relative path starts in the folder of the Spec.
 'cloudInit' accepts a standard '#cloud-config'. Scripts, MIME archives and templates are not supported.
 The plan refuses settings that would lock the host agent out or erase a data disk.
 
+## Text files
+
+Save the Spec, the files that it refers to, and configuration files as UTF-8. A byte order mark, Windows line endings, and the UTF-16 that PowerShell writes also work.
+Any other encoding is an error. No character is replaced, so a no-break space in a value stays, and one in the indentation is an error.
+
 ## Limits
 
 | item | limit |
 |---|---|
 | the Spec, including the files that it refers to | %d MiB, and one million lines and list entries |
-| all manifests together | %d MiB, which counts towards the size of the Spec |
+| the guests of one Spec | 10,000, with or without 'count' |
+| all manifests together | 10,000 files, 10,000 objects, and %d MiB, which counts towards the size of the Spec |
 | the 'cloudInit' of one guest | %d KiB |
 | a file of SSH keys | %d KiB |
 

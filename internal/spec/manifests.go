@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"regexp"
 	"slices"
@@ -27,6 +28,11 @@ const vipManifest = "kube-vip"
 func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 	c.Manifests = map[string]string{}
 	total := 0
+	objectsLeft := math.MaxInt
+	if r.origin == newText {
+		objectsLeft = maxManifests
+	}
+
 	objects := map[k3s.ObjectID]firstObject{}
 	for i, item := range r.readList(n, at) {
 		here := indexPath(at, i)
@@ -41,13 +47,17 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 		for _, name := range m.order {
 			text, ok := r.readScalar(m.by[name].value, m.pathOf(name))
 			_, twice := c.Manifests[name]
-			manifest, err := k3s.ReadManifest(text)
+			manifest, err := k3s.ReadManifestUpTo(text, objectsLeft)
 			total += manifest.Bytes
+			objectsLeft -= len(manifest.Objects)
 
 			switch {
 			case !ok:
 			case total > k3s.MaxManifestBytes || errors.Is(err, k3s.ErrManifestSize):
 				r.addFault(m.by[name].key, m.pathOf(name), "%s", k3s.ErrManifestSize)
+				return
+			case errors.Is(err, k3s.ErrTooManyObjects):
+				r.addFault(n, at, "%s", errManifestCount)
 				return
 			case twice:
 				r.addFault(m.by[name].key, m.pathOf(name), "another manifest has the same name")
@@ -55,6 +65,8 @@ func readManifests(r *reader, n *yaml.Node, at string, c *K3s) {
 				r.addFault(m.by[name].key, m.pathOf(name), "is not a valid name for a manifest (e.g. cert-manager)")
 			case name == vipManifest && c.VIP.IsValid():
 				r.addFault(m.by[name].key, m.pathOf(name), "this name is reserved for the manifest of k3s.endpoint.vip")
+			case manifest.Misindented != nil && r.origin == newText:
+				m.addFault(name, "%s", manifest.Misindented)
 			case err != nil || manifest.Incomplete != nil:
 				m.addFault(name, "%s", cmp.Or(err, manifest.Incomplete))
 			default:
@@ -155,6 +167,9 @@ func (in *inliner) inlineManifests(root *yaml.Node) {
 		switch err := in.readEntry(e); {
 		case errors.Is(err, fs.ErrNotExist):
 			in.missing = append(in.missing, e.newFault("%s does not exist", item.Value))
+		case errors.Is(err, errManifestCount):
+			in.faults = append(in.faults, e.newFault("%s", err))
+			return
 		case err != nil:
 			in.faults = append(in.faults, e.newFault("%s", err))
 		default:
@@ -258,6 +273,9 @@ func (in *inliner) readFolder(e *manifestEntry, names, folders []string) error {
 	return nil
 }
 
+// withLineFeeds converts all line endings to \n. They mean the same to YAML, and host agents refuse a carriage return.
+var withLineFeeds = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace
+
 // readManifest reads one file. It skips YAML without Kubernetes objects, such as a chart's values or a
 // kustomization.yaml, unless the entry names that file and it looks like a mistake.
 func (in *inliner) readManifest(e *manifestEntry, name string, folders []string) error {
@@ -266,8 +284,12 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 		return fmt.Errorf("%s: %w", name, err)
 	}
 
-	text := strings.ReplaceAll(string(data), "\r\n", "\n") // the same to YAML, and agents refuse a carriage return
-	m, err := k3s.ReadManifest(text)
+	text := withLineFeeds(string(data))
+	m, err := k3s.ReadManifestUpTo(text, maxManifests-in.objectCount)
+	if errors.Is(err, k3s.ErrTooManyObjects) {
+		return errManifestCount
+	}
+
 	kustomize := strings.EqualFold(strings.TrimSuffix(path.Base(name), path.Ext(name)), "kustomization")
 	template := err != nil && !errors.Is(err, k3s.ErrManifestSize) && strings.Contains(text, "{{")
 
@@ -278,6 +300,8 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 		return fmt.Errorf("%s: %w; if this is a Helm template, use the output of: helm template", name, err)
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
+	case m.Misindented != nil:
+		return fmt.Errorf("%s: %w", name, m.Misindented)
 	case len(m.Objects) == 0 && (name != e.node.Value || m.Incomplete == nil || kustomize), kustomize && isKustomize(m):
 		e.skipped = append(e.skipped, name)
 		if kustomize {
@@ -286,6 +310,7 @@ func (in *inliner) readManifest(e *manifestEntry, name string, folders []string)
 	case m.Incomplete != nil:
 		return fmt.Errorf("%s: %w", name, m.Incomplete)
 	default:
+		in.objectCount += len(m.Objects)
 		e.files = append(e.files, manifestFile{path: name, folders: folders, text: text})
 	}
 	return nil

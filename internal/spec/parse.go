@@ -19,7 +19,7 @@ const (
 // Spec, or nil and all faults sorted by position. Top-level keys that begin with x- are ignored, so
 // that authors can put YAML anchors there. The Spec may be short: see Spec.Open.
 func Parse(name string, data []byte) (*Spec, Faults) {
-	s, misread, faults := parseText(name, data)
+	s, misread, faults := parseText(name, data, newText)
 	if len(misread) == 0 {
 		return s, faults
 	}
@@ -34,20 +34,22 @@ func Parse(name string, data []byte) (*Spec, Faults) {
 // ParseStored is Parse for a Spec that was accepted once. A value that YAML misreads keeps the meaning that it had, and is
 // listed in Spec.Misread.
 func ParseStored(name string, data []byte) (*Spec, Faults) {
-	s, misread, faults := parseText(name, data)
+	s, misread, faults := parseText(name, data, storedText)
 	if s != nil {
 		s.Misread = misread
 	}
 	return s, faults
 }
 
-func parseText(name string, data []byte) (s *Spec, misread, faults Faults) {
-	root, dropped, faults := parseDocument(name, data)
+func parseText(name string, data []byte, from origin) (s *Spec, misread, faults Faults) {
+	root, dropped, faults := parseDocument(name, data, from)
 	if len(faults) > 0 {
 		faults.sort()
 		return nil, nil, faults
 	}
+
 	p := newParser(name, root)
+	p.origin = from
 	for _, tag := range dropped {
 		p.misread = append(p.misread, p.newFault(tag.Node, tag.Path, droppedMark))
 	}
@@ -190,6 +192,11 @@ func (p *parser) expandCounts(top *mapping) {
 	guests := countExpander{p.reader, p.open.Counts, p.open.Renamed}.expand(written.value)
 	if guests == written.value {
 		return
+	}
+
+	if n := len(entries(guests)); n > maxGuests && p.origin == newText {
+		p.addFault(written.key, "guests", "%s", tooManyGuests(n))
+		guests = mappingAt(guests)
 	}
 
 	p.mayLeaveOpen()

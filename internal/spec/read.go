@@ -17,6 +17,7 @@ import (
 
 // reader collects faults while it reads the YAML tree. It never stops at a fault.
 type reader struct {
+	origin            origin
 	conflictingAddons map[string]string // by packaged component: an object of the manifests that conflicts with it
 	file              string
 	faults            Faults

@@ -21,7 +21,7 @@ type Assigned struct {
 // are expanded, and keys are spelt as in the reference. The guests of a pool get entries beside that of the pool,
 // with only the values that were assigned to them.
 func (s *Spec) Resolved(written []byte, assigned map[string]Assigned) ([]byte, error) {
-	root, _, faults := parseDocument(s.File, written)
+	root, _, faults := parseDocument(s.File, written, storedText)
 	if err := faults.Err(); err != nil {
 		return nil, err
 	}

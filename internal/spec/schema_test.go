@@ -128,7 +128,7 @@ func TestSchemaRefusesBrokenSpecs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		root, _, faults := parseDocument(file, archive.Files[0].Data)
+		root, _, faults := parseDocument(file, archive.Files[0].Data, newText)
 		if len(faults) > 0 {
 			continue // no YAML, or no mapping
 		}

@@ -19,14 +19,21 @@ var keyFile = regexp.MustCompile(`^(~|\$HOME\b|\$\{HOME\}|\.{0,2}[/\\]|[A-Za-z]:
 // isKeyFile reports whether an sshKeys entry is a path rather than a key.
 func isKeyFile(s string) bool { return keyFile.MatchString(s) }
 
+const copyFromPuTTYgen = `load the key in PuTTYgen and copy the text under "Public key for pasting into OpenSSH authorized_keys file"`
+
 // PublicKeys validates and returns public keys, one per line, and skips empty lines and comments.
 // Its errors never quote the text, which may be a private key given by mistake.
 func PublicKeys(text string) (keys []string, err error) {
-	if strings.Contains(text, "PRIVATE KEY") || strings.Contains(text, "PuTTY-User-Key-File") {
+	switch {
+	case strings.Contains(text, "PRIVATE KEY"):
 		return nil, errors.New("is a private key: use the public key (.pub)")
+	case strings.Contains(text, "PuTTY-User-Key-File"):
+		return nil, errors.New("is a private key in PuTTY's format (.ppk): " + copyFromPuTTYgen + ", or run: puttygen FILE -L")
+	case strings.Contains(text, "BEGIN SSH2 PUBLIC KEY"):
+		return nil, errors.New("is a public key in PuTTYgen's format (RFC 4716), not in OpenSSH's: " + copyFromPuTTYgen + ", or run: ssh-keygen -i -f FILE")
 	}
 
-	for line := range strings.Lines(text) {
+	for line := range strings.Lines(withLineFeeds(text)) {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue

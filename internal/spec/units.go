@@ -7,6 +7,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hbollon/go-edlib"
+
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // Sizes, in bytes.
@@ -144,9 +148,9 @@ const (
 
 // parseTimeout parses a timeout. A bare number is seconds, as in Proxmox and Ansible.
 func parseTimeout(s string, zero bool) (time.Duration, error) {
-	d, err := parseDuration(s)
+	d, err := human.ParseDuration(s)
 	if err != nil && strings.Trim(s, "0123456789") == "" {
-		d, err = parseDuration(s + "s")
+		d, err = human.ParseDuration(s + "s")
 	}
 
 	switch {
@@ -170,25 +174,9 @@ const (
 	maxDays = 365
 )
 
-var (
-	timeInWords = regexp.MustCompile(`^([-+]?\d{1,9}) ?(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?|w|weeks?)$`)
-	timeUnits   = map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': day, 'w': 7 * day}
-)
-
-// parseDuration is time.ParseDuration with days and weeks, and with units as words.
-func parseDuration(s string) (time.Duration, error) {
-	m := timeInWords.FindStringSubmatch(s)
-	if m == nil {
-		return time.ParseDuration(s)
-	}
-	n, _ := strconv.Atoi(m[1]) // the pattern allows at most nine digits
-	unit := timeUnits[m[2][0]]
-	return max(-1, min(time.Duration(n), math.MaxInt64/unit)) * unit, nil
-}
-
 // parseDaysOrDuration parses 7d, 12h or 0. Any other bare number could be days or seconds.
 func parseDaysOrDuration(s string) (time.Duration, error) {
-	d, err := parseDuration(s)
+	d, err := human.ParseDuration(s)
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("%s is not a duration (try 7d or 12h, or 0 to keep nothing)", showValue(s))
@@ -223,44 +211,13 @@ func nearestWord(word string, known []string) string {
 		if strings.EqualFold(word, k) {
 			return k
 		}
-		if d := editDistance(strings.ToLower(word), strings.ToLower(k), bestDistance); d < bestDistance {
+		if len(word) > 2*len(k)+bestDistance {
+			continue // the comparison takes memory for each letter, and the word may be a pasted file
+		}
+		if d := edlib.OSADamerauLevenshteinDistance(strings.ToLower(word), strings.ToLower(k)); d < bestDistance {
 			best = k
 			bestDistance = d
 		}
 	}
 	return best
-}
-
-// editDistance returns the edit distance between a and b: insertions, deletions, substitutions and
-// adjacent swaps. It returns limit early if the lengths differ by that much.
-func editDistance(a, b string, limit int) int {
-	x, y := []rune(a), []rune(b)
-	if len(x)-len(y) >= limit || len(y)-len(x) >= limit {
-		return limit
-	}
-
-	before := make([]int, len(y)+1)
-	row := make([]int, len(y)+1)
-	for j := range row {
-		row[j] = j
-	}
-
-	var older []int // the row two steps back; not read in the first iteration
-	for i := 1; i <= len(x); i++ {
-		older = before
-		before = row
-		row = make([]int, len(y)+1)
-		row[0] = i
-		for j := 1; j <= len(y); j++ {
-			cost := 1
-			if x[i-1] == y[j-1] {
-				cost = 0
-			}
-			row[j] = min(before[j]+1, row[j-1]+1, before[j-1]+cost)
-			if i > 1 && j > 1 && x[i-1] == y[j-2] && x[i-2] == y[j-1] {
-				row[j] = min(row[j], older[j-2]+1)
-			}
-		}
-	}
-	return row[len(y)]
 }

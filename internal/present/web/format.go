@@ -2,10 +2,10 @@ package web
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -94,13 +94,7 @@ func countWithNoun(n int, one string) string {
 }
 
 // formatNumber writes 1000 as 1,000.
-func formatNumber(n int) string {
-	text := strconv.Itoa(n)
-	if n < 1000 {
-		return text
-	}
-	return formatNumber(n/1000) + "," + text[len(text)-3:]
-}
+func formatNumber(n int) string { return humanize.Comma(int64(n)) }
 
 // formatUsage formats a part of a total in the total's unit: 5 of 16 GiB.
 func formatUsage(part, of int64) string {

@@ -5,37 +5,42 @@ import (
 	"testing"
 )
 
-func TestTextIsReadHoweverItWasSaved(t *testing.T) {
-	for _, c := range []struct{ name, saved, want string }{
-		{"as it is", "a: 1\r\nb: ü\n", "a: 1\r\nb: ü\n"},
-		{"empty", "", ""},
-		{"one letter", "a", "a"},
-		{"UTF-8 with a mark", "\xef\xbb\xbfa: 1\n", "a: 1\n"},
-		{"UTF-16, little endian", "\xff\xfea\x00:\x00 \x00\xfc\x00\n\x00", "a: ü\n"},
-		{"UTF-16, big endian", "\xfe\xff\x00a\x00:\x00 \x00\xfc\x00\n", "a: ü\n"},
-		{"UTF-16 without a mark", "a\x00:\x00 \x001\x00", "a: 1"},
-		{"UTF-16 without a mark, big endian", "\x00a\x00:\x00 \x001", "a: 1"},
-		{"CR only", "a: 1\r\rb: 2\r", "a: 1\n\nb: 2\n"},
-		{"no-break spaces", "a:\n\u00a0\u00a0b:\u00a01\u3000# c\n", "a:\n  b: 1 # c\n"},
-		{"no-break spaces in quotes", "a:\u00a0{b: \"1\u00a0\\\"MB\",\u00a0c: don't\u00a0}\n", "a: {b: \"1\u00a0\\\"MB\", c: don't }\n"},
-		{"a Markdown fence", "\n```yaml\r\na: 1\r\n```\r\n\r\n", "\n\na: 1\r\n\n\r\n"},
-		{"half a fence", "a: 1\n```", "a: 1\n"},
-		{"a fence inside", "a: |\n  ```\n  x\n  ```\nb: 1\n", "a: |\n  ```\n  x\n  ```\nb: 1\n"},
-		{"Latin-1 in comments", "# Gr\xf6\xdfe\na: 1 # f\xfcr\n", "# Größe\na: 1 # für\n"},
+func TestTextWithAByteOrderMarkIsDecoded(t *testing.T) {
+	for name, saved := range map[string]string{
+		"UTF-8":                 "\xef\xbb\xbfa: ü\r\n",
+		"UTF-16, little endian": "\xff\xfea\x00:\x00 \x00\xfc\x00\r\x00\n\x00",
+		"UTF-16, big endian":    "\xfe\xff\x00a\x00:\x00 \x00\xfc\x00\r\x00\n",
 	} {
-		if got, err := Decode([]byte(c.saved)); err != nil || string(got) != c.want {
-			t.Errorf("%s: %q, %v; want %q", c.name, got, err, c.want)
+		got, err := Decode([]byte(saved))
+		if want := "a: ü\r\n"; err != nil || string(got) != want {
+			t.Errorf("%s: Decode = %q, %v; want %q", name, got, err, want)
+		}
+	}
+}
+
+func TestUTF8IsNotChanged(t *testing.T) {
+	for _, text := range []string{"", "a", "a: 1\r\nb: ü\r", "a: 10\u00a0000\u202f€\u3000\n", "```\na: |\n  ```\n"} {
+		got, err := Decode([]byte(text))
+		if err != nil || string(got) != text {
+			t.Errorf("Decode(%q) = %q, %v; want the same text", text, got, err)
 		}
 	}
 }
 
 func TestUnknownEncodingIsReportedWithPosition(t *testing.T) {
-	text, err := Decode([]byte("a: 1\nb: \"ü # f\xfcr\"\nc: \xfc\n"))
-	var unknown *Error
-	if !errors.As(err, &unknown) || *unknown != (Error{Line: 2, Column: 10}) {
-		t.Fatalf("Decode = %v, want an Error at line 2, column 10", err)
-	}
-	if want := "a: 1\nb: \"ü # für\"\nc: ü\n"; string(text) != want {
-		t.Errorf("text = %q, want %q", text, want)
+	for _, c := range []struct {
+		name, saved string
+		want        Error
+	}{
+		{"Windows-1252", "a: 1\nb: \"ü # f\xfcr\"\nc: \xfc\n", Error{Line: 2, Column: 10}},
+		{"Windows-1252 in a comment", "# Gr\xf6\xdfe\n", Error{Line: 1, Column: 5}},
+		{"Windows-1252 after the mark of UTF-8", "\xef\xbb\xbfa: \xfc\n", Error{Line: 1, Column: 4}},
+		{"UTF-16 without a mark", "a\x00:\x00", Error{Line: 1, Column: 2}},
+		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", Error{Line: 1, Column: 1}},
+	} {
+		_, err := Decode([]byte(c.saved))
+		if got, ok := errors.AsType[*Error](err); !ok || *got != c.want {
+			t.Errorf("%s: Decode = %v, want %v", c.name, err, &c.want)
+		}
 	}
 }

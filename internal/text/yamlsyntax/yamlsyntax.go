@@ -51,6 +51,10 @@ type Mistake struct {
 // Explain locates a YAML syntax error and says how to correct it. isTop reports whether a key is
 // valid at the top level.
 func Explain(data []byte, err error, isTop func(key string) bool) []Mistake {
+	if space := SpecialSpaceBehind(data, err); space != nil {
+		return []Mistake{*space}
+	}
+
 	lines := Lines(data)
 	var tabs []Mistake
 	for i, line := range lines {
