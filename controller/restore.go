@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -40,7 +41,7 @@ func (c *Controller) importBackup(ctx context.Context) (*pendingRestore, error) 
 		return nil, remediation.Errorf("the backup %s: %w\n  %s", r.file, err, c.cfg.repairHint())
 	}
 	if err := c.Store.Import(ctx, r.contents.Records); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("import %s: %w", r.file, err)
 	}
 
 	if err := c.markRecovered(ctx); err != nil {

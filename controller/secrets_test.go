@@ -189,7 +189,7 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 			if s.GetAction() != homelabv1.Action_ACTION_VERIFY {
 				return nil
 			}
-			return errdefs.Errorf(errdefs.ErrRefused, "login zebra-verify: exit 1\n  zebra-output") // as an older agent says it
+			return errdefs.Errorf(errdefs.ErrRefused, "guests.k3s-1.verify[0]: exit 1\n  $ login zebra-verify\n  zebra-output")
 		}
 	})
 
@@ -202,6 +202,8 @@ func TestSpecSecretsNeverReachAViewer(t *testing.T) {
 
 	for _, why := range []string{"login zebra-old: exit 1", "login zebra-old, still after 2 min (timeouts.verify)", "login zebra-block &&"} {
 		c.storeAsEarlierReleases(t, why)
+		c.kill()
+		c = f.startController()
 		c.mustShowNoSecret(t)
 	}
 }

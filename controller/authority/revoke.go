@@ -304,7 +304,7 @@ func (a *Authority) checkRevocable(serial string) error {
 }
 
 // RevokeOtherControllers revokes the certificates of all other controllers. A controller that was set up from a backup
-// calls it: agents of older versions know no retired CAs, and a change of roots would wait for the others.
+// calls it, because a change of roots would wait for the others.
 func (a *Authority) RevokeOtherControllers(ctx context.Context) error {
 	all, err := a.unrevokedCertificates(ctx)
 	if err != nil {

@@ -114,8 +114,6 @@ func (mr *maintenanceRecords) storeHostDeadline(w fleet.State, p *homelabv1.Plan
 			m.ExpectBack("", time.Time{})
 		case p.GetDrain() != nil:
 			m.ExpectBack(seen.Observation.GetBootId(), mr.now().UTC().Add(mr.timing.HostReboot))
-		case reboot != nil && mr.isAfterHostReboot() && !fleet.IsReachable(seen) && m.DueBy.IsZero(): // an earlier release has begun it
-			m.ExpectBack(reboot.BootID, reboot.BackBy)
 		}
 	})
 }

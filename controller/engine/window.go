@@ -110,11 +110,7 @@ func (uw *updateWindow) resumeWindows() error {
 			return err
 		}
 	}
-	last, err := uw.fleet.Store.Windows.Get(uw.life, uw.specID)
-	if err != nil || last.StoppedBy == 0 {
-		return err
-	}
-	return uw.fleet.Store.Windows.Put(uw.life, uw.lock, uw.specID, store.Window{Closed: last.Closed})
+	return nil
 }
 
 // maxListedGuests is how many guests a line of a notification names.

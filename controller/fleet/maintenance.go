@@ -57,9 +57,9 @@ func (f *Fleet) StoreHostReturns(ctx context.Context, sp *spec.Spec, w State) er
 	return nil
 }
 
-// FailedWindow returns the run whose failure keeps a Spec from using its window, or 0. last is the window that it used last.
-func (s Stored) FailedWindow(sp *spec.Spec, last store.Window) int64 {
-	run := last.StoppedBy
+// FailedWindow returns the run whose failure keeps a Spec from using its window, or 0.
+func (s Stored) FailedWindow(sp *spec.Spec, _ store.Window) int64 {
+	var run int64
 	for name := range sp.Guests {
 		run = max(run, s.Maintenance[records.GuestMachine(name)].FailedWindow)
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/link/verifytext"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -35,7 +34,7 @@ func FailedGoalStatus(one *specs.Spec, drained map[string]records.Drain) *contro
 	g := &one.FailedGoals[len(one.FailedGoals)-1]
 	s := statusOf(g, g.Fix(drained))
 	s.Since = timestamppb.New(g.Failure.At)
-	s.Cause = verifytext.RedactLine(g.Failure.Cause)
+	s.Cause = g.Failure.Cause
 	s.Run = g.Failure.Run
 	return s
 }

@@ -3,7 +3,6 @@ package records
 import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/link/verifytext"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -90,9 +89,9 @@ func (r Guest) AwaitsClusterVerify(sp *spec.Spec, g *spec.Guest) bool {
 func (r Guest) HealthCheckFailure(sp *spec.Spec, g *spec.Guest) string {
 	switch {
 	case r.HasFailedVerify(g):
-		return verifytext.RedactReason(r.VerifyFailure)
+		return r.VerifyFailure
 	case r.ClusterVerifyFailure != "" && r.AwaitsClusterVerify(sp, g):
-		return verifytext.RedactReason(r.ClusterVerifyFailure)
+		return r.ClusterVerifyFailure
 	}
 	return ""
 }

@@ -20,8 +20,6 @@ type Workload struct {
 	MissingSince time.Time `json:"missingSince,omitzero"`
 	// Overdue says why the workload has not recovered. It is empty until the wait has timed out.
 	Overdue string `json:"overdue,omitempty"`
-	// Excused is how earlier releases stored an Accept. Such a record counts as absent.
-	Excused bool `json:"excused,omitempty"`
 }
 
 // Workloads are the moved workloads of one cluster. Its methods return changed copies.
@@ -39,14 +37,12 @@ func (all Workloads) Messages() (messages []*homelabv1.Workload) {
 	return messages
 }
 
-// SplitByNode divides the workloads that are not excused into those that were moved from a Node, and the others.
+// SplitByNode divides the workloads into those that were moved from a Node, and the others.
 func (all Workloads) SplitByNode(node string) (own, others Workloads) {
 	for _, w := range all {
-		switch {
-		case w.Excused:
-		case slices.Contains(w.Nodes, node):
+		if slices.Contains(w.Nodes, node) {
 			own = append(own, w)
-		default:
+		} else {
 			others = append(others, w)
 		}
 	}
@@ -65,9 +61,6 @@ func (all Workloads) Add(moved []*homelabv1.Workload, now time.Time) Workloads {
 		}
 
 		w := &all[i]
-		if w.Excused {
-			*w = Workload{ID: w.ID}
-		}
 		w.ReadyBefore = max(w.ReadyBefore, int(m.GetReadyBefore()))
 		nodes := slices.Concat(w.Nodes, m.GetNodes())
 		slices.Sort(nodes)
@@ -130,7 +123,7 @@ func (all Workloads) Accept(path string) Workloads {
 // Missing returns the workloads that are overdue.
 func (all Workloads) Missing() (states []*homelabv1.WorkloadState) {
 	for _, w := range all {
-		if w.Overdue != "" && !w.Excused {
+		if w.Overdue != "" {
 			states = append(states, &homelabv1.WorkloadState{Workload: w.Workload(w.ReadyBefore, w.Nodes), Recovery: workload.Failing, Reason: w.Overdue})
 		}
 	}

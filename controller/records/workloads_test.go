@@ -61,14 +61,3 @@ func TestTimeOfAWorkloadRunsOnlyWhileItsNodeIsBack(t *testing.T) {
 		}
 	}
 }
-
-func TestWorkloadThatAnEarlierReleaseExcusedIsProtectedAgain(t *testing.T) {
-	all := Workloads{{ID: workload.IDOf(wt.Moved("shop", 3)), ReadyBefore: 3, Overdue: "why", Excused: true}}
-	own, _ := all.Add(shopMoved(2, "a"), time.Time{}).SplitByNode("a")
-	if missing := all.Missing(); len(missing) > 0 {
-		t.Errorf("Missing = %v, want none", missing)
-	}
-	if len(own) != 1 || own[0].ReadyBefore != 2 {
-		t.Errorf("Awaited = %+v, want one workload with two pods", own)
-	}
-}

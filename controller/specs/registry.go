@@ -100,7 +100,7 @@ func (r *Registry) parse(record store.Spec, log *slog.Logger) (*Spec, error) {
 	}
 
 	if len(faults) > 0 {
-		// The Spec was valid when it was stored, so an older version of this program is running. Status still shows
+		// The Spec was valid when it was stored, so the upgrade to a later release was rolled back. Status still shows
 		// what the gossip knows.
 		log.Warn("the stored Spec cannot be read", "file", record.File, "faults", len(faults))
 	}

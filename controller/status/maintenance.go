@@ -2,13 +2,10 @@ package status
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/link/verifytext"
-	"github.com/homeiac/homelab/internal/spec"
 )
 
 // lastMaintenance returns the outcome of a machine's last update or reboot, or nil.
@@ -26,9 +23,6 @@ func (f Facts) lastMaintenance(st *assess.State, of records.Machine) *homelabv1.
 		State: string(m.State), Run: m.Run, Failure: m.Failure, DueBy: Timestamp(seen.DueBy), LeftOut: m.SkipReason, MissedWindows: m.MissedWindows,
 		Postponed: seen.Postponed,
 	}
-	if beginsCommand(m.Failure, st.Spec.Guests[of.Name()]) {
-		s.Failure = verifytext.Failed
-	}
 	if g := st.Guest(of.Name()); !of.IsHost() && g != nil && st.CheckPowerProtection("", g.VMID, g.VM).Blocks() {
 		s.MissedWindows = 0 // a protected guest gets no updates
 	}
@@ -43,12 +37,6 @@ func (f Facts) lastMaintenance(st *assess.State, of records.Machine) *homelabv1.
 		s.Held = m.BlockedVersions().String()
 	}
 	return s
-}
-
-// beginsCommand reports whether a failure is the first line of a guest's verify block, which earlier releases could store bare.
-func beginsCommand(failure string, g *spec.Guest) bool {
-	begins := func(command string) bool { return strings.HasPrefix(command, failure+"\n") }
-	return failure != "" && g != nil && slices.ContainsFunc(g.Verify, begins)
 }
 
 // addHostMaintenance adds the outcomes of the hosts that a Spec uses.

@@ -206,7 +206,7 @@ func marshal(m proto.Message) ([]byte, error) {
 	return data, nil
 }
 
-// unmarshal ignores fields that a newer controller wrote, so that an older controller can still start.
+// unmarshal ignores unknown fields, so that the store still opens after a field was removed, or an upgrade was rolled back.
 func unmarshal(data []byte, m proto.Message) error {
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, m); err != nil {
 		return fmt.Errorf("store: %w", err)

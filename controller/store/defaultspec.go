@@ -11,7 +11,7 @@ const (
 	defaultUsersKey = defaultSpecKey + "-holders"
 )
 
-// Default says which Spec commands mean if they name none, and who knows that. Earlier releases stored only the ID.
+// Default says which Spec commands mean if they name none, and who knows that.
 type Default struct {
 	ID SpecID `json:"-"`
 	// MovedBy is the user that last made another Spec the default, or "".

@@ -50,8 +50,13 @@ func (s *Store) Export(ctx context.Context) (map[string][]byte, error) {
 }
 
 // Import replaces the fleet's records with those of Export. It never lowers the epoch. It takes several transactions,
-// so nothing else may use the store until it has succeeded; after a crash, call it again.
+// so nothing else may use the store until it has succeeded; after a crash, call it again. It migrates the records,
+// and returns ErrUnsupported, before any change, for records with a higher Format.
 func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
+	if err := checkFormat("the backup", value{key: formatKey, data: records[formatKey]}); err != nil {
+		return err
+	}
+
 	present, _, err := s.db.list(ctx, "", clientv3.WithKeysOnly())
 	if err != nil {
 		return err
@@ -87,7 +92,7 @@ func (s *Store) Import(ctx context.Context, records map[string][]byte) error {
 		}
 		ops = ops[n:]
 	}
-	return s.db.copySetAside(ctx)
+	return s.db.migrate(ctx)
 }
 
 // fitInTransaction returns how many of the first operations fit into one transaction, at least one.

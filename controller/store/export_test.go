@@ -30,8 +30,8 @@ func TestImportReplacesTheRecordsAndCanBeRepeated(t *testing.T) {
 	must(err)
 	records, err := from.Export(ctx)
 	must(err)
-	if len(records) != 2 {
-		t.Fatalf("%d records, want the Spec and the epoch, and not the lock", len(records))
+	if len(records) != 3 {
+		t.Fatalf("%d records, want the format, the Spec and the epoch, and not the lock", len(records))
 	}
 
 	for i := range 300 { // more operations and more bytes than one request takes

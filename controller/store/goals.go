@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	goalKind = "goal"
-	// Failed goals have a key of their own, because an earlier release resumes whatever it finds under goalKind.
+	goalKind        = "goal"
 	failedGoalsKind = "failed-goals"
 )
 

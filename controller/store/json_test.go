@@ -8,7 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 )
 
-// The store of an older controller must be read, and an older controller must read ours.
+// Stored records must keep their form, so that a store opens after an upgrade, and after its rollback.
 func TestRecordsKeepTheirJSON(t *testing.T) {
 	for _, c := range []struct {
 		record any

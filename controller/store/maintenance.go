@@ -6,7 +6,6 @@ import (
 	"reflect"
 
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/internal/link/verifytext"
 )
 
 const maintenancePrefix = "maintenance/"
@@ -19,18 +18,9 @@ func (t MaintenanceTable) All(ctx context.Context) (map[records.Machine]records.
 	byKey, err := mapJSON[records.Maintenance](ctx, t.db, maintenancePrefix)
 	all := make(map[records.Machine]records.Maintenance, len(byKey))
 	for key, m := range byKey {
-		all[records.Machine(key)] = withoutCommands(m)
+		all[records.Machine(key)] = m
 	}
 	return all, err
-}
-
-// withoutCommands removes the verify commands that earlier releases quoted.
-func withoutCommands(m records.Maintenance) records.Maintenance {
-	if m.Down { // else the installation has failed
-		m.Failure = verifytext.RedactReasonOfAnyStep(m.Failure)
-	}
-	m.SkipReason = verifytext.RedactLine(m.SkipReason)
-	return m
 }
 
 var errUnchanged = errors.New("unchanged")
@@ -38,7 +28,6 @@ var errUnchanged = errors.New("unchanged")
 // Change stores what change makes of a record, if that differs. It needs no lock, and may call change several times.
 func (t MaintenanceTable) Change(ctx context.Context, of records.Machine, change func(*records.Maintenance)) error {
 	_, err := changeJSON(ctx, t.db, maintenancePrefix+string(of), func(m *records.Maintenance, _ bool) error {
-		*m = withoutCommands(*m)
 		old := *m
 		change(m)
 		if reflect.DeepEqual(old, *m) {

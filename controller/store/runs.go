@@ -148,14 +148,11 @@ func (t RunTable) Get(ctx context.Context, run int64) (*controllerv1.RunRecord, 
 	return decodeRun(v)
 }
 
-// decodeRun decodes a stored run. Earlier releases recorded periodic snapshots as "heal".
+// decodeRun decodes a stored run.
 func decodeRun(v value) (*controllerv1.RunRecord, error) {
 	record := new(controllerv1.RunRecord)
 	if err := unmarshal(v.data, record); err != nil {
 		return nil, err
-	}
-	if record.GetBy() == "snapshots" && record.GetWhat() == "heal" {
-		record.What = "snapshot"
 	}
 	return record, nil
 }

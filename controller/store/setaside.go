@@ -24,8 +24,8 @@ type SetAsideSpec struct {
 	Copied bool `json:"copied,omitempty"`
 }
 
-// copySetAside gives each Spec that was set aside the records that any other Spec has. It removes nothing, so the
-// earlier release can still open the store. Those releases had one set of images for all Specs.
+// copySetAside gives each Spec that was set aside the records that any other Spec has. It removes nothing, so that
+// a rollback stays possible. The releases that set Specs aside had one set of images for all Specs.
 func (d *db) copySetAside(ctx context.Context) error {
 	values, _, err := d.list(ctx, setAsidePrefix)
 	if err != nil {

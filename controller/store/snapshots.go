@@ -14,7 +14,7 @@ type SnapshotStatus struct {
 	Name  string    `json:"name,omitempty"`
 	At    time.Time `json:"at,omitzero"`
 	Hosts []string  `json:"hosts,omitempty"`
-	// Cluster is the id of its cluster. An older controller left it empty.
+	// Cluster is the id of its cluster. It is empty in the records of earlier releases.
 	Cluster string `json:"cluster,omitempty"`
 	// Failed says why there is no newer snapshot, or no second copy. Tried is the time of that attempt.
 	Failed string    `json:"failed,omitempty"`

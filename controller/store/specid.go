@@ -5,7 +5,7 @@ import "strings"
 // SpecID says where the records of one Spec are. It never changes, not even when the Spec is renamed.
 type SpecID string
 
-// FirstSpec is the id of a fleet's first Spec. Its keys are those that earlier releases use for their only Spec.
+// FirstSpec is the id of a fleet's first Spec. Its keys have no suffix.
 const FirstSpec SpecID = ""
 
 // key returns the key of the Spec's one record of a kind.

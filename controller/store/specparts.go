@@ -16,8 +16,7 @@ import (
 // names that digest only after all parts are written, so a reader never gets a part of a Spec.
 
 const (
-	// maxInline is the longest text, in bytes, that stays in the key spec, where earlier releases read it. base64 adds
-	// a third.
+	// maxInline is the longest text, in bytes, that stays in the key spec. base64 adds a third.
 	maxInline = 1 << 20
 	partBytes = 512 << 10
 	specParts = "spec-parts"
@@ -75,7 +74,7 @@ func (t SpecTable) readParts(ctx context.Context, id SpecID, digest string, rev 
 	r, err := gzip.NewReader(io.MultiReader(parts...))
 	var text []byte
 	if err == nil {
-		r.Multistream(false) // an interrupted write by another release may have left more parts
+		r.Multistream(false) // an interrupted write may have left more parts
 		text, err = io.ReadAll(r)
 	}
 	if err != nil {

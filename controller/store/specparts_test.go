@@ -55,7 +55,7 @@ func TestLargeSpecIsStoredOnceAndLeavesNothingBehind(t *testing.T) {
 		t.Errorf("%d parts after a Spec that needs none", len(parts))
 	}
 	if old, _, err := getJSON[Spec](ctx, s.db, "spec"); err != nil || len(old.Text) != maxInline {
-		t.Errorf("an earlier release reads %d bytes (%v), want %d", len(old.Text), err, maxInline)
+		t.Errorf("the key spec has %d bytes (%v), want %d", len(old.Text), err, maxInline)
 	}
 
 	for _, size := range []int{0, 100, 2 << 20} {

@@ -61,6 +61,8 @@ type SpecTable struct {
 	read *sync.Map // by SpecID: the largeText that was read last
 }
 
+func newSpecTable(d *db) SpecTable { return SpecTable{d, new(sync.Map)} }
+
 // All returns the Specs. The caller must not modify their texts.
 func (t SpecTable) All(ctx context.Context) (Specs, error) {
 	values, rev, err := t.db.listTogether(ctx, "specs",

@@ -8,7 +8,6 @@ package store
 import (
 	"context"
 	"log/slog"
-	"sync"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 )
@@ -70,8 +69,8 @@ type Store struct {
 	db *db
 }
 
-// Open connects to the external etcd, or starts the embedded one, and waits until etcd answers. It returns ErrBusy
-// if another process uses the folder.
+// Open connects to the external etcd, or starts the embedded one, and waits until etcd answers. It then migrates the
+// records. It returns ErrBusy if another process uses the folder, and ErrUnsupported for a store with a higher Format.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	if cfg.Fleet == "" || cfg.Controller == "" {
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "store: fleet and controller must be named")
@@ -96,13 +95,13 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 
-	if err := d.copySetAside(ctx); err != nil {
+	if err := d.migrate(ctx); err != nil {
 		d.close()
 		return nil, err
 	}
 
 	return &Store{
-		Specs:        SpecTable{d, new(sync.Map)},
+		Specs:        newSpecTable(d),
 		Goals:        GoalTable{d},
 		Cluster:      ClusterTable{d},
 		Guests:       GuestTable{d},

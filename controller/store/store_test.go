@@ -254,21 +254,6 @@ func event(i int, kind homelabv1.EventKind) *homelabv1.Event {
 	return &homelabv1.Event{Time: timestamppb.New(noon), Kind: kind, Text: fmt.Sprint(i), Step: "create/pve1/k3s-1"}
 }
 
-func TestSnapshotOfAnEarlierReleaseIsNotListedAsHeal(t *testing.T) {
-	s := openStore(t, t.TempDir())
-	defer s.Close()
-	l := acquireRunLock(t, s)
-	defer l.Unlock()
-	for by, want := range map[string]string{"snapshots": "snapshot", "heal": "heal"} {
-		if _, err := s.Runs.Begin(t.Context(), l, by, "heal", noon); err != nil {
-			t.Fatal(err)
-		}
-		runs, err := s.Runs.Latest(t.Context(), 1)
-		expect.NoError(t, "Latest", err)
-		expect.DeepEqual(t, "run by "+by, runs[0].GetWhat(), want)
-	}
-}
-
 func TestRunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	s := openStore(t, t.TempDir())
 	defer s.Close()

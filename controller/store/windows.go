@@ -9,8 +9,6 @@ import (
 type Window struct {
 	// Closed is its end.
 	Closed time.Time `json:"closed,omitzero"`
-	// StoppedBy is the run that failed in it, or 0. Only earlier releases set it; see records.Maintenance.
-	StoppedBy int64 `json:"stoppedBy,omitempty"`
 }
 
 const windowKind = "window"

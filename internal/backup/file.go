@@ -24,7 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// Version is the version of the format. It rises only when older programs must not read a file.
+// Version is the version of the format. It rises with store.Format, and when the last release would misread a file.
 const Version = 1
 
 // The entries of the archive, in order.
@@ -34,7 +34,7 @@ const (
 	snapshotEntry = "etcd-snapshot.db"
 )
 
-// snapshotEntryName returns the entry of the etcd snapshot with an index. Older programs read only the first.
+// snapshotEntryName returns the entry of the etcd snapshot with an index.
 func snapshotEntryName(index int) string {
 	if index == 0 {
 		return snapshotEntry
@@ -61,11 +61,11 @@ type Contents struct {
 	Agents map[string]string `json:"agents"`
 	// Spec is the default Spec.
 	Spec Spec `json:"spec"`
-	// SpecNames are the names of all Specs, whose texts are in Records. An older controller left it empty.
+	// SpecNames are the names of all Specs, whose texts are in Records. The backups of earlier releases lack it.
 	SpecNames []string `json:"specNames,omitempty"`
-	// Settings are those of the controller that wrote the backup. An older controller left it nil.
+	// Settings are those of the controller that wrote the backup. The backups of earlier releases lack it.
 	Settings *Settings `json:"settings,omitempty"`
-	// NotifyIDs are the ids of the notification URLs in Records. An older controller left it empty.
+	// NotifyIDs are the ids of the notification URLs in Records. The backups of earlier releases lack it.
 	NotifyIDs []string `json:"notifyIDs,omitempty"`
 	// Records are the keys and values of the controller's store.
 	Records map[string][]byte `json:"-"`
@@ -132,7 +132,7 @@ type snapshotHeader struct {
 // Write writes a backup. snapshots supply the data of c.Snapshots. Write returns a SnapshotError if one does not have
 // the described size and SHA-256. After an error, the caller must discard the output.
 func Write(w io.Writer, key mark.Key, c Contents, snapshots ...io.Reader) error {
-	id, err := ageIdentity(key)
+	id, err := AgeIdentity(key)
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ type backupReader struct {
 }
 
 func openBackup(r io.Reader, key mark.Key) (*backupReader, error) {
-	id, err := ageIdentity(key)
+	id, err := AgeIdentity(key)
 	if err != nil {
 		return nil, err
 	}

@@ -12,8 +12,8 @@ import (
 // keyPurpose is the label from which the identity is derived. With another label, no earlier backup opens.
 const keyPurpose = "backup identity"
 
-// ageIdentity returns the age identity of a fleet. age accepts a given secret only as Bech32 text.
-func ageIdentity(key mark.Key) (*age.X25519Identity, error) {
+// AgeIdentity returns the age identity of a fleet. age accepts a given secret only as Bech32 text.
+func AgeIdentity(key mark.Key) (*age.X25519Identity, error) {
 	return age.ParseX25519Identity(strings.ToUpper(encodeBech32("age-secret-key-", key.Derive(keyPurpose))))
 }
 

@@ -11,7 +11,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
-	"github.com/homeiac/homelab/internal/link/verifytext"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/redact"
 )
@@ -45,10 +44,9 @@ func isViewer(ctx context.Context) bool {
 	return err != nil || id.Role == pki.RoleViewer
 }
 
-// viewerLine returns what a viewer gets of a text: its first line, without a verify command or a part such as password=VALUE.
+// viewerLine returns what a viewer gets of a text: its first line, without a part such as password=VALUE.
 func viewerLine(text string) string {
 	line, _, _ := strings.Cut(text, "\n")
-	line = verifytext.RedactLine(line)
 	if strings.Contains(line, "=") {
 		return redact.Value("", line)
 	}

@@ -18,7 +18,7 @@ func TestLineIsChangedOnlyIfItMayQuoteACommand(t *testing.T) {
 		"verify app on pve1: cancelled, because the run was interrupted": "",
 		"apt-get update: exit 100":                                       "",
 	} {
-		if got := RedactLine(line); got != cmp.Or(want, line) {
+		if got := RedactMessage(line); got != cmp.Or(want, line) {
 			t.Errorf("%q became %q", line, got)
 		}
 	}
