@@ -3,10 +3,12 @@
 package textfile
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 )
 
 func TestDeviceIsNotReadEndlessly(t *testing.T) {
@@ -16,10 +18,13 @@ func TestDeviceIsNotReadEndlessly(t *testing.T) {
 	}
 }
 
-func TestPipeIsRead(t *testing.T) {
+func TestPipeIsReadIfItHasAWriter(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
+	}
+	if _, err := openWithTimeout(pipe, 50*time.Millisecond); !errors.Is(err, ErrNoWriter) {
+		t.Errorf("without a writer: %v", err)
 	}
 
 	written := make(chan error)
