@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/daemon"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // runningStep is a step in progress. It buffers its events until it ends, so that every caller gets
@@ -28,7 +26,6 @@ type runningStep struct {
 	run     int64
 	since   time.Time
 	timeout time.Duration
-	span    tracing.Span // the caller's span
 	handle  func(context.Context, step.Emit) (*agentv1.StepResult, error)
 
 	mu      sync.Mutex
@@ -210,9 +207,6 @@ func (r *runningStep) execute(life context.Context, host string, log *slog.Logge
 		if c := e.GetCall(); c != nil {
 			log.Info("call", "program", c.GetProgram(), "args", c.GetArgs(), "exit", c.GetExit(),
 				"took", c.GetTook().AsDuration(), "mutating", c.GetMutating(), "error", c.GetError())
-			firstArg := c.GetArgs()[:min(1, len(c.GetArgs()))]
-			name := strings.Join(append([]string{c.GetProgram()}, firstArg...), " ")
-			r.span.RecordChild(name, c.GetTook().AsDuration(), c.GetError(), "guest", r.step.GetGuest(), "args", strings.Join(c.GetArgs(), " "))
 			if called != nil {
 				called(c)
 			}

@@ -27,7 +27,6 @@ import (
 	"github.com/homeiac/homelab/internal/backup"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // Service implements the gRPC API that controllers call. It executes steps only while RunSteps runs.
@@ -133,7 +132,7 @@ func (s *Service) beginStep(call context.Context, req *agentv1.RunRequest) (*run
 	}
 
 	r := &runningStep{
-		step: req.GetStep(), run: req.GetFence().GetRun(), timeout: action.StepTimeout(req), span: tracing.FromContext(call),
+		step: req.GetStep(), run: req.GetFence().GetRun(), timeout: action.StepTimeout(req),
 		handle: func(ctx context.Context, e step.Emit) (*agentv1.StepResult, error) {
 			// The step has its key by now, so an earlier attempt has ended.
 			if earlier := s.running.findSucceeded(req); earlier != nil && req.GetRepeats() {

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"regexp"
 	"strings"
 
@@ -22,7 +21,6 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // Env is the environment of a command: where it prints, and the controllers that it calls.
@@ -33,7 +31,6 @@ type Env struct {
 	Groups      []Group
 	Suggestions Suggestions
 	started     bool // the command has begun to run, so an error is not a usage error
-	span        tracing.Span
 }
 
 // New returns the environment for a terminal.
@@ -62,8 +59,7 @@ func (env *Env) Prepare(root *cobra.Command) {
 		switch env.Format {
 		case "table", "json", "yaml":
 			env.started = true
-			env.span = tracing.StartRoot(cmd.CommandPath())
-			cmd.SetContext(rpc.WithSpec(env.span.AddToContext(cmd.Context()), env.Spec))
+			cmd.SetContext(rpc.WithSpec(cmd.Context(), env.Spec))
 			return nil
 		}
 		return fmt.Errorf("-o %s: choose table, json or yaml", env.Format)
@@ -76,11 +72,7 @@ func (env *Env) Run(ctx context.Context, root *cobra.Command, args []string) int
 	rejectUnknownSubcommands(root)
 	root.SetArgs(args)
 
-	sent := tracing.Start(ctx, root.Name(), slog.New(slog.NewTextHandler(env.ErrOut, nil)))
 	cmd, err := root.ExecuteContextC(ctx)
-	env.span.End(err)
-	sent()
-
 	if err != nil {
 		if text := env.errorMessage(cmd, err); text != "" {
 			fmt.Fprintln(env.ErrOut, env.WrapLongLines(text))

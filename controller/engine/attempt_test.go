@@ -10,7 +10,6 @@ import (
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // newLockedEngine returns an engine without agents, and the run lock.
@@ -38,7 +37,7 @@ func TestStepsAreNotSentAfterRunLockIsLost(t *testing.T) {
 	e, lock := newLockedEngine(t)
 	lock.Unlock()
 	r := &run{fleet: e.fleet, life: t.Context(), lock: lock, poller: &poller{}}
-	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}, tracing.Span{}); !errors.Is(o.err, store.ErrLockLost) {
+	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}); !errors.Is(o.err, store.ErrLockLost) {
 		t.Errorf("sendWithRetries = %v, want %v", o.err, store.ErrLockLost)
 	}
 }

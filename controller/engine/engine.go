@@ -20,7 +20,6 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // ErrShutdown is the reason for which a run stops when the controller shuts down.
@@ -100,9 +99,5 @@ type Result struct {
 // Run plans a stage, and runs the plan if it is confirmed. It returns the stage that follows, or nil. When ctx ends, no new step
 // of the plan starts. Run returns after the running steps, and after it has started again what they had stopped.
 func (e *Engine) Run(ctx context.Context, s Session, stage request.Stage) (*request.Stage, error) {
-	sr := e.newStageRun(s, &stage)
-	sr.span = tracing.FromContext(ctx).StartChild("run", "by", stage.By)
-	next, err := sr.execute(ctx)
-	sr.span.End(err)
-	return next, err
+	return e.newStageRun(s, &stage).execute(ctx)
 }

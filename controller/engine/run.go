@@ -20,7 +20,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/verifytext"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // run sends the steps of one plan to the agents.
@@ -31,7 +30,6 @@ type run struct {
 	req     *request.Stage
 	timing  *Timing
 	metrics *gauges.Metrics
-	span    tracing.Span
 
 	number   int64
 	specName string   // the Spec that suggested fixes name, or empty
@@ -77,14 +75,12 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 	start := r.fleet.Now()
 	phase := action.Of(s.GetAction()).Phase
 	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expectedDuration(s)})
-	span := r.span.StartChild("step "+phase, "step", s.GetId(), "guest", s.GetGuest(), "host", s.GetHost())
 
 	var result *agentv1.StepResult
 	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
-		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s, span) })
+		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s) })
 	}
-	span.End(v.err)
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
 		return stepOutcome{stopReason: why.Error()}
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -41,7 +40,6 @@ type stageRun struct {
 	goal        GoalTracker
 	send        func(*controllerv1.ApplyResponse)
 	pauseReason func() string
-	span        tracing.Span
 
 	progress *progress
 	recorder *recorder

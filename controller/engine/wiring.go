@@ -46,7 +46,7 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 	}
 
 	r := &run{
-		fleet: f, life: sr.life, lock: sr.lock, req: sr.req, timing: timing, metrics: sr.metrics, span: sr.span,
+		fleet: f, life: sr.life, lock: sr.lock, req: sr.req, timing: timing, metrics: sr.metrics,
 		number: sr.recorder.record.GetRun(), specName: sr.recorder.journal.spec, repairs: p.GetNext().GetRepairs(), fence: fence, stopped: ctx.Done(),
 		journal: sr.recorder.journal, progress: sr.progress, poller: poller, specs: sr.specs, maintenance: sr.maintenance, window: sr.window,
 	}

@@ -24,7 +24,6 @@ import (
 	"github.com/homeiac/homelab/internal/daemon/manual"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 	"github.com/homeiac/homelab/internal/sys/version"
 )
 
@@ -69,10 +68,7 @@ func runAndLog(ctx context.Context, name string, log *slog.Logger, run func(cont
 		log.Info("stopping", "program", name, "version", version.String(), "reason", context.Cause(ctx).Error())
 	})
 
-	sent := tracing.Start(ctx, name, log)
 	err := run(ctx)
-	sent()
-
 	if !stop() {
 		<-told
 	}

@@ -161,9 +161,7 @@ func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	program := needsProgram(t, "prometheus")
 	runInParallel(t)
 	topic := new(ntfyTopic)
-	mux := http.NewServeMux()
-	mux.Handle("/my-topic", topic)
-	receiver := httptest.NewServer(mux)
+	receiver := httptest.NewServer(topic)
 	t.Cleanup(receiver.Close)
 
 	l := newLab(t, options{hosts: 2})
@@ -171,7 +169,8 @@ func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
 	jobs := l.enableScraping()
 
-	l.stage("a trace follows the apply to qm", func(l *lab) { applyIsTraced(l, mux, receiver.URL) })
+	l.mustApply(l.spec, 0)
+
 	l.stage("a crash raises an alert and a notification", func(l *lab) {
 		p := l.startPrometheus(program, jobs)
 		crashIsReported(l, p, topic)

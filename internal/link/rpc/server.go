@@ -22,7 +22,6 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/sys/tracing"
 )
 
 // maxHeader limits the headers of one call, in bytes. Our headers take a few hundred bytes, but by
@@ -114,7 +113,6 @@ func newServer(cfg ServerConfig, creds credentials.TransportCredentials) *grpc.S
 		unary, stream := cfg.Audit.interceptors()
 		opts = append(opts, grpc.ChainUnaryInterceptor(unary), grpc.ChainStreamInterceptor(stream))
 	}
-	opts = append(opts, tracing.ServerOptions()...)
 	unary, stream = viewerInterceptors()
 	opts = append(opts, grpc.ChainUnaryInterceptor(unary), grpc.ChainStreamInterceptor(stream))
 	return grpc.NewServer(opts...)
