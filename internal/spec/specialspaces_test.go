@@ -54,3 +54,15 @@ func TestKeyInPuTTYsFormatIsNamed(t *testing.T) {
 	_, err = PublicKeys("PuTTY-User-Key-File-3: ssh-ed25519\r\nEncryption: none\r\n")
 	expect.ErrorText(t, "PublicKeys", err, "private key in PuTTY's format (.ppk)", "puttygen FILE -L")
 }
+
+func TestCloudInitIndentedWithNoBreakSpacesIsNamed(t *testing.T) {
+	const text = "#cloud-config\napt:\n\u00a0\u00a0preserve_sources_list: true\n"
+	const cause = "line 3: a no-break space"
+
+	_, faults := Parse("homelab.yaml", []byte(shortHead+"guests: {a: {cloudInit: "+strconv.Quote(text)+"}}\n"))
+	expect.Contains(t, fmt.Sprint(faults), cause)
+
+	read := func(string) ([]byte, error) { return []byte(text), nil }
+	_, _, _, faults = InlineFiles("homelab.yaml", []byte(shortHead+"guests: {a: {cloudInit: user.yaml}}\n"), read, nil)
+	expect.Contains(t, fmt.Sprint(faults), "user.yaml: "+cause)
+}
