@@ -32,6 +32,7 @@ func TestAgentRejectsUnauthorizedCallersAndKeepsRunning(t *testing.T) {
 		}
 	}
 
+	s.CheckRejectsOtherVersions(t)
 	s.CheckRejectsUnauthorized(t)
 	s.CheckRejectsMalformed(t)
 	if len(w.hyp.calls) != 0 {

@@ -148,7 +148,7 @@ type verifiedBackupDoc struct {
 	Records       int     `json:"records"`
 	Snapshot      string  `json:"snapshot"`
 	SnapshotTaken *string `json:"snapshotTaken"`
-	// Specs are the names of all Specs; none if an older controller wrote the backup. Snapshots are all etcd snapshots.
+	// Specs are the names of all Specs; none if the backup does not list them. Snapshots are all etcd snapshots.
 	Specs     []string `json:"specs"`
 	Snapshots []string `json:"snapshots"`
 }

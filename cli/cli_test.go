@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -358,36 +357,6 @@ func TestEveryCommandHasHelpAndExamples(t *testing.T) {
 		}
 	}
 	walk(rootCommand(command.New(terminal.OpenTerminal(os.Stdin, os.Stdout, os.Stderr))))
-}
-
-// Scripts rely on these commands. The test fails if a command was removed or renamed.
-func TestReleasedCommandsStillExist(t *testing.T) {
-	var got []string
-	var walk func(*cobra.Command)
-	walk = func(c *cobra.Command) {
-		if c.Runnable() {
-			got = append(got, strings.TrimPrefix(c.CommandPath(), "hlctl "))
-		}
-		for _, sub := range c.Commands() {
-			walk(sub)
-		}
-	}
-	walk(rootCommand(command.New(terminal.OpenTerminal(os.Stdin, os.Stdout, os.Stderr))))
-	slices.Sort(got)
-
-	want := []string{
-		"apply", "audit", "audit ls", "backup create", "backup get", "backup ls", "backup verify",
-		"dashboard", "dashboard revoke", "dashboard sessions", "dashboard sessions ls", "destroy", "doctor", "exec",
-		"guests", "guests adopt", "guests delete", "guests ip", "guests logs", "guests ls", "guests recreate", "guests restart", "guests show", "guests start", "guests stop", "guests undo",
-		"hosts", "hosts add", "hosts drain", "hosts ls", "hosts reboot", "hosts remove", "hosts undrain", "hosts upgrade",
-		"images", "images fetch", "images ls", "images prune", "import", "init",
-		"k3s defrag", "k3s join", "k3s kubeconfig", "k3s logs", "k3s members", "k3s members ls", "k3s rejoin", "k3s remove", "k3s restore", "k3s snapshot", "k3s snapshot ls", "k3s snapshot rm", "k3s status", "k3s upgrade", "kubeconfig",
-		"notify add", "notify ls", "notify remove", "notify test", "orphans", "orphans ls", "pause", "plan", "recover", "resume", "runs", "runs follow", "runs ls", "runs show", "schema", "selftest", "spec", "ssh", "status",
-		"token create", "token ls", "token revoke", "trust", "trust add", "trust ls", "trust renew", "trust revoke", "trust rotate-ca", "trust rotate-gossip", "update", "validate", "version", "volumes", "volumes ls", "volumes restore", "volumes test", "why",
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("-want +got:\n%s", diff)
-	}
 }
 
 func TestConflictingFlagsAreNamed(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	facts "github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
@@ -18,7 +17,7 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 	online := homelabv1.HostState_HOST_STATE_ONLINE
 	r.Fleet.Hosts = []*homelabv1.HostStatus{
 		{Name: "pve1", State: online, Observation: &homelabv1.Observation{PortsOpen: facts.Nof("add the rule IN ACCEPT -p tcp -dport 8400")}},
-		{Name: "pve2", State: online, ClockOffsetMs: 5000, Version: "old"},
+		{Name: "pve2", State: online, ClockOffsetMs: 5000},
 		{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT},
 	}
 	r.Fleet.Guests = append(r.Fleet.Guests, &controllerv1.GuestStatus{Name: "k3s-3", Host: "pve3"})
@@ -28,7 +27,7 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 	for _, want := range []string{
 		"! hosts pve3 is unreachable - k3s-3 cannot be checked check the host's power",
 		"! firewall warning: The firewall on pve1 blocks a port that homelab needs: add the rule IN ACCEPT", "on pve2: systemctl restart chrony",
-		"pve2 has old to upgrade them: hlctl hosts upgrade", "! versions warning: This hlctl has version", "+ storages",
+		"+ storages",
 	} {
 		clitest.Contains(t, strings.Join(strings.Fields(got.Out), " "), want)
 	}
@@ -71,14 +70,12 @@ func TestReportFlagDoesNotChangeDoctorOutput(t *testing.T) {
 func TestDoctorListsWhatIsOffAsANote(t *testing.T) {
 	r := newRig(t)
 	r.Fleet = healthyStatus()
-	ofOlderController := r.Run("doctor")
-	expect.Absent(t, ofOlderController.Out, "unattended")
-
 	r.Fleet.Alerting = &controllerv1.Alerting{}
 	r.Fleet.SpecState = &controllerv1.SpecState{}
-	clitest.Wants(t, r.Run("doctor"), ofOlderController.Code, "- unattended", "hlctl notify add URL", "hlctl notify add --heartbeat URL", "heal: auto", "updates.window")
+	withNotes := r.Run("doctor")
+	clitest.Contains(t, withNotes.Out, "- unattended", "hlctl notify add URL", "hlctl notify add --heartbeat URL", "heal: auto", "updates.window")
 
 	r.Fleet.Alerting = &controllerv1.Alerting{Notifies: true, Heartbeat: true}
 	r.Fleet.SpecState = &controllerv1.SpecState{Heals: true, Window: "sun 03:00-05:00 UTC"}
-	clitest.Wants(t, r.Run("doctor"), ofOlderController.Code, "+ unattended")
+	clitest.Wants(t, r.Run("doctor"), withNotes.Code, "+ unattended")
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -48,7 +48,7 @@ func (t *eventLog) printEvent(e *homelabv1.Event) {
 	case homelabv1.EventKind_EVENT_KIND_CALL:
 		text = show.CallLine(e.GetCall())
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
-		text = oldtext.WaitReason(e)
+		text = words.WaitReason(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:
 		t.throttle.RecordLine(e)
 	case homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS:

@@ -21,18 +21,14 @@ type goalController struct {
 	between func(ctx context.Context) error // runs between the phases; an error stops the goal
 	applies int
 	stopped string
+	stop    chan struct{} // closed by StopGoal
 }
 
 func withGoal(r *rig, first, second *homelabv1.Plan, next *homelabv1.NextPart) *goalController {
 	first.Next, r.Planned = next, first
-	g := &goalController{Fake: r.Fake, second: second, between: func(context.Context) error { return nil }}
+	g := &goalController{Fake: r.Fake, second: second, stop: make(chan struct{}), between: func(context.Context) error { return nil }}
 	r.Configure(r.Serve("controller", g))
 	return g
-}
-
-func (g *goalController) Plan(ctx context.Context, req *controllerv1.PlanRequest) (*controllerv1.PlanResponse, error) {
-	resp, err := g.Fake.Plan(ctx, req)
-	return &controllerv1.PlanResponse{Plan: resp.GetPlan(), CarriesGoals: true}, err
 }
 
 func (g *goalController) Apply(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
@@ -55,6 +51,7 @@ func (g *goalController) StopGoal(_ context.Context, req *controllerv1.StopGoalR
 	g.Mu.Lock()
 	defer g.Mu.Unlock()
 	g.stopped = req.GetGoalId()
+	close(g.stop)
 	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
 }
 
@@ -121,13 +118,13 @@ func TestCtrlCBetweenPhasesStopsTheGoal(t *testing.T) {
 	g := withGoal(r, forgetPlan(), restorePlan(), &homelabv1.NextPart{})
 	ctx, ctrlC := context.WithCancel(t.Context())
 	defer ctrlC()
-	g.between = func(call context.Context) error {
+	g.between = func(context.Context) error {
 		ctrlC()
-		<-call.Done()
-		return call.Err()
+		<-g.stop
+		return context.Canceled
 	}
 
-	clitest.Fails(t, r.RunWith(ctx, strings.NewReader(""), func(*command.Env) {}, restoreArgs...), "interrupted: no new steps will start")
+	clitest.Fails(t, r.RunWith(ctx, strings.NewReader(""), func(*command.Env) {}, restoreArgs...), "Stopping. Running steps finish", "interrupted")
 	if g.stopped == "" || g.stopped != r.Applied.GetGoalId() {
 		t.Errorf("stopped goal %q, want the goal of %v", g.stopped, r.Applied)
 	}
@@ -175,11 +172,4 @@ func TestManyDeletionsAreConfirmedTogether(t *testing.T) {
 	}
 	clitest.Fails(t, typing("y"), "This destroys w-1, w-2 and w-3.", `"y" is not "destroy 3"`)
 	clitest.Wants(t, typing("destroy 3"), 0, "3 done")
-}
-
-func TestOlderControllerDoesNotIgnorePrune(t *testing.T) {
-	r := newRig(t)
-	r.BeforeSend = func(context.Context, *controllerv1.ApplyResponse) { t.Error("apply was called") }
-	clitest.Fails(t, r.Run("apply", "--prune", "--yes"), "does not know --prune")
-	clitest.Fails(t, r.Run("plan", "--prune"), "does not know --prune")
 }

@@ -20,6 +20,9 @@ func step(id, reason string, after ...string) *homelabv1.Step {
 	s := &homelabv1.Step{Id: id, Host: host, Guest: what, Reason: reason, After: after, Vmid: 201, Generation: 1}
 	s.Action = homelabv1.Action(homelabv1.Action_value["ACTION_"+strings.ToUpper(word)])
 	s.Destroys = word == "destroy" || word == "rollback"
+	if strings.Contains(reason, quorumReason) {
+		s.Quorum = quorumReason
+	}
 	if show.IsImageStep(s) {
 		s.Guest = ""
 		s.Image = what
@@ -38,7 +41,9 @@ func unchangedNote(guest, host string) *homelabv1.Note {
 }
 
 func unreachableNote(guest, host string) *homelabv1.Note {
-	return note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, guest, host, "host silent since 13:58 (4 min)")
+	n := note(homelabv1.NoteKind_NOTE_KIND_SKIPPED, guest, host, "host silent since 13:58 (4 min)")
+	n.Cause = homelabv1.Cause_CAUSE_HOST_SILENT
+	return n
 }
 
 // creationSteps returns the steps that create a guest, starting with its image.

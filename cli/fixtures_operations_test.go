@@ -284,6 +284,8 @@ func unhealthyStatus() *controllerv1.StatusResponse {
 		g.Vmid = vmid
 		g.Policy = "recreate"
 		change(g)
+		g.Voter = g.GetRole() == homelabv1.Role_ROLE_SERVER
+		g.Evidence = &g.Reason
 		return g
 	}
 
@@ -296,7 +298,7 @@ func unhealthyStatus() *controllerv1.StatusResponse {
 			g.Since = timestampAgo(4 * time.Minute)
 			g.Signal = "stopped"
 			g.Generation = 3
-			g.Parked = "parked: it was made 3 times in a row and never was well; look why with hlctl why k3s-2, then hlctl resume k3s-2"
+			g.Parked = "it was made 3 times in a row and never was well"
 		}),
 		like("k3s-3", "pve3", 203, func(g *controllerv1.GuestStatus) {
 			g.Health = controllerv1.Health_HEALTH_BOOTING

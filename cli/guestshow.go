@@ -10,7 +10,6 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/link/oldtext"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -54,7 +53,7 @@ func guestRow(term *terminal.Terminal, g *controllerv1.GuestStatus) []terminal.C
 		text = ""
 	}
 	if g.GetParked() != "" {
-		text = human.Join("\n", text, "repair is suspended: "+oldtext.RepairSuspendedReason(g))
+		text = human.Join("\n", text, "repair is suspended: "+g.GetParked())
 	}
 
 	return []terminal.Cell{
@@ -84,7 +83,7 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	}
 	line("onUnhealthy", words.Policy(g))
 	if g.GetParked() != "" {
-		line("repair", "suspended: "+oldtext.RepairSuspendedReason(g))
+		line("repair", "suspended: "+g.GetParked())
 	}
 
 	line("power", power)

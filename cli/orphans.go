@@ -143,11 +143,6 @@ func setVMsToFree(op *controllerv1.Operation, args []string) error {
 		}
 		op.Vmids = append(op.Vmids, int32(vmid))
 	}
-
-	if len(args) == 1 { // older controllers understand only this form
-		op.Vmid = op.GetVmids()[0]
-		op.Vmids = nil
-	}
 	return nil
 }
 

@@ -23,7 +23,7 @@ pause cancels a running or waiting command, and resume does not restart it. Unli
 Ctrl-C, pause does not start the guests that the command has stopped.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			resp, err := command.Ask(cmd.Context(), env, client.Controller.Pause, &controllerv1.PauseRequest{Reason: strings.Join(args, " ")})
+			resp, err := command.AskAnyVersion(cmd.Context(), env, client.Controller.Pause, &controllerv1.PauseRequest{Reason: strings.Join(args, " ")})
 			if err != nil {
 				return err
 			}
@@ -59,7 +59,7 @@ drain. Later drains wait only for as many pods as are Ready now. The workload it
 not changed.`,
 		Example: "  hlctl resume\n  hlctl resume k3s-2",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
+			c, err := env.ConnectToAnyVersion(cmd.Context())
 			if err != nil {
 				return err
 			}

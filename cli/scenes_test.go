@@ -83,6 +83,7 @@ var scenes = map[string]func(*clitest.Fake){
 		f.Planned.ForgetsCluster = true
 		f.Planned.ByName = []string{"homelab"}
 		f.Planned.Notes = []*homelabv1.Note{note(homelabv1.NoteKind_NOTE_KIND_WARNING, "", "", "the old cluster is given up: the new one starts without its Deployments, Secrets and volume claims")}
+		f.NextPhase = &homelabv1.Plan{Digest: "new", Notes: []*homelabv1.Note{f.Planned.GetNotes()[0], unchangedNote("k3s-4", "pve4")}}
 	},
 	"no lost cluster": func(f *clitest.Fake) {
 		f.Planned = healthyPlan()

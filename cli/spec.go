@@ -36,7 +36,7 @@ The output can contain secrets, such as the Secrets in manifest files and passwo
 cloudInit. Check the output before you commit or share it.`,
 		Example: "  hlctl spec > homelab.yaml\n  hlctl spec --resolved",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := command.Ask(cmd.Context(), env, client.Controller.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
+			resp, err := command.AskAnyVersion(cmd.Context(), env, client.Controller.GetSpec, &controllerv1.GetSpecRequest{Resolved: resolved})
 			if err != nil {
 				return err
 			}

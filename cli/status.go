@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/hosts"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -65,11 +68,12 @@ Each problem is followed by its consequences and a suggested fix.
 
 --watch refreshes the screen every two seconds, until Ctrl-C.
 
-Exit code 0, whatever it shows; 1 if no controller responds.`,
+Exit code 0, whatever it shows; 1 if no controller responds, or if the controller has
+another version than hlctl. Only the hosts are shown then.`,
 		Example: "  hlctl status\n  hlctl status --watch\n  hlctl status -o json | jq '.problems[] | select(.cause == null)'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for {
-				resp, err := env.Status(cmd.Context(), rpc.ProbeGuests)
+				resp, err := readStatus(cmd.Context(), env)
 				if err != nil {
 					return err
 				}
@@ -91,6 +95,20 @@ Exit code 0, whatever it shows; 1 if no controller responds.`,
 
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh the screen until Ctrl-C")
 	return cmd
+}
+
+// readStatus asks for the whole status. If the controller has another version, it shows the hosts and returns the refusal.
+func readStatus(ctx context.Context, env *command.Env) (*controllerv1.StatusResponse, error) {
+	c, err := env.ConnectToAnyVersion(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+
+	if refusal := c.CheckVersion(); refusal != nil {
+		return nil, cmp.Or(showOnlyHosts(ctx, env, c), refusal)
+	}
+	return client.Ask(ctx, c.Status, rpc.ProbeGuests.Request())
 }
 
 // watchInterval is the refresh interval of status --watch.

@@ -25,7 +25,7 @@ exits with 1.`,
 
 			var why error
 			if !client {
-				c, err := env.Connect(cmd.Context())
+				c, err := env.ConnectToAnyVersion(cmd.Context())
 				if err == nil {
 					defer c.Close()
 					v := c.Program.GetVersion()

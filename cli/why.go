@@ -12,7 +12,6 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/link/oldtext"
 	"github.com/homeiac/homelab/internal/present/words"
 )
 
@@ -90,7 +89,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 	text = strings.TrimSpace(text + " " + more)
 	switch {
 	case now.GetParked() != "":
-		text += "\nrepair is suspended: " + oldtext.RepairSuspendedReason(now)
+		text += "\nrepair is suspended: " + now.GetParked()
 	case health == "unhealthy" && now.GetPolicy() != "":
 		text += "; policy " + now.GetPolicy()
 	case health == "healthy":

@@ -20,7 +20,7 @@ func TestPlanOfAnOperationStoresNothingAndRunsNoStep(t *testing.T) {
 	writes := func(op *controllerv1.Operation) bool {
 		for range 20 {
 			before := stored().ReadAt
-			resp, _ := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: op, AllParts: true})
+			resp, _ := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: op})
 			if len(resp.GetPlan().GetSteps()) > 0 {
 				withSteps[op.GetKind()] = true
 			}

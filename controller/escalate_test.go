@@ -147,19 +147,6 @@ func TestRepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
 	}
 }
 
-func TestClientWithoutGoalsGetsOneRepairInEachApply(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, hostNames(3)...)
-	c := newAppliedCluster(t, f)
-	f.hangsUntil("destroy")
-	if o := c.apply(t.Context(), specWithRepairPolicy(), "", true); o.plan.GetNext() != nil {
-		t.Errorf("plan.Next = %v, want nil", o.plan.GetNext())
-	}
-	if got := f.repairs(); got != "start" {
-		t.Errorf("repairs = %q, want start", got)
-	}
-}
-
 func TestRepairPrintsEachEscalation(t *testing.T) {
 	t.Parallel()
 	f := &sweptFleet{fakeFleet: newFleet(t, hostNames(3)...)}

@@ -26,6 +26,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 // fakeFleet is a fleet of fake agents, and the cluster that their guests form.
@@ -244,7 +245,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 
 	const gib = 1 << 30
 	o := &homelabv1.Observation{
-		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: "test", BootId: f.bootID,
+		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: version.String(), BootId: f.bootID,
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400, AllowsContent: true,
 		Capabilities: []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION},

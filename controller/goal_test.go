@@ -25,18 +25,15 @@ const goalID = "the-goal"
 // planAndConfirm plans a goal, and returns its plan and the request that confirms exactly that plan.
 func (r *testController) planAndConfirm(t *testing.T, text []byte, op *controllerv1.Operation, destroy ...string) (*homelabv1.Plan, *controllerv1.ApplyRequest) {
 	t.Helper()
-	resp, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml", Operation: op, AllParts: true})
+	resp, err := r.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text, SpecName: "homelab.yaml", Operation: op})
 	if err != nil {
 		t.Fatalf("Plan: %v", err)
-	}
-	if !resp.GetCarriesGoals() {
-		t.Fatal("resp.CarriesGoals = false, want true")
 	}
 	if resp.GetPlan().GetNext() == nil {
 		t.Fatal("resp.Plan.Next is missing")
 	}
 	return resp.GetPlan(), &controllerv1.ApplyRequest{
-		Spec: text, SpecName: "homelab.yaml", Operation: op, Digest: resp.GetPlan().GetDigest(), Destroy: destroy, AllParts: true, GoalId: goalID,
+		Spec: text, SpecName: "homelab.yaml", Operation: op, Digest: resp.GetPlan().GetDigest(), Destroy: destroy, GoalId: goalID,
 	}
 }
 
@@ -137,31 +134,6 @@ func TestRestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	}
 }
 
-func TestOldHlctlGetsOnePhasePerRequest(t *testing.T) {
-	t.Parallel()
-	f, c, req := newRestorableCluster(t)
-	planned := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
-	req.AllParts = false
-	req.GoalId = ""
-	req.Digest = planned.GetDigest()
-
-	c.sendApply(t.Context(), req).mustBeComplete(t)
-	if planned.GetNext() != nil {
-		t.Fatalf("planned.Next = %v, want nil", planned.GetNext())
-	}
-	if f.hasRunStep("restore") {
-		t.Fatal("the restore step was sent, want none")
-	}
-
-	c.apply(t.Context(), req.GetSpec(), "", true).mustBeComplete(t)
-	if what := c.listRuns(t)[0].GetWhat(); what != "restore snapshot-0, part 2" {
-		t.Errorf("what = %q, want %q", what, "restore snapshot-0, part 2")
-	}
-	if !f.hasRunStep("restore") {
-		t.Error("no restore step was sent, want one")
-	}
-}
-
 func TestStopGoalStartsNoNewStep(t *testing.T) {
 	t.Parallel()
 	f, c, req := newRestorableCluster(t)
@@ -202,7 +174,7 @@ func TestGoalStoppedBetweenPhasesContinuesWithSameCommand(t *testing.T) {
 		t.Fatal("the restore step was sent, want none")
 	}
 
-	again := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation(), AllParts: true})).GetPlan()
+	again := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation()})).GetPlan()
 	if again.GetForgetsCluster() {
 		t.Error("again.ForgetsCluster = true, want false")
 	}

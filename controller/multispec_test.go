@@ -173,11 +173,11 @@ func TestProtectListOfASpecAppliesToAll(t *testing.T) {
 	}
 }
 
-func TestDrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
+func TestDrainAndUndrainCoverAllSpecs(t *testing.T) {
 	t.Parallel()
 	f, c := twoSpecs(t)
 	onPve1 := func(kind controllerv1.OperationKind) *controllerv1.ApplyRequest {
-		return &controllerv1.ApplyRequest{Yes: true, AllParts: true, Operation: &controllerv1.Operation{Kind: kind, Host: "pve1"}}
+		return &controllerv1.ApplyRequest{Yes: true, Operation: &controllerv1.Operation{Kind: kind, Host: "pve1"}}
 	}
 	running := func() (n int) {
 		f.mu.Lock()
@@ -196,17 +196,6 @@ func TestDrainCoversAllSpecsAndEndsForEachByItself(t *testing.T) {
 	}
 	if got := c.problems(t); len(got) > 0 {
 		t.Fatalf("problems = %v, want none", got)
-	}
-
-	older := onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)
-	older.AllParts = false
-	c.sendApply(t.Context(), older).mustBeComplete(t)
-	drain := must(c.Store.Drains.All(t.Context()))["pve1"]
-	if got := running(); got != 1 {
-		t.Fatalf("running = %v, want 1", got)
-	}
-	if want := []string{"home-1"}; !slices.Equal(drain.Guests, want) {
-		t.Fatalf("drain.Guests = %v, want %v", drain.Guests, want)
 	}
 
 	c.sendApply(t.Context(), onPve1(controllerv1.OperationKind_OPERATION_KIND_UNDRAIN)).mustBeComplete(t)

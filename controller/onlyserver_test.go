@@ -28,7 +28,7 @@ func newSingleServerCluster(t *testing.T) (*fakeFleet, *testController, *control
 	c.apply(t.Context(), withOneServer(fleettest.Spec(2)), "", true).mustBeComplete(t)
 	f.steps = nil
 	return f, c, &controllerv1.ApplyRequest{
-		Operation: &controllerv1.Operation{Kind: opRecreate, Guest: "k3s-1"}, Yes: true, Destroy: []string{"k3s-1"}, AllParts: true, GoalId: goalID,
+		Operation: &controllerv1.Operation{Kind: opRecreate, Guest: "k3s-1"}, Yes: true, Destroy: []string{"k3s-1"}, GoalId: goalID,
 	}
 }
 
@@ -55,7 +55,7 @@ func (f *fakeFleet) mustBeRestored(t *testing.T, c *testController) {
 	}
 }
 
-func TestOnlyServerIsRecreatedByNameAndForAnOldHlctlToo(t *testing.T) {
+func TestOnlyServerIsRecreatedOnlyByName(t *testing.T) {
 	t.Parallel()
 	f, c, _ := newSingleServerCluster(t)
 	if o := c.runOperation(t, opRecreate, "k3s-1"); !errors.Is(o.err, errdefs.ErrRefused) {

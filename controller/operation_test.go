@@ -66,7 +66,7 @@ func TestOperationNeedsASpecAndAGuestThatIsKnown(t *testing.T) {
 		{name: "no guest", op: &controllerv1.Operation{Kind: opStart}, kind: errdefs.ErrInvalid, says: "hlctl guests"},
 		{
 			name: "no such operation", op: &controllerv1.Operation{Kind: 99, Guest: "k3s-1"},
-			kind: errdefs.ErrUnsupported, says: "hlctl version",
+			kind: errdefs.ErrInvalid, says: "unknown operation",
 		},
 	} {
 		_, err := c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: what.op})

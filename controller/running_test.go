@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,11 +11,14 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 // testController is a running controller with its clients.
@@ -39,7 +43,7 @@ func (f *fakeFleet) startController() *testController {
 		cfg.GossipKeys = f.Path("gossip.keys")
 	}
 
-	c := must(newController(cfg, "test", slog.New(slog.DiscardHandler), f.Creds("controller-1"), f.Key(), f))
+	c := must(newController(cfg, version.String(), slog.New(slog.DiscardHandler), f.Creds("controller-1"), f.Key(), f))
 	c.noSync = true
 	c.Now = f.clock.now
 
@@ -105,6 +109,20 @@ func (r *testController) apply(ctx context.Context, text []byte, digest string, 
 }
 
 func (r *testController) sendApply(ctx context.Context, req *controllerv1.ApplyRequest) outcome {
+	// A request without an id gets one, and is stopped when ctx ends, as hlctl does after Ctrl-C.
+	if req.GetGoalId()+req.GetStopId() == "" {
+		req = proto.CloneOf(req)
+		req.StopId = rand.Text()
+		stop := context.AfterFunc(ctx, func() {
+			_, _ = r.client.StopGoal(context.WithoutCancel(ctx), &controllerv1.StopGoalRequest{GoalId: req.GetStopId()})
+		})
+		defer func() {
+			if ctx.Err() == nil {
+				stop()
+			}
+		}()
+	}
+
 	var o outcome
 	stream, err := r.client.Apply(ctx, req)
 	for o.err = err; o.err == nil; {

@@ -73,7 +73,7 @@ func (r *testController) answersTo(t *testing.T, c controllerv1.ControllerServic
 	}
 
 	// A Spec without the secrets makes the plan compare them.
-	for _, req := range []*controllerv1.PlanRequest{{}, {Spec: fleettest.Spec(3)}, {Operation: updateOf().GetOperation(), AllParts: true}} {
+	for _, req := range []*controllerv1.PlanRequest{{}, {Spec: fleettest.Spec(3)}, {Operation: updateOf().GetOperation()}} {
 		all["Plan"] += fmt.Sprint(c.Plan(ctx, req))
 	}
 	for _, guest := range must(r.LastSpec(ctx)).GuestNames() {

@@ -117,7 +117,7 @@ func TestUpdateSkipsSelftestGuests(t *testing.T) {
 	applySelftest(t, c)
 
 	update := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE}
-	text := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: update, AllParts: true})).GetPlan().String()
+	text := must(c.client.Plan(t.Context(), &controllerv1.PlanRequest{Operation: update})).GetPlan().String()
 	expect.Contains(t, text, "home-1")
 	expect.Absent(t, text, "probe")
 }

@@ -27,8 +27,8 @@ func (f *sweptFleet) readJSON(command string, into any) {
 func wantNoWarning(t *testing.T, when string, problems []shownProblem) {
 	t.Helper()
 	for _, p := range problems {
-		// The rig has a CA of one year, and a version of its own.
-		ofRig := p.Kind == "certificate-expires" || p.Kind == "versions-differ"
+		// The rig has a CA of one year.
+		ofRig := p.Kind == "certificate-expires"
 		if p.Cause == "" && p.Severity != "info" && !ofRig {
 			t.Errorf("%s: got %+v, want no warning", when, p)
 		}

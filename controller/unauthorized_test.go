@@ -117,3 +117,9 @@ func TestControllerSurvivesMalformedRequests(t *testing.T) {
 		t.Errorf("runs.Runs = %v, want none", runs.GetRuns())
 	}
 }
+
+func TestControllerRefusesAnotherVersion(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, "pve1")
+	f.startController().asTestServer(f).CheckRejectsOtherVersions(t)
+}

@@ -59,7 +59,7 @@ func webSpec() []byte { return plainSpec("web", 210, 3) }
 // updateOf returns the request of hlctl update NAME... --yes.
 func updateOf(names ...string) *controllerv1.ApplyRequest {
 	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_UPDATE, Names: names}
-	return &controllerv1.ApplyRequest{Operation: op, Yes: true, AllParts: true, GoalId: rand.Text()}
+	return &controllerv1.ApplyRequest{Operation: op, Yes: true, GoalId: rand.Text()}
 }
 
 // updateOfAll returns the request of hlctl update --hosts --yes.

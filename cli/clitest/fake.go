@@ -23,6 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/version"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -73,8 +74,8 @@ type Fake struct {
 	Paused       string
 	// ResumeFails makes Resume return an error.
 	ResumeFails bool
-	// version is the controller's version, if it is not the default.
-	version string
+	// Release is the controller's version, if it is not that of hlctl.
+	Release string
 	// OrphanList holds the volumes without a VM, and SnapshotList the etcd snapshots.
 	OrphanList   *controllerv1.OrphansResponse
 	SnapshotList *controllerv1.ListSnapshotsResponse
@@ -94,6 +95,8 @@ type Fake struct {
 	Journals map[string]string
 	// Ran is the last command in a guest.
 	Ran []string
+	// NextPhase is the plan that Apply runs after Planned, in the same call. It may be nil.
+	NextPhase *homelabv1.Plan
 	// BeforeSend is called before each response of a run is sent.
 	BeforeSend func(ctx context.Context, part *controllerv1.ApplyResponse)
 }
@@ -131,13 +134,18 @@ var actionTimings = map[homelabv1.Action]struct {
 func (f *Fake) Version(_ context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	// While the service is stopped, the previous version still answers.
-	f.version = cmp.Or(f.controllerVersion("controller-1"), f.version, "v0.1.0")
-	resp := &controllerv1.VersionResponse{Version: f.version, Name: "controller-1"}
+	resp := &controllerv1.VersionResponse{Version: f.currentVersion(), Name: "controller-1"}
 	if f.Revoked.Number() > req.GetRevocations() {
 		resp.Revocations = f.Revoked.PEM()
 	}
 	return resp, nil
+}
+
+// currentVersion returns the controller's version. While its service is stopped, the previous version still answers. The caller
+// holds the lock.
+func (f *Fake) currentVersion() string {
+	f.Release = cmp.Or(f.controllerVersion("controller-1"), f.Release, version.String())
+	return f.Release
 }
 
 // Plan returns Planned, and records the request.
@@ -210,7 +218,35 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 	}}, f.RunRecords...)
 	f.Mu.Unlock()
 	f.Clock.Add(sum.GetTook().AsDuration())
-	return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}})
+	if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}}); err != nil {
+		return err
+	}
+	return f.applyNextPhase(req, stream)
+}
+
+func (f *Fake) applyNextPhase(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
+	f.Mu.Lock()
+	next := f.NextPhase
+	f.NextPhase = nil
+	f.Planned = cmp.Or(next, f.Planned)
+	f.Mu.Unlock()
+	if next == nil {
+		return nil
+	}
+
+	req = proto.CloneOf(req)
+	req.Digest = next.GetDigest()
+	return f.Apply(req, stream)
+}
+
+// StopGoal accepts any id.
+func (f *Fake) StopGoal(context.Context, *controllerv1.StopGoalRequest) (*controllerv1.StopGoalResponse, error) {
+	return &controllerv1.StopGoalResponse{WasRunning: true}, nil
+}
+
+// InspectK3S fails, as it does for a VM without SSH access.
+func (f *Fake) InspectK3S(context.Context, *controllerv1.InspectK3SRequest) (*controllerv1.InspectK3SResponse, error) {
+	return nil, errdefs.Errorf(errdefs.ErrUnavailable, "SSH does not answer")
 }
 
 // planAfterApply returns the plan once p was carried out.
@@ -335,6 +371,7 @@ func (f *Fake) Status(_ context.Context, req *controllerv1.StatusRequest) (*cont
 	defer f.Mu.Unlock()
 	resp := proto.CloneOf(f.Fleet)
 	resp.Paused = f.Paused
+	resp.Version = f.currentVersion()
 	if len(f.Hosts) > 0 {
 		resp.Hosts = f.knownHosts()
 	}

@@ -82,6 +82,11 @@ func (f *Fake) knownHosts() (list []*homelabv1.HostStatus) {
 		}
 
 		switch s := list[i]; {
+		case s.GetState() == homelabv1.HostState_HOST_STATE_DISABLED:
+		case agent.Version != "" && counts && agent.Version != f.currentVersion():
+			s.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
+			s.OtherVersion = true
+			s.Version = agent.Version
 		case agent.Version != "" && counts:
 			s.State = homelabv1.HostState_HOST_STATE_ONLINE
 			s.Reason = ""

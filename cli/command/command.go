@@ -137,9 +137,21 @@ func FaultsError(faults spec.Faults) error {
 	return &faultsError{faults}
 }
 
-// Ask connects to a controller, makes one unary call such as client.Controller.Status, and closes the connection.
-func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, context.Context, Q, ...grpc.CallOption) (*R, error), req Q) (*R, error) {
-	c, err := env.Connect(ctx)
+// Call is a unary method of a controller, such as client.Controller.Status.
+type Call[Q, R any] func(client.Controller, context.Context, Q, ...grpc.CallOption) (*R, error)
+
+// Ask connects to a controller, makes one call, and closes the connection.
+func Ask[Q, R any](ctx context.Context, env *Env, call Call[Q, R], req Q) (*R, error) {
+	return askOnce(ctx, env.Connect, call, req)
+}
+
+// AskAnyVersion is like Ask for a frozen call, which also works if the controller has another version.
+func AskAnyVersion[Q, R any](ctx context.Context, env *Env, call Call[Q, R], req Q) (*R, error) {
+	return askOnce(ctx, env.ConnectToAnyVersion, call, req)
+}
+
+func askOnce[Q, R any](ctx context.Context, connect func(context.Context) (*client.Controller, error), call Call[Q, R], req Q) (*R, error) {
+	c, err := connect(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -151,6 +163,11 @@ func Ask[Q, R any](ctx context.Context, env *Env, call func(client.Controller, c
 // Status asks the controller for the state of the fleet.
 func (env *Env) Status(ctx context.Context, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
 	return Ask(ctx, env, client.Controller.Status, depth.Request())
+}
+
+// FrozenStatus asks a controller of any version. Read only the hosts, the current run and the pause from the result.
+func (env *Env) FrozenStatus(ctx context.Context, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
+	return AskAnyVersion(ctx, env, client.Controller.Status, depth.Request())
 }
 
 // CommandLine returns what to type for another command that is about the same Spec as this one.

@@ -48,8 +48,8 @@ apply, and restart or recreate guests. Press Ctrl-C to stop it.
 The dashboard is reachable only from this machine, and only with the printed URL. Like
 all commands, it uses your certificate.
 
-Apply uses the last applied Spec, or the Spec in --file. When you stop the dashboard, a
-run that you started there finishes its current steps and starts no new ones.
+Apply uses the last applied Spec, or the Spec in --file. A run that you start there
+continues when you stop the dashboard.
 
 --invite gives another browser, such as a phone or a wall tablet, access as a viewer or
 admin. It prints a link and a QR code. This requires a controller that serves the

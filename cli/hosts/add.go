@@ -100,6 +100,7 @@ type addedHost struct {
 	doc             addedDoc
 	pendingWarnings []string // warnings that are printed after the line of the present step
 	fresh           bool     // this command enrolled the host, or changed its address
+	unmanaged       bool     // the host's agent answers, but has another version than the controller
 }
 
 // addedDoc is one host in JSON.
@@ -200,13 +201,13 @@ func (o *hostsAdd) checkArgs(targets []string) (err error) {
 }
 
 // connect connects to a controller. It is not an error if none answers, because the first host may not be added
-// yet. It is an error if all deny our certificate.
+// yet. It is an error if all deny our certificate, or if the controller has another version than hlctl.
 func (o *hostsAdd) connect(ctx context.Context) error {
 	o.conn, o.connectErr = o.env.Connect(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if errors.Is(o.connectErr, errdefs.ErrDenied) {
+	if errors.Is(o.connectErr, errdefs.ErrDenied) || errors.Is(o.connectErr, errdefs.ErrRefused) {
 		return o.connectErr
 	}
 	return nil
@@ -338,6 +339,8 @@ func (h *addedHost) reportResult(err error) {
 		d.Result = "failed"
 		d.Error = err.Error()
 	case h.env.Format != "table":
+	case h.unmanaged:
+		h.env.Printf("%s is enrolled, but is not managed until it is upgraded: hlctl hosts upgrade %[1]s\n", h.name)
 	case d.Result == "unchanged":
 		h.env.Printf("%s is already installed, enrolled and online, nothing to do.  (%s)\n", h.name, show.ShortDuration(took))
 	default:

@@ -31,9 +31,9 @@ func newAddRig(t *testing.T) *addRig {
 	if err := os.Mkdir(r.Path("dist"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	r.Write("dist/homelab_1.2.3_amd64.deb", onhosttest.Deb("1.2.3"))
-	r.Write("dist/homelab_1.2.3_arm64.deb", "!<arch>\nanother")
-	return &addRig{r, onhost.SHA256([]byte(onhosttest.Deb("1.2.3")))}
+	r.Write("dist/homelab_1.3.0_amd64.deb", onhosttest.Deb("1.3.0"))
+	r.Write("dist/homelab_1.3.0_arm64.deb", "!<arch>\nanother")
+	return &addRig{r, onhost.SHA256([]byte(onhosttest.Deb("1.3.0")))}
 }
 
 // newAddRigWithHost returns an addRig, and an empty host whose host key is known.
@@ -53,8 +53,8 @@ func (a *addRig) add(h *onhosttest.Host, args ...string) clitest.Result {
 
 var firstTime = []string{
 	"mkdir -p -m 755 /var/cache/homelab",
-	"put /var/cache/homelab/homelab_1.2.3_amd64.deb 0644",
-	"dpkg --install " + onhost.PackagePath("1.2.3"),
+	"put /var/cache/homelab/homelab_1.3.0_amd64.deb 0644",
+	"dpkg --install " + onhost.PackagePath("1.3.0"),
 	"/usr/sbin/hl-agent enrol --controller 192.0.2.10:8402 --token -",
 	"systemctl enable --now hl-agent.service",
 }
@@ -63,10 +63,10 @@ func TestAddIsIdempotent(t *testing.T) {
 	a, h := newAddRigWithHost(t)
 	got := a.add(h)
 	want := `pve1  looked       0.0 s  Proxmox VE 9.2.11, homelab is not installed
-pve1  installed    0.0 s  homelab 1.2.3
+pve1  installed    0.0 s  homelab 1.3.0
 pve1  enrolled     0.0 s  agent@pve1 of fleet homelab, at 127.0.0.1
 pve1  started      0.0 s  hl-agent, enabled at boot
-pve1  online       0.0 s  connected to the controller, version v1.2.3
+pve1  online       0.0 s  connected to the controller, version devel
 pve1 is online.  (0.0 s)
 `
 	if diff := cmp.Diff(clitest.Result{Out: want}, got); diff != "" {
@@ -78,7 +78,7 @@ pve1 is online.  (0.0 s)
 
 	before := maps.Clone(h.Files)
 	got = a.add(h)
-	want = `pve1  looked       0.0 s  Proxmox VE 9.2.11, homelab 1.2.3, agent@pve1
+	want = `pve1  looked       0.0 s  Proxmox VE 9.2.11, homelab 1.3.0, agent@pve1
 pve1 is already installed, enrolled and online, nothing to do.  (0.0 s)
 `
 	if diff := cmp.Diff(clitest.Result{Out: want}, got); diff != "" {
@@ -207,7 +207,7 @@ func TestAddRefusesAnUnsuitableHost(t *testing.T) {
 
 func TestAddRefusesAPackageWithAWrongChecksum(t *testing.T) {
 	a, h := newAddRigWithHost(t)
-	a.Write("dist/homelab_1.2.3_amd64.deb", "!<arch>\nsomething else")
+	a.Write("dist/homelab_1.3.0_amd64.deb", "!<arch>\nsomething else")
 	clitest.Fails(t, a.add(h), "no package in dist has the checksum "+a.sum)
 	if len(h.Calls) > 0 {
 		t.Errorf("calls = %v, want none", h.Calls)
@@ -240,7 +240,7 @@ func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
 // Wherever the command is interrupted, a second run finishes it, and does nothing twice.
 func TestAddResumesAfterAnInterruption(t *testing.T) {
 	for _, at := range []string{
-		"hostname", "put /var/cache/homelab/homelab_1.2.3_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
+		"hostname", "put /var/cache/homelab/homelab_1.3.0_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
 	} {
 		t.Run(strings.SplitN(at, "\n", 2)[0], func(t *testing.T) {
 			a, h := newAddRigWithHost(t)
@@ -306,22 +306,23 @@ func TestAddDoesNotUpgradeARunningAgent(t *testing.T) {
 
 	h.Installed = "1.2.2"
 	h.TakeMutatingCalls()
-	clitest.Succeeds(t, a.add(h), "! pve1: the host runs homelab 1.2.2, but this hlctl installs 1.2.3; to upgrade: hlctl hosts upgrade pve1")
+	clitest.Succeeds(t, a.add(h), "! pve1: the host runs homelab 1.2.2, but this hlctl installs 1.3.0; to upgrade: hlctl hosts upgrade pve1",
+		"pve1 is enrolled, but is not managed until it is upgraded")
 	wantNothingRan(t, h)
 
 	// A stopped agent can be upgraded, because no run uses it.
 	h.Units[onhost.AgentService].Active = false
 	clitest.Succeeds(t, a.add(h))
-	if want := "1.2.3"; h.Installed != want {
+	if want := "1.3.0"; h.Installed != want {
 		t.Errorf("installed version = %q, want %q", h.Installed, want)
 	}
 }
 
 func TestAddShowsTheJournalOfAFailedAgent(t *testing.T) {
 	a, h := newAddRigWithHost(t)
-	h.BrokenVersions["1.2.3"] = true
+	h.BrokenVersions["1.3.0"] = true
 	clitest.Fails(t, a.add(h), "Job for hl-agent.service failed", "it went ?[31mwrong", "journalctl -u hl-agent")
-	delete(h.BrokenVersions, "1.2.3")
+	delete(h.BrokenVersions, "1.3.0")
 	got := a.add(h)
 	clitest.Succeeds(t, got)
 	clitest.Lacks(t, got.Out, "enrolled")
@@ -334,7 +335,7 @@ func TestAddReportsAnUnreachableAgent(t *testing.T) {
 		o.wantController = false
 		o.etcd = etcdFlags{}
 		o.timeout = 20 * time.Millisecond
-	}), "not online after 0 s: the controller has not discovered the host", "hl-agent[12]: ?[1mv1.2.3 begins")
+	}), "not online after 0 s: the controller has not discovered the host", "hl-agent[12]: ?[1mdevel begins")
 }
 
 func TestAddReportsAFirewallThatBlocksTheAgent(t *testing.T) {

@@ -29,8 +29,7 @@ const (
 	tokenLifetime = 5 * time.Minute
 )
 
-// installPackage installs the package. If an agent or controller of another version is running, it only warns: hosts
-// upgrade waits for runs, and can roll back.
+// installPackage installs the package. It leaves a running agent of another version to hosts upgrade, which can roll back.
 func (h *addedHost) installPackage(ctx context.Context) (string, bool, error) {
 	s := &h.seen
 	want := h.wanted.Version
@@ -61,11 +60,13 @@ func (h *addedHost) installPackage(ctx context.Context) (string, bool, error) {
 	return "homelab " + pkg.Version, true, nil
 }
 
-// needsPackage reports whether installPackage will send the package to the host.
+// needsPackage reports whether installPackage will send the package to the host. A controller that this command starts must
+// have the version of hlctl, whatever runs on its host.
 func (h *addedHost) needsPackage() bool {
 	s := &h.seen
 	idle := !s.Agent.Active && !s.Controller.Active
-	replaceable := s.Installed != h.wanted.Version && idle
+	startsController := h.replacesController || h.folder != nil || h.wantController || h.hasControllerAtOldAddress()
+	replaceable := s.Installed != h.wanted.Version && (idle || startsController)
 	return s.Installed == "" || s.Broken || replaceable
 }
 
@@ -148,7 +149,9 @@ func (h *addedHost) wasAgentEnrolmentInterrupted(ctx context.Context) (bool, err
 		return false, err
 	}
 	status, err := client.Ask(ctx, h.conn.Status, &controllerv1.StatusRequest{Fresh: true})
-	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool { return is.GetName() == h.name && problem.IsReachable(is) })
+	there := slices.ContainsFunc(status.GetHosts(), func(is *homelabv1.HostStatus) bool {
+		return is.GetName() == h.name && (problem.IsReachable(is) || is.GetOtherVersion())
+	})
 	return err == nil && !there, err
 }
 
@@ -226,6 +229,10 @@ func (h *addedHost) waitUntilOnline(ctx context.Context) (string, bool, error) {
 			}
 			running = is.GetVersion()
 			last = "the controller reports the host as " + human.Join(": ", words.HostState(State(is)), is.GetReason())
+			if is.GetOtherVersion() {
+				h.unmanaged = true
+				return true
+			}
 			switch State(is) {
 			case "online":
 				return true

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
@@ -19,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/version"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -106,7 +108,8 @@ func newHostsCommand(env *command.Env, wait readiness) *cobra.Command {
 
   online       the host agent responds and Proxmox works
   unreachable  nothing responds at the host's address (in JSON: silent)
-  agent-gone   the host is reachable, but the host agent does not respond
+  agent-gone   the host is reachable, but the host agent does not respond, or has
+               another version than the controller
   degraded     the host agent responds, but Proxmox does not work (/etc/pve or qm)
   disabled     the Spec sets enabled: false
   unknown      the host has never been seen
@@ -114,11 +117,22 @@ func newHostsCommand(env *command.Env, wait readiness) *cobra.Command {
 The exit code is 0, whatever the state of the hosts.`,
 		Example: "  hlctl hosts\n  hlctl hosts -o json | jq -r '.[] | select(.state != \"online\") | .name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := env.Status(cmd.Context(), rpc.Cached)
+			c, err := env.ConnectToAnyVersion(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return env.Print(Docs(resp.GetHosts()), func() { showHosts(env, resp) })
+			defer c.Close()
+
+			resp, err := client.Ask(cmd.Context(), c.Status, rpc.Cached.Request())
+			if err != nil {
+				return err
+			}
+			return env.Print(Docs(resp.GetHosts()), func() {
+				Show(env, c, resp)
+				for _, p := range problem.OfClient(version.String(), c.Program.GetVersion()) {
+					env.Println("\n" + env.Wrap(strings.Join(append([]string{p.Text()}, p.Advice()...), "\n"), 2))
+				}
+			})
 		},
 	}
 
@@ -126,9 +140,16 @@ The exit code is 0, whatever the state of the hosts.`,
 	return cmd
 }
 
-func showHosts(env *command.Env, resp *controllerv1.StatusResponse) {
+// Show prints the table of hosts. It judges their problems only if the controller has the version of hlctl, because most of
+// the status is not frozen.
+func Show(env *command.Env, c *client.Controller, resp *controllerv1.StatusResponse) {
+	var judged problem.List
+	if c.CheckVersion() == nil {
+		judged = problem.Of(resp, env.Now())
+	}
+	problems, _ := judged.Index()
+
 	var rows [][]terminal.Cell
-	problems, _ := problem.Of(resp, env.Now()).Index()
 	for _, h := range resp.GetHosts() {
 		state := State(h)
 		since := terminal.FormatPast(UnhealthySince(h), env.Now())

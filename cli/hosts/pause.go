@@ -19,16 +19,17 @@ const pausePrefix = "hlctl hosts "
 // runPause is the pause that keeps runs from starting while hosts are changed. A pause that a person began serves
 // as well, and is not ended.
 type runPause struct {
-	env  *command.Env
-	text string // the pause's text in the status
-	own  bool
-	wait readiness
+	env *command.Env
+	// reason begins the pause's text in the status. The rest of that text can change with the controller's version.
+	reason string
+	own    bool
+	wait   readiness
 }
 
 // pauseRuns pauses all changes. It returns ErrBusy during a run, or during the pause of another hlctl hosts
 // command.
 func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what string) (*runPause, error) {
-	c, err := env.Connect(ctx)
+	c, err := env.ConnectToAnyVersion(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -45,14 +46,13 @@ func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what strin
 		return nil, errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another hlctl hosts command is running, or was interrupted: %s", was.GetPaused())
 	}
 	if was.GetPaused() != "" {
-		return &runPause{env: env, wait: wait, text: was.GetPaused()}, nil
+		return &runPause{env: env, wait: wait}, nil
 	}
 
-	paused, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: pausePrefix + what, KeepsGoals: true})
-	if err != nil {
+	h := &runPause{env: env, wait: wait, reason: pausePrefix + what, own: true}
+	if _, err := client.Ask(ctx, c.Pause, &controllerv1.PauseRequest{Reason: h.reason, KeepsGoals: true}); err != nil {
 		return nil, err
 	}
-	h := &runPause{env: env, wait: wait, text: paused.GetPaused(), own: true}
 
 	// A run may have begun just before the pause. End the pause to let it continue; the run reports what it
 	// skipped.
@@ -65,21 +65,21 @@ func pauseRuns(ctx context.Context, env *command.Env, wait readiness, what strin
 // checkNoRun returns ErrBusy during a run.
 func checkNoRun(status *controllerv1.StatusResponse) error {
 	if run := status.GetRun(); run != 0 {
-		return errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; to wait for it to finish: hlctl runs follow", run)
+		return errdefs.Errorf(errdefs.ErrBusy, "run %d is still running; repeat this command when it has finished", run)
 	}
 	return nil
 }
 
 // checkStillPaused returns an error unless the pause still holds and no run is in progress.
 func (h *runPause) checkStillPaused(ctx context.Context) error {
-	now, err := h.env.Status(ctx, rpc.Cached)
+	now, err := h.env.FrozenStatus(ctx, rpc.Cached)
 	if err != nil {
 		return err
 	}
 	switch paused := now.GetPaused(); {
 	case paused == "":
 		return errdefs.Errorf(errdefs.ErrBusy, "somebody resumed changes (hlctl resume), so runs can start")
-	case paused != h.text && h.own:
+	case h.own && !strings.HasPrefix(paused, h.reason):
 		h.own = false // somebody else's pause must stay
 		return errdefs.Errorf(errdefs.ErrBusy, "somebody else paused all changes: %s", paused)
 	}
@@ -111,13 +111,13 @@ func (h *runPause) end(ctx context.Context, err error) error {
 }
 
 func (h *runPause) release(ctx context.Context) error {
-	c, err := h.env.Connect(ctx)
+	c, err := h.env.ConnectToAnyVersion(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	now, err := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{})
-	if err != nil || now.GetPaused() != h.text {
+	if err != nil || !strings.HasPrefix(now.GetPaused(), h.reason) {
 		return err // the pause has ended, or somebody else's has replaced it
 	}
 	_, err = client.Ask(ctx, c.Resume, &controllerv1.ResumeRequest{})

@@ -17,13 +17,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 // newRemovalRig returns a fleet of two hosts with one valid certificate each, and a controller that is on neither host.
 func newRemovalRig(t *testing.T) (*hostsRig, []*onhosttest.Host) {
 	t.Helper()
 	r := newHostsRig(t)
-	hosts := []*onhosttest.Host{r.StartEnrolledHost("pve1", "1.2.0"), r.StartEnrolledHost("pve2", "1.2.0")}
+	hosts := []*onhosttest.Host{r.StartEnrolledHost("pve1", onhosttest.Current), r.StartEnrolledHost("pve2", onhosttest.Current)}
 	r.Trusted = &controllerv1.TrustResponse{Certificates: []*controllerv1.CertificateStatus{
 		{Role: "admin", Name: "laptop", Serial: "1a"}, {Role: "agent", Name: "pve1", Serial: "1b"},
 		{Role: "agent", Name: "pve2", Serial: "1c"}, {Role: "controller", Name: "controller-1", Serial: "1d"},
@@ -62,7 +63,7 @@ func TestRemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {
 		r.wantLockedOut(0) // not before the last command on the host
 	}
 	got := r.remove(hosts[1], "--yes")
-	const want = `pve2: stop the host agent and controller, and remove package 1.2.0
+	const want = `pve2: stop the host agent and controller, and remove package 1.3.0
   revoke the certificates of agent@pve2
   rotate the gossip key
   these guests are not changed, but will no longer be managed:
@@ -160,7 +161,7 @@ func TestLastHostIsRemovedWithItsController(t *testing.T) {
 		}
 	}
 	got := r.remove(hosts[1], "--yes")
-	const want = `pve2: stop the host agent and controller, and remove package 1.2.0
+	const want = `pve2: stop the host agent and controller, and remove package 1.3.0
   this is the last host, with the last controller controller-1
   these guests are not changed, but will no longer be managed:
     k3s-1 (VM 201), running
@@ -185,7 +186,7 @@ homelab is removed from all hosts. What is left:
 type secondController struct{ *clitest.Fake }
 
 func (secondController) Version(context.Context, *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
-	return &controllerv1.VersionResponse{Version: "v0.1.0", Name: "controller-2"}, nil
+	return &controllerv1.VersionResponse{Version: version.String(), Name: "controller-2"}, nil
 }
 
 func (secondController) RevokeCertificate(context.Context, *controllerv1.RevokeCertificateRequest) (*controllerv1.RevokeCertificateResponse, error) {

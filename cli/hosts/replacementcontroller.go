@@ -74,6 +74,16 @@ func (s *ReplacementController) Host() (name string, enrolled bool) {
 	return s.host.name, s.host.seen.Cert != nil
 }
 
+// ReplacedPackage returns the version of the package on the host, and the version that Install replaces it with. Both are
+// empty if no package is replaced.
+func (s *ReplacementController) ReplacedPackage() (from, to string) {
+	h := s.host
+	if h.seen.Installed == "" || h.seen.Installed == h.wanted.Version {
+		return "", ""
+	}
+	return h.seen.Installed, h.wanted.Version
+}
+
 // UsableSections returns the settings of an earlier controller on the host that the new one can keep.
 func (s *ReplacementController) UsableSections(ctx context.Context) ([]backup.Section, error) {
 	if s.host.seen.ControllerName == "" {

@@ -17,8 +17,11 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
-// installNew is the change that an upgrade makes on a host.
-const installNew = "install homelab_1.3.0_amd64.deb"
+// The changes that an upgrade and a rollback make on a host.
+const (
+	installNew = "install homelab_1.3.0_amd64.deb"
+	installOld = "install homelab_1.2.0_amd64.deb"
+)
 
 // newUpgradeRig returns a fleet of three, with the controller on the first, and hlctl with a
 // package of version 1.3.0.
@@ -51,8 +54,10 @@ func (r *hostsRig) makeUnhealthyAfterUpgrade(hosts ...*onhosttest.Host) {
 	}
 }
 
-func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerLast(t *testing.T) {
+func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerFirst(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
+	*hosts[0].Units[onhost.ControllerService] = onhosttest.Unit{}
+	hosts[2].InstallController("controller-1")
 	var order []string
 	for _, m := range hosts {
 		m.Before = func(argv []string) {
@@ -62,7 +67,7 @@ func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerLast(t *testing.T) {
 			order = append(order, m.Hostname)
 			r.Mu.Lock()
 			defer r.Mu.Unlock()
-			if !strings.Contains(r.Paused, "hlctl hosts upgrade of pve2, pve3, pve1 to 1.3.0") {
+			if !strings.Contains(r.Paused, "hlctl hosts upgrade of pve3, pve1, pve2 to 1.3.0") {
 				t.Errorf("%s is upgraded, so runs can start: %q", m.Hostname, r.Paused)
 			}
 		}
@@ -70,7 +75,7 @@ func TestHostsAreUpgradedOneAfterTheOtherWithTheControllerLast(t *testing.T) {
 
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Succeeds(t, got)
-	if diff := cmp.Diff([]string{"pve2", "pve3", "pve1"}, order); diff != "" {
+	if diff := cmp.Diff([]string{"pve3", "pve1", "pve2"}, order); diff != "" {
 		t.Errorf("order (-want +got):\n%s", diff)
 	}
 	r.wantNoPause()
@@ -86,8 +91,8 @@ func TestUpgradeRollsBackAnUnreadyHostAndTouchesNoOther(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	r.makeUnhealthyAfterUpgrade(hosts[1])
 	got := r.upgrade(t.Context(), hosts)
-	clitest.Fails(t, got)
-	wantChanges(t, hosts, "", installNew+", install homelab_1.2.0_amd64.deb", "")
+	clitest.Fails(t, got, "rolled back to 1.2.0; the host agent responds")
+	wantChanges(t, hosts, installNew, installNew+", "+installOld, "")
 	r.wantNoPause()
 
 	got = r.upgrade(t.Context(), hosts, "-o", "json")
@@ -97,25 +102,25 @@ func TestUpgradeRollsBackAnUnreadyHostAndTouchesNoOther(t *testing.T) {
 	if len(docs) != 3 {
 		t.Fatalf("hosts = %v, want 3", len(docs))
 	}
-	if docs[0].Result != resultReverted {
-		t.Errorf("first result = %v, want %v", docs[0].Result, resultReverted)
+	if docs[1].Result != resultReverted {
+		t.Errorf("second result = %v, want %v", docs[1].Result, resultReverted)
 	}
-	if docs[1].Result != resultUntouched {
-		t.Errorf("second result = %v, want %v", docs[1].Result, resultUntouched)
+	if docs[2].Result != resultUntouched {
+		t.Errorf("third result = %v, want %v", docs[2].Result, resultUntouched)
 	}
 }
 
 func TestUpgradeRollsBackAControllerThatDoesNotComeBack(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	r.makeUnhealthyAfterUpgrade(hosts[0])
-	clitest.Fails(t, r.upgrade(t.Context(), hosts[:1], "pve1"), "controller controller-1 has version v1.2.0, not v1.3.0", "rolled back to 1.2.0, and the host is online")
+	clitest.Fails(t, r.upgrade(t.Context(), hosts, "pve1"), "controller controller-1 has version v1.2.0, not devel", "rolled back to 1.2.0, and the host is online")
 }
 
 func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	hosts[1].Fails["dpkg --install "+onhost.PackagePath("1.3.0")] = "dpkg: error: the archive is damaged"
-	clitest.Fails(t, r.upgrade(t.Context(), hosts), "the host still has 1.2.0: ", "the archive is damaged", "not upgraded: pve3, pve1")
-	wantChanges(t, hosts, "", "", "")
+	clitest.Fails(t, r.upgrade(t.Context(), hosts), "the host still has 1.2.0: ", "the archive is damaged", "not upgraded: pve3")
+	wantChanges(t, hosts, installNew, "", "")
 	r.wantNoPause()
 }
 
@@ -130,13 +135,13 @@ func TestUpgradeAsksIfItCannotRollBack(t *testing.T) {
 	r.makeUnhealthyAfterUpgrade(hosts[2])
 	got := r.upgrade(t.Context(), hosts, "--no-way-back")
 	clitest.Fails(t, got, "the host has no old package to roll back to")
-	wantChanges(t, hosts, "", installNew, installNew)
+	wantChanges(t, hosts, installNew, installNew, installNew)
 }
 
 func TestUpgradeChangesNoHostDuringARun(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	r.Fleet.Run = 7
-	clitest.Fails(t, r.upgrade(t.Context(), hosts), "nothing was done: run 7 is still running; to wait for it to finish: hlctl runs follow")
+	clitest.Fails(t, r.upgrade(t.Context(), hosts), "nothing was done: run 7 is still running; repeat this command when it has finished")
 
 	// A run that starts after the hosts were inspected, and before the pause.
 	r.Fleet.Run = 0
@@ -154,7 +159,7 @@ func TestUpgradeChangesNoHostDuringARun(t *testing.T) {
 func TestUpgradeKeepsTheUsersPause(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	r.Paused = "moving house (by admin@laptop since 2026-03-01 14:00)"
-	clitest.Succeeds(t, r.upgrade(t.Context(), hosts[:1], "pve1"))
+	clitest.Succeeds(t, r.upgrade(t.Context(), hosts, "pve1"))
 	if !strings.HasPrefix(r.Paused, "moving house") {
 		t.Errorf("pause = %q, want the user's own", r.Paused)
 	}
@@ -172,8 +177,8 @@ func TestUpgradeStopsWhenSomebodyEndsItsPause(t *testing.T) {
 		}
 	}
 
-	clitest.Fails(t, r.upgrade(t.Context(), hosts), "somebody resumed changes (hlctl resume), so runs can start\n  not upgraded: pve3, pve1")
-	wantChanges(t, hosts, "", installNew, "")
+	clitest.Fails(t, r.upgrade(t.Context(), hosts), "somebody resumed changes (hlctl resume), so runs can start\n  not upgraded: pve3")
+	wantChanges(t, hosts, installNew, installNew, "")
 }
 
 func TestCtrlCStopsAnUpgradeAfterTheCurrentHost(t *testing.T) {
@@ -186,9 +191,9 @@ func TestCtrlCStopsAnUpgradeAfterTheCurrentHost(t *testing.T) {
 	}
 
 	got := r.upgrade(ctx, hosts)
-	clitest.Fails(t, got, "interrupted: finishing the upgrade of pve2 first", "not upgraded: pve3, pve1")
+	clitest.Fails(t, got, "interrupted: finishing the upgrade of pve2 first", "not upgraded: pve3")
 	clitest.Contains(t, got.Out, "online with the new version after")
-	wantChanges(t, hosts, "", installNew, "")
+	wantChanges(t, hosts, installNew, installNew, "")
 	r.wantNoPause()
 }
 
@@ -201,7 +206,7 @@ func TestUpgradeReconnectsDuringDpkg(t *testing.T) {
 			hosts[1].CloseConnections()
 		}
 	}
-	clitest.Succeeds(t, r.upgrade(t.Context(), hosts[1:2], "pve2"), "connecting again")
+	clitest.Succeeds(t, r.upgrade(t.Context(), hosts), "connecting again")
 }
 
 func TestUpgradeSkipsAnUnreachableHost(t *testing.T) {
@@ -210,6 +215,7 @@ func TestUpgradeSkipsAnUnreachableHost(t *testing.T) {
 	got := r.upgrade(t.Context(), hosts)
 	clitest.Wants(t, got, 3)
 	clitest.Contains(t, got.Out, "pve2 was skipped: ssh to 127.0.0.1:")
+	clitest.Contains(t, got.Out, "Not managed until upgraded: pve2.")
 	clitest.Fails(t, r.upgrade(t.Context(), hosts[1:2], "pve2"))
 	wantChanges(t, hosts, installNew, "", installNew)
 }

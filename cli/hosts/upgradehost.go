@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/onhost"
@@ -42,6 +43,7 @@ func (u *upgrade) upgradeHost(ctx context.Context, h *hostUpgrade) error {
 		}
 		return u.rollBack(ctx, h, err.Error())
 	}
+	h.stopped = false // awaitReady starts the controller
 	if why := u.awaitReady(ctx, h); why != "" {
 		return u.rollBack(ctx, h, why)
 	}
@@ -76,7 +78,11 @@ func (u *upgrade) awaitReady(ctx context.Context, h *hostUpgrade) string {
 	if err != nil {
 		return err.Error()
 	}
-	if err := h.on.StartServices(ctx); err != nil {
+	services := h.on.Services
+	if h.stopped {
+		services = []string{onhost.AgentService}
+	}
+	if err := h.on.StartServices(ctx, services...); err != nil {
 		return err.Error()
 	}
 
@@ -101,29 +107,37 @@ func (u *upgrade) awaitReady(ctx context.Context, h *hostUpgrade) string {
 	return fmt.Sprintf("the host was not ready within %.0f s: %s", u.wait.timeout.Seconds(), cmp.Or(why, "it came online too late to be verified"))
 }
 
-// whyNotReady returns why a host is not online with a version, as the controllers see it now, or "".
+// whyNotReady returns why a host does not run a version, as the controllers see it now, or "".
 func (u *upgrade) whyNotReady(ctx context.Context, h *hostUpgrade, program string) string {
 	if why := u.whyControllerNotReady(ctx, h, program); why != "" {
 		return why
 	}
-	status, err := u.env.Status(ctx, rpc.ObserveHosts)
+	status, err := u.env.FrozenStatus(ctx, rpc.ObserveHosts)
 	if err != nil {
 		return human.FirstLine(err.Error())
 	}
-	for _, s := range status.GetHosts() {
-		if s.GetName() == h.name {
-			return whyAgentNotReady(h.was, s, program)
-		}
+
+	i := slices.IndexFunc(status.GetHosts(), func(s *homelabv1.HostStatus) bool { return s.GetName() == h.name })
+	if i < 0 {
+		return "the controller knows no host with that name"
 	}
-	return "the controller knows no host with that name"
+	now := status.GetHosts()[i]
+	if rollsBack := h.result == resultFailed; now.GetOtherVersion() && !rollsBack {
+		return fmt.Sprintf("the host agent has version %s, but the controller has %s", now.GetVersion(), status.GetVersion())
+	}
+	return h.whyAgentNotReady(now, program)
 }
 
-// whyAgentNotReady returns why an agent is not online with a version, or "". An agent that was degraded before may
-// stay degraded, because the cause is its host, such as a missing Proxmox quorum.
-func whyAgentNotReady(was, now *homelabv1.HostStatus, program string) string {
-	const degraded = homelabv1.HostState_HOST_STATE_DEGRADED
+// whyAgentNotReady returns why the host's agent does not answer with a version, or "". The agent may be degraded unless it was
+// online before, because the cause is then its host, such as a missing Proxmox quorum.
+func (h *hostUpgrade) whyAgentNotReady(now *homelabv1.HostStatus, program string) string {
+	if h.isDisabled() || !slices.Contains(h.on.Services, onhost.AgentService) {
+		return "" // only the host's controller is upgraded and verified
+	}
+
+	mayBeDegraded := h.was.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED || h.was.GetOtherVersion()
 	switch {
-	case !problem.IsReachable(now), now.GetState() == degraded && was.GetState() != degraded:
+	case !problem.IsReachable(now) && !now.GetOtherVersion(), now.GetState() == homelabv1.HostState_HOST_STATE_DEGRADED && !mayBeDegraded:
 		return words.HostState(State(now)) + ": " + now.GetReason()
 	case now.GetVersion() != program:
 		return fmt.Sprintf("the host agent has version %s, not %s", now.GetVersion(), program)
@@ -135,7 +149,7 @@ func whyAgentNotReady(was, now *homelabv1.HostStatus, program string) string {
 // it can only ask systemd.
 func (u *upgrade) whyControllerNotReady(ctx context.Context, h *hostUpgrade, program string) string {
 	switch {
-	case h.on.Controller == "":
+	case h.on.Controller == "", h.stopped:
 		return ""
 	case h.at == "":
 		if err := h.on.CheckActive(ctx, onhost.ControllerService); err != nil {
@@ -181,12 +195,23 @@ func (u *upgrade) rollBack(ctx context.Context, h *hostUpgrade, why string) erro
 
 // installOldPackage installs the old package, and describes the result.
 func (u *upgrade) installOldPackage(ctx context.Context, h *hostUpgrade) string {
-	if err := u.installPackage(ctx, h, h.old); err != nil {
+	var err error
+	if h.hasController() && u.hasNewController() {
+		err = u.stopController(ctx, h)
+	}
+	if err == nil {
+		err = u.installPackage(ctx, h, h.old)
+	}
+	if err != nil {
 		return fmt.Sprintf("the rollback to %s FAILED: %v\n  on the host: dpkg -i %s", h.on.Installed, err, h.old)
 	}
 	if why := u.awaitReady(ctx, h); why != "" {
 		return fmt.Sprintf("rolled back to %s, but that version does not work either: %s", h.on.Installed, why)
 	}
+
 	h.result = resultReverted
-	return fmt.Sprintf("rolled back to %s, and the host is online", h.on.Installed)
+	if h.hasController() && !h.stopped {
+		return fmt.Sprintf("rolled back to %s, and the host is online", h.on.Installed)
+	}
+	return fmt.Sprintf("rolled back to %s; the host agent responds, but the host is managed only when it has the controller's version", h.on.Installed)
 }

@@ -282,11 +282,8 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 
 func TestImportSelectsVMs(t *testing.T) {
 	sp, _ := spec.Parse("homelab.yaml", []byte(home))
-	old := mediaVM()
-	old.Vmid = 119
-	old.Hardware = nil
 	base := &homelabv1.VirtualMachine{Vmid: 9000, Template: true, Readable: yes}
-	resp := status(mediaVM(), old, base, &homelabv1.VirtualMachine{Vmid: 201, Readable: yes})
+	resp := status(mediaVM(), base, &homelabv1.VirtualMachine{Vmid: 201, Readable: yes})
 	other := proto.CloneOf(resp.GetHosts()[0])
 	other.Name = "pve2"
 	resp.Hosts = append(resp.Hosts, other, &homelabv1.HostStatus{Name: "pve3", State: homelabv1.HostState_HOST_STATE_SILENT})
@@ -303,8 +300,8 @@ func TestImportSelectsVMs(t *testing.T) {
 	if want := "n2"; vms[0].Node != want {
 		t.Errorf("node = %q, want %q", vms[0].Node, want)
 	}
-	if want := "hlctl hosts upgrade pve1"; len(left) != 1 || !strings.Contains(left[0], want) {
-		t.Errorf("skipped %q, want one with %q", left, want)
+	if len(left) > 0 {
+		t.Errorf("skipped %q, want none", left)
 	}
 
 	for _, c := range []struct {

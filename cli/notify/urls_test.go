@@ -62,23 +62,12 @@ func TestListHasEveryFieldInJSON(t *testing.T) {
 	})
 }
 
-func TestOlderControllerIsNamedAsTheCause(t *testing.T) {
-	r := newRig(t)
-	for _, args := range [][]string{{"notify", "add", "http://127.0.0.1/x"}, {"notify", "ls"}, {"notify", "remove", "ntfy-1"}} {
-		clitest.Fails(t, r.Run(args...), "older than hlctl", "hlctl hosts upgrade")
-	}
-}
-
 func TestHeartbeatIsNeverSentAsANotificationURL(t *testing.T) {
 	r := newRig(t)
 	c := storingController{Fake: r.Fake, added: make(chan string, 2)}
 	r.Configure(r.Serve("controller", c))
 	const url = "http://127.0.0.1/hunter2"
 
-	clitest.Fails(t, r.Run("notify", "add", "--heartbeat", url), "older than hlctl", "hlctl hosts upgrade")
-	expect.Equal(t, "requests to the older controller", len(c.added), 0)
-
-	r.Fake.Fleet.Alerting = &controllerv1.Alerting{}
 	clitest.Succeeds(t, r.Run("notify", "add", "--heartbeat", url), "first heartbeat")
 	expect.Equal(t, "the request", <-c.added, "|"+url)
 }

@@ -128,11 +128,11 @@ func (h *Host) IsNewer(ctx context.Context, one, other string) (bool, error) {
 	return err == nil, err
 }
 
-// StartServices starts our services that do not run, and does not wait for them. The package's scripts restart only
+// StartServices starts the services that do not run, and does not wait for them. The package's scripts restart only
 // running services. They miss a service that failed permanently under the previous version (exit code 78), or that kept
 // crashing.
-func (h *Host) StartServices(ctx context.Context) error {
-	for _, service := range h.Services {
+func (h *Host) StartServices(ctx context.Context, services ...string) error {
+	for _, service := range services {
 		unit, err := h.UnitState(ctx, service)
 		if err != nil {
 			return err
@@ -146,6 +146,12 @@ func (h *Host) StartServices(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// StopService stops one of our services until it is started again, or the host boots.
+func (h *Host) StopService(ctx context.Context, service string) error {
+	_, err := h.RunWithTimeout(ctx, ServiceTimeout, nil, "systemctl", "stop", service)
+	return err
 }
 
 // Disable stops and disables both daemons. It waits for a running qm.

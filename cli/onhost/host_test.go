@@ -200,13 +200,13 @@ func TestStartServicesRestartsAFailedService(t *testing.T) {
 	}
 
 	onhost.WantError(t, on.CheckActive(ctx, onhost.AgentService), nil, "hl-agent.service is failed; on the host: journalctl -u hl-agent.service")
-	want := "\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: ?[1mv1.3.0 begins\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: it went ?[31mwrong"
+	want := "\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: ?[1mdevel begins\n    2026-03-01T14:02:00+00:00 pve1 hl-agent[12]: it went ?[31mwrong"
 	if diff := cmp.Diff(want, on.Journal(ctx, onhost.AgentService)); diff != "" {
 		t.Errorf("journal (-want +got):\n%s", diff)
 	}
 
 	for range 2 { // a running service is not restarted
-		if err := on.StartServices(ctx); err != nil {
+		if err := on.StartServices(ctx, on.Services...); err != nil {
 			t.Error(err)
 		}
 	}

@@ -101,7 +101,7 @@ func (r Root) Journal(ctx context.Context, unit string) string {
 }
 
 // WhyPortsClosed returns why Proxmox's firewall blocks our daemons at the host's address. It returns "" if the ports
-// are open, or if the agent is too old to check.
+// are open, or if the check fails.
 func (r Root) WhyPortsClosed(ctx context.Context, address string) string {
 	out, err := r.Query(context.WithoutCancel(ctx), "/usr/sbin/hl-agent", "ports", "--address", address)
 	if err != nil {

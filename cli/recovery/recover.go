@@ -66,7 +66,8 @@ the next apply finds the VMs by their ownership markers. The settings for notifi
 MQTT, metrics and the dashboard come from the backup, unless HOST has its own.
 
 recover shows its plan and asks for confirmation. All earlier controllers are then
-permanently locked out. No VM is changed.
+permanently locked out. No VM is changed. HOST gets this hlctl's version of homelab.
+Hosts with another version are named at the end, and must be upgraded.
 
 If HOST was reinstalled, add your backup storage there first, or use --hosts or --from.
 If you have no backup, use --no-backup. Afterwards, apply restores lost VMs.`,
@@ -120,6 +121,7 @@ type recovery struct {
 	settings  settings
 
 	searchedStorages bool
+	liveVersion      string // of a controller that still answers
 }
 
 func (r *recovery) run(ctx context.Context) (err error) {
@@ -247,7 +249,8 @@ func (r *recovery) surveyFleet(ctx context.Context) (live []string, err error) {
 	_, _ = admin.SetRevocations(r.inherited.list.PEM()) // there may be no list
 	controllers = slices.AppendSeq(controllers, maps.Keys(r.survey.controllers()))
 	slices.Sort(controllers)
-	return liveControllers(ctx, admin, slices.Compact(controllers)), ctx.Err()
+	live, r.liveVersion = liveControllers(ctx, admin, slices.Compact(controllers))
+	return live, ctx.Err()
 }
 
 // firstAddresses returns where agents and controllers may be, from the command line and from hlctl's configuration.

@@ -73,6 +73,7 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 
 	doc := r.doc(prepared, name, []string{next.address})
 	doc.Folder = dir
+	doc.ToUpgrade = slices.DeleteFunc(r.survey.hostsToUpgrade(), func(name string) bool { return name == next.host })
 	if !r.noSSH {
 		if err := r.installer.Install(ctx, dir, next.reinstalled); err != nil {
 			return &exit.Error{Code: exit.Partial, Err: fmt.Errorf("%w\n  the old controller is locked out; to continue, run the same command again", err)}
@@ -114,7 +115,7 @@ func (r *recovery) findBackup(ctx context.Context) error {
 		return errors.New("nothing was done: the root key does not belong to this backup; name the right one with --root-key FILE")
 	}
 	r.inherited.add(&trustv1.Trust{Roots: c.Roots, Revocations: c.Revocations, GossipKeys: c.GossipKeys}, pki.CertificatesIn(c.IssuingCAs))
-	if r.inherited.gossipKeys == nil { // no agent answers, or only old ones do
+	if r.inherited.gossipKeys == nil { // no agent answers, and there is no backup
 		r.inherited.gossipKeys = [][]byte{gossip.NewKey()}
 	}
 	return nil

@@ -91,7 +91,7 @@ func (r *recovery) showSettings() {
 		r.printWrapped("    ", "without the settings for %s, which did not work: %s", sectionWords[section], s.restored.Skipped[section])
 	}
 	if r.backups.chosen != nil && r.backups.contents.Settings == nil {
-		r.printWrapped("    ", "this backup is from an older version, and has no settings for notifications, MQTT, metrics or the dashboard")
+		r.printWrapped("    ", "this backup is in an earlier format, and has no settings for notifications, MQTT, metrics or the dashboard")
 	}
 }
 

@@ -49,9 +49,7 @@ func collectAnswers(ctx context.Context, env *command.Env) (a answers) {
 	defer c.Close()
 
 	a.version = c.Program.GetVersion()
-	if a.status, a.statusErr = client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true}); a.statusErr == nil {
-		a.status.Version = a.version // an older controller omits the version
-	}
+	a.status, a.statusErr = client.Ask(ctx, c.Status, &controllerv1.StatusRequest{Fresh: true, Looks: true})
 
 	list, err := client.Ask(ctx, c.ListRuns, &controllerv1.ListRunsRequest{Limit: searchedRuns})
 	a.runs = list.GetRuns()

@@ -120,7 +120,7 @@ func (c *content) addFleet(status *controllerv1.StatusResponse, v vocabulary) {
 	for _, g := range problem.AllGuests(status) {
 		c.guests = append(c.guests, guestOf(g, v))
 	}
-	for _, p := range slices.Concat(problem.Of(status, c.at), problem.OfClient(c.hlctl, c.controller), problem.OfCopies(status)) {
+	for _, p := range slices.Concat(problem.Of(status, c.at), problem.OfCopies(status)) {
 		c.problems = append(c.problems, finding{p.Kind, p.Severity, p.Since, v.filter(p.Text())})
 	}
 }

@@ -2,6 +2,7 @@ package selftest
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"slices"
@@ -50,7 +51,7 @@ type outcome struct {
 func withTestSpec(ctx context.Context) context.Context { return rpc.WithSpec(ctx, spec.SelftestName) }
 
 func (q request) planRequest(sshKeys []string) (m *controllerv1.PlanRequest, err error) {
-	m = &controllerv1.PlanRequest{Operation: q.op, AllParts: true, SshKeys: sshKeys}
+	m = &controllerv1.PlanRequest{Operation: q.op, SshKeys: sshKeys}
 	if q.spec != nil {
 		m.SpecName = spec.SelftestName
 		m.Spec, err = yaml.Marshal(q.spec)
@@ -150,8 +151,8 @@ func (t *Test) try(ctx context.Context, q request) (out outcome, err error) {
 		}
 		out = outcome{plan: p, touched: map[string]bool{}}
 		p, err = t.followRuns(ctx, &out, &controllerv1.ApplyRequest{
-			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, AllParts: true, SshKeys: t.SSHKeys,
-			Digest: p.GetDigest(), Destroy: names, NewSpec: spec.SelftestName,
+			Spec: m.GetSpec(), SpecName: m.GetSpecName(), Operation: q.op, SshKeys: t.SSHKeys,
+			Digest: p.GetDigest(), Destroy: names, NewSpec: spec.SelftestName, StopId: rand.Text(),
 		})
 		if p == nil {
 			return out, err
@@ -176,6 +177,9 @@ func (t *Test) followRuns(ctx context.Context, out *outcome, req *controllerv1.A
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil, t.checkRunFinished(last, out)
+		case err != nil && ctx.Err() != nil:
+			_, stopErr := client.Ask(context.WithoutCancel(ctx), t.Controller.StopGoal, &controllerv1.StopGoalRequest{GoalId: req.GetStopId()})
+			return nil, errors.Join(err, stopErr)
 		case err != nil:
 			return nil, err
 		case resp.GetChangedPlan() != nil:

@@ -109,7 +109,7 @@ func (t *Test) removeDiskGuests(ctx context.Context) error {
 	}
 	s, err := t.status(ctx)
 	for _, retained := range s.GetKept() {
-		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: retained.GetHost(), Vmid: retained.GetVmid()}
+		free := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FREE, Host: retained.GetHost(), Vmids: []int32{retained.GetVmid()}}
 		if _, err := t.planAndRun(ctx, request{op: free}); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
@@ -187,7 +187,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 			return "skipped", e.GetText()
 		}
 	case homelabv1.EventKind_EVENT_KIND_WAITING:
-		text = oldtext.WaitReason(e)
+		text = words.WaitReason(e)
 		if e.GetLimit() != nil {
 			deadline := e.GetTime().AsTime().Add(e.GetLimit().AsDuration())
 			text += "; times out at " + deadline.Local().Format("15:04:05")

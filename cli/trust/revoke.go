@@ -33,7 +33,7 @@ that CA. In that case, revoke prints the next steps. You cannot revoke the only
 controller or a root. To replace the root: hlctl trust rotate-ca`,
 		Example: "  hlctl trust revoke viewer@ci\n  hlctl trust revoke agent@pve4\n  hlctl trust revoke 3f2a9c41d07e",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := env.Connect(cmd.Context())
+			c, err := env.ConnectToAnyVersion(cmd.Context())
 			if err != nil {
 				return err
 			}

@@ -60,7 +60,7 @@ SOURCE is how the controller learned of a certificate: "own" is its own certific
 issued it.`,
 		Example: "  hlctl trust\n  hlctl trust add ci\n  hlctl trust revoke viewer@ci",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := command.Ask(cmd.Context(), env, client.Controller.Trust, &controllerv1.TrustRequest{})
+			resp, err := command.AskAnyVersion(cmd.Context(), env, client.Controller.Trust, &controllerv1.TrustRequest{})
 			if err != nil {
 				return err
 			}

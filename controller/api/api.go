@@ -20,7 +20,6 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
-	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/ratelog"
 )
 
@@ -52,7 +51,7 @@ type Service struct {
 	refusals ratelog.Limiter
 }
 
-// unimplemented answers the calls that only a newer hlctl knows. It is embedded one level deeper, so that the
+// unimplemented is required by gRPC's generated code. It is embedded one level deeper, so that the
 // methods of Authority and Portal take precedence.
 type unimplemented struct {
 	controllerv1.UnimplementedControllerServiceServer
@@ -60,6 +59,13 @@ type unimplemented struct {
 
 // Status returns the state of hosts, guests and clusters. If the call names a Spec, the other Specs are omitted.
 func (s *Service) Status(ctx context.Context, req *controllerv1.StatusRequest) (*controllerv1.StatusResponse, error) {
+	// Only the state of the hosts is frozen. An hlctl with another version could misread the guests and their backups.
+	if req.GetLooks() || req.GetListArchives() {
+		if err := rpc.CheckCallerVersion(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	chosen, err := s.Fleet.ChooseSpec(ctx)
 	if err != nil {
 		return nil, err
@@ -92,12 +98,12 @@ func (s *Service) readStatus(ctx context.Context, req *controllerv1.StatusReques
 	return resp, err
 }
 
-var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec, because it is too old; %v", remediation.Version.See())
+var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec; to store it again: hlctl apply -f FILE")
 
 // Version returns the controller's version. hlctl calls it before anything else.
 func (s *Service) Version(ctx context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {
 	s.RecordCaller(ctx)
-	resp := &controllerv1.VersionResponse{Version: s.Release, Name: s.Name, KnowsSpecs: true}
+	resp := &controllerv1.VersionResponse{Version: s.Release, Name: s.Name}
 	if list := s.Credentials.Revocations(); list.Number() > req.GetRevocations() {
 		resp.Revocations = list.PEM()
 	}

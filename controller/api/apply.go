@@ -47,7 +47,7 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 
 	return &controllerv1.PlanResponse{
 		Plan: p, Hosts: fleet.HostStatuses(w.Hosts), Guests: status.Guests(s.Fleet.Assess(req.Spec, w)),
-		CarriesGoals: true, OutlastsCaller: true, Prunes: true, ExternalEndpoint: externalEndpoint(req.Spec),
+		ExternalEndpoint: externalEndpoint(req.Spec),
 	}, nil
 }
 
@@ -111,12 +111,8 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	return s.Reconciler.Apply(ctx, req, stream.Send)
 }
 
-// detach returns the context of a confirmed request, which a lost connection does not end. An older client sends no id, and has no
-// other way to stop its request than to disconnect.
+// detach returns the context of a confirmed request, which a lost connection does not end. StopGoal ends it by its id.
 func (s *Service) detach(ctx context.Context, id string) (detached context.Context, release func(), err error) {
-	if id == "" {
-		return ctx, func() {}, nil
-	}
 	if err := checkGoalID(id); err != nil {
 		return nil, nil, err
 	}
@@ -129,12 +125,12 @@ func (s *Service) StopGoal(ctx context.Context, req *controllerv1.StopGoalReques
 		return nil, err
 	}
 	was, err := s.Reconciler.StopGoal(ctx, req.GetGoalId())
-	return &controllerv1.StopGoalResponse{WasRunning: was, RollsBack: was}, err
+	return &controllerv1.StopGoalResponse{WasRunning: was}, err
 }
 
 func checkGoalID(id string) error {
 	if id == "" || len(id) > maxGoalID {
-		return errdefs.Errorf(errdefs.ErrInvalid, "the id of a goal must have 1 to %d bytes", maxGoalID)
+		return errdefs.Errorf(errdefs.ErrInvalid, "the id of a request must have 1 to %d bytes", maxGoalID)
 	}
 	return nil
 }

@@ -18,11 +18,15 @@ import (
 
 // TestVolumes tests the newest backups of guests.
 func (s *Service) TestVolumes(req *controllerv1.TestVolumesRequest, stream controllerv1.ControllerService_TestVolumesServer) error {
-	ctx, release, err := s.detach(stream.Context(), req.GetStopId())
-	if err != nil {
-		return err
+	ctx := stream.Context()
+	if !req.GetDryRun() {
+		detached, release, err := s.detach(ctx, req.GetStopId())
+		if err != nil {
+			return err
+		}
+		defer release()
+		ctx = detached
 	}
-	defer release()
 
 	if req.GetAccept() && len(req.GetGuests()) == 0 {
 		return errdefs.Errorf(errdefs.ErrInvalid, "name the guests whose new state you accept")

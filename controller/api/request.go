@@ -54,8 +54,7 @@ func parseOperation(op *controllerv1.Operation) (*assess.Operation, error) {
 	}
 	kind, ok := operations[op.GetKind()]
 	if !ok {
-		return nil, errdefs.Errorf(errdefs.ErrUnsupported, "this controller does not know operation %d, because it is older than hlctl; %v",
-			op.GetKind(), remediation.Version.See())
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "unknown operation %d", op.GetKind())
 	}
 
 	ofFleet := []assess.OperationKind{
@@ -98,7 +97,6 @@ type planFields interface {
 	GetDestroy() []string
 	GetNoRestart() bool
 	GetIgnoreBudgets() []string
-	GetAllParts() bool
 	GetSshKeys() []string
 	GetPrune() bool
 	GetTakeOver() []string
@@ -121,10 +119,10 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 	}
 
 	req := request.Request{
-		File: in.GetSpecName(), Text: in.GetSpec(), AllPhases: in.GetAllParts(), KeepsDefault: rpc.SpecOf(ctx) != "", WaitPolicy: waitPolicy,
+		File: in.GetSpecName(), Text: in.GetSpec(), AllPhases: true, KeepsDefault: rpc.SpecOf(ctx) != "", WaitPolicy: waitPolicy,
 		Options: fleet.PlanOptions{
 			Op: op, Destroy: setOf(in.GetDestroy()), NoRestart: in.GetNoRestart(), IgnoreBudgets: setOf(set.ExpandPools(in.GetIgnoreBudgets()...)),
-			Escalate: op == nil && in.GetAllParts(), Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
+			Escalate: op == nil, Prune: op == nil && in.GetPrune(), TakeOver: in.GetTakeOver(),
 		},
 	}
 
@@ -147,7 +145,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 
 	switch {
 	case err != nil || op == nil:
-	case op.Maintains(op.Host) && req.AllPhases:
+	case op.Maintains(op.Host):
 		err = s.addSpecsOnHost(ctx, &req)
 	case op.Kind == assess.OpAdopt:
 		req.Options.Inspection.K3s = s.inspectForAdoption(ctx, req.Spec, op)
@@ -185,8 +183,8 @@ func expandPools(set *specs.Set, op *controllerv1.Operation) {
 	}
 }
 
-// inspectForDrain asks what depends on a host. The planner does without that for a host that is off, and for an agent that is too
-// old to report its boot. Any other agent must answer.
+// inspectForDrain asks what depends on a host. The planner does without that for a host that is off. Any other agent
+// must answer.
 func (s *Service) inspectForDrain(ctx context.Context, host string, waitPolicy fleet.WaitPolicy) (assess.Inspection, error) {
 	found, err := s.Fleet.InspectWithRetries(ctx, fleet.Machines{Hosts: []string{host}}, waitPolicy)
 	if err == nil && s.Fleet.IsInspectionIncomplete(host, found) {

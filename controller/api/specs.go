@@ -57,7 +57,7 @@ func (s *Service) specToUse(ctx context.Context, guests ...string) (*specs.Spec,
 // covers all Specs.
 func changesOneSpec(in planFields, op *assess.Operation) bool {
 	if op != nil {
-		return !op.Maintains(op.Host) || !in.GetAllParts()
+		return !op.Maintains(op.Host)
 	}
 	planned, onlyPlans := in.(*controllerv1.PlanRequest)
 	return !onlyPlans || planned.GetToConfirm()

@@ -23,7 +23,7 @@ func (s *Service) completeSpec(ctx context.Context, req *request.Request, sshKey
 		req.Spec = written
 		return s.completeSpec(ctx, req, sshKeys)
 	}
-	if req.Options.Op != nil || !req.AllPhases || !s.mayHaveUnknownVMs(ctx, req.Spec) {
+	if req.Options.Op != nil || !s.mayHaveUnknownVMs(ctx, req.Spec) {
 		return complete(ctx, req)
 	}
 

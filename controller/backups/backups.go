@@ -165,9 +165,6 @@ func (b *Backups) Create(ctx context.Context) (*controllerv1.CreateBackupRespons
 	if resp.GetFile() == nil {
 		return nil, err
 	}
-	if len(resp.GetSnapshots()) > 0 {
-		resp.Snapshot = resp.GetSnapshots()[0].GetName()
-	}
 
 	b.copyEverywhere(ctx)
 	resp.Places, err = b.Status(ctx)

@@ -23,6 +23,8 @@ type Agents struct {
 
 	mu    sync.Mutex
 	conns map[string]agentConn // by host
+	// versions are those that the agents have last reported, by host.
+	versions map[string]string
 }
 
 type agentConn struct {
@@ -31,18 +33,18 @@ type agentConn struct {
 }
 
 func newAgents(creds *rpc.Credentials, log *slog.Logger) *Agents {
-	return &Agents{creds: creds, log: log, conns: make(map[string]agentConn)}
+	return &Agents{creds: creds, log: log, conns: make(map[string]agentConn), versions: make(map[string]string)}
 }
 
 // Client returns a client for the agent of a host at IP:PORT. The certificate at that address must belong to that
-// agent.
+// agent. Unless the agent has reported the controller's version, the client makes only frozen calls.
 func (a *Agents) Client(host, address string) (agentv1.AgentServiceClient, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	if c, ok := a.conns[host]; ok {
 		if c.address == address {
-			return agentv1.NewAgentServiceClient(c.conn), nil
+			return agentv1.NewAgentServiceClient(rpc.VersionedConn{Conn: c.conn, PeerVersion: a.versions[host]}), nil
 		}
 		_ = c.conn.Close()
 		delete(a.conns, host)
@@ -64,7 +66,14 @@ func (a *Agents) Client(host, address string) (agentv1.AgentServiceClient, error
 	}
 
 	a.conns[host] = agentConn{address: address, conn: conn}
-	return agentv1.NewAgentServiceClient(conn), nil
+	return agentv1.NewAgentServiceClient(rpc.VersionedConn{Conn: conn, PeerVersion: a.versions[host]}), nil
+}
+
+// noteVersion remembers the version that the agent of a host has reported.
+func (a *Agents) noteVersion(host, version string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.versions[host] = version
 }
 
 // Close closes all connections.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -58,7 +57,7 @@ func (f *Fleet) StoreHostReturns(ctx context.Context, sp *spec.Spec, w State) er
 }
 
 // FailedWindow returns the run whose failure keeps a Spec from using its window, or 0.
-func (s Stored) FailedWindow(sp *spec.Spec, _ store.Window) int64 {
+func (s Stored) FailedWindow(sp *spec.Spec) int64 {
 	var run int64
 	for name := range sp.Guests {
 		run = max(run, s.Maintenance[records.GuestMachine(name)].FailedWindow)

@@ -201,8 +201,8 @@ func (o *Observer) updateHost(name string, change func(HostState) HostState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before := o.hosts[name]
+	before.name = name
 	after := change(before)
-	after.name = name
 	o.hosts[name] = after
 	if before.State != after.State {
 		o.log.Info("host state", "host", name, "state", StateName(after.State), "before", StateName(before.State), "reason", after.Reason)
@@ -296,6 +296,7 @@ func (o *Observer) callAgent(ctx context.Context, client agentv1.AgentServiceCli
 
 	a.err = nil
 	a.obs = resp.GetObservation()
+	o.agents.noteVersion(t.Name, a.obs.GetAgentVersion())
 	a.probed = probeGuests
 	a.rtt = o.now().Sub(start)
 	a.offset = clockOffset(start, a.rtt, a.obs.GetAt().AsTime())

@@ -11,11 +11,13 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/gossip"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 func healthyObservation() *homelabv1.Observation {
 	return &homelabv1.Observation{
-		Host: "pve1", NodeName: "node1", PveCluster: fact.Yes(""), Quorate: fact.Yes(""), Driver: fact.Yes(""),
+		AgentVersion: version.String(),
+		Host:         "pve1", NodeName: "node1", PveCluster: fact.Yes(""), Quorate: fact.Yes(""), Driver: fact.Yes(""),
 		VmsKnown: fact.Yes(""), ClusterVmidsKnown: fact.Yes(""), Vms: []*homelabv1.VirtualMachine{{Vmid: 201}}, LeftoverVmids: []int32{150},
 		ClusterVmids: []*homelabv1.ClusterVmid{{Vmid: 110, Node: "node1", Type: "lxc"}, {Vmid: 300, Node: "other"}},
 	}

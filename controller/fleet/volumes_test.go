@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/sys/version"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -40,7 +41,10 @@ func fleetWithNAS(t *testing.T, list func() *agentv1.ListArchivesResponse) *Flee
 	}}
 	f := &Fleet{
 		Log: log, Store: st,
-		Agents:   &Agents{conns: map[string]agentConn{"pve1": {conn: conn}, "pve2": {conn: conn}}},
+		Agents: &Agents{
+			conns:    map[string]agentConn{"pve1": {conn: conn}, "pve2": {conn: conn}},
+			versions: map[string]string{"pve1": version.String(), "pve2": version.String()},
+		},
 		Observer: &Observer{hosts: map[string]HostState{"pve1": host, "pve2": host}},
 	}
 	t.Cleanup(f.Agents.Close)

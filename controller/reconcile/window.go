@@ -30,7 +30,7 @@ func (r *Reconciler) UpdateInWindow(ctx context.Context, sp *spec.Spec, w fleet.
 	if err != nil {
 		return
 	}
-	if w.FailedWindow(sp, last) != 0 || last.Closed.Equal(closes) {
+	if w.FailedWindow(sp) != 0 || last.Closed.Equal(closes) {
 		return
 	}
 	if fact.IsNo(r.planner.MayUseWindow(sp, w, "")) || !r.isLockFree(ctx) {

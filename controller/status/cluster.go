@@ -43,7 +43,6 @@ func clusterStatus(st *assess.State, newerPatch string) *controllerv1.ClusterSta
 	if sp.K3s.VIP.IsValid() {
 		s.Vip = sp.K3s.VIP.String()
 		s.VipAnswers = cluster.VIPAnswers
-		s.VipHolder = cluster.VIPOwner
 	}
 
 	s.UnmanagedServers = unmanagedServers(st)

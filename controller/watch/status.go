@@ -172,12 +172,8 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 		s.NewerPatch, s.NextMinor = w.hooks.NewerReleases(sp, s.Assessed.Cluster.Reported)
 	}
 	if sp.Window != nil {
-		window, err := w.fleet.Store.Windows.Get(ctx, v.spec.ID)
-		if err != nil {
-			return status.Spec{}, err
-		}
 		s.State.Window = sp.Window.String()
-		s.State.WindowStoppedBy = v.state.FailedWindow(sp, window)
+		s.State.WindowStoppedBy = v.state.FailedWindow(sp)
 	}
 
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)

@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/remote/remotetest"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 // PowerFails is the DisconnectAt that cuts the power after the controller has issued a certificate and before it is written.
@@ -109,8 +110,16 @@ func (h *Host) PowerOff() {
 // Deb returns the contents of the fake package of a version.
 func Deb(version string) string { return "!<arch>\nhomelab " + version }
 
+// Current is the version of the package whose programs have the version of the hlctl under test.
+const Current = "1.3.0"
+
 // ProgramVersion returns the version that the programs of a package report.
-func ProgramVersion(version string) string { return "v" + version }
+func ProgramVersion(packageVersion string) string {
+	if packageVersion == Current {
+		return version.String()
+	}
+	return "v" + packageVersion
+}
 
 // InstallAgent installs the package of a version, and starts an agent with the host's name.
 func (h *Host) InstallAgent(version string) {
@@ -169,7 +178,7 @@ func (h *Host) TakeMutatingCalls() (list []string) {
 	return list
 }
 
-// TakePackageChanges returns what happened to the package since its last call, including whether the daemons were disabled.
+// TakePackageChanges returns what happened to the package since its last call, including whether daemons were disabled or stopped.
 func (h *Host) TakePackageChanges() string {
 	h.Lock()
 	defer h.Unlock()

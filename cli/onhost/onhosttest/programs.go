@@ -195,6 +195,9 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 		case verb == "disable":
 			*u = Unit{}
 			continue
+		case verb == "stop":
+			u.Active = false
+			continue
 		}
 
 		u.Enabled = u.Enabled || verb == "enable"
@@ -206,7 +209,7 @@ func (h *Host) systemctl(verb string, args []string) (string, error) {
 		}
 	}
 
-	if verb == "disable" {
+	if verb == "disable" || verb == "stop" {
 		h.done = append(h.done, verb)
 	}
 	return "", nil

@@ -153,7 +153,7 @@ func (op *Operation) Recreates() bool { return op.Is(OpRecreate, OpRecreateOutda
 
 // VMsToFree returns the VMIDs that OpFree names.
 func (op *Operation) VMsToFree() []int32 {
-	if len(op.VMIDs) == 0 {
+	if len(op.VMIDs) == 0 { // a stored goal has a single VM in this form
 		return []int32{op.VMID}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(op.VMIDs)))

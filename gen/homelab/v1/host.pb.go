@@ -2551,6 +2551,8 @@ type HostStatus struct {
 	Spare bool `protobuf:"varint,14,opt,name=spare,proto3" json:"spare,omitempty"`
 	// Whether its agent answers, but it and the controller do not trust the same root. Older controllers leave it unset.
 	OtherRoot bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
+	// Whether its agent answers, but has another version than the controller. The state is then agent-gone.
+	OtherVersion bool `protobuf:"varint,16,opt,name=other_version,json=otherVersion,proto3" json:"other_version,omitempty"`
 	// When the certificate that the agent shows has expired, by the controller's clock; unset if it has not.
 	CertificateExpired *timestamppb.Timestamp `protobuf:"bytes,450,opt,name=certificate_expired,json=certificateExpired,proto3" json:"certificate_expired,omitempty"`
 	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
@@ -2690,6 +2692,13 @@ func (x *HostStatus) GetSpare() bool {
 func (x *HostStatus) GetOtherRoot() bool {
 	if x != nil {
 		return x.OtherRoot
+	}
+	return false
+}
+
+func (x *HostStatus) GetOtherVersion() bool {
+	if x != nil {
+		return x.OtherVersion
 	}
 	return false
 }
@@ -3120,7 +3129,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\xac\x06\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\"\xd1\x06\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -3140,7 +3149,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\aremoved\x18\r \x01(\bR\aremoved\x12\x14\n" +
 	"\x05spare\x18\x0e \x01(\bR\x05spare\x12\x1d\n" +
 	"\n" +
-	"other_root\x18\x0f \x01(\bR\totherRoot\x12L\n" +
+	"other_root\x18\x0f \x01(\bR\totherRoot\x12#\n" +
+	"\rother_version\x18\x10 \x01(\bR\fotherVersion\x12L\n" +
 	"\x13certificate_expired\x18\xc2\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpired\x12:\n" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x1a@\n" +
 	"\x12StorageGrowthEntry\x12\x10\n" +

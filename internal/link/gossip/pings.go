@@ -23,8 +23,8 @@ func (p pings) AckPayload() []byte {
 	return binary.BigEndian.AppendUint64(nil, uint64(p.self.meta.Started))
 }
 
-// NotifyPingComplete implements memberlist.PingDelegate. Older versions do not send their start
-// time.
+// NotifyPingComplete implements memberlist.PingDelegate. The gossip works between all versions, and not all of them
+// send their start time.
 func (p pings) NotifyPingComplete(n *memberlist.Node, _ time.Duration, payload []byte) {
 	if len(payload) != 8 {
 		return

@@ -85,6 +85,7 @@ func (s *InProcessServer) Client(id pki.Identity) (*grpc.ClientConn, error) {
 			return conn, err
 		}),
 		grpc.WithChainUnaryInterceptor(unary),
+		announceVersion(),
 	)
 }
 

@@ -16,6 +16,15 @@ type Rule struct {
 	// Audited methods change something or reveal a secret. The audit log records who called them,
 	// and the result.
 	Audited bool
+	// AnyVersion methods are frozen: they work between programs of any two versions. All other methods need the same version
+	// on both sides. docs/developers/checklists.md lists the fields of theirs that must never change.
+	AnyVersion bool
+}
+
+// frozen returns the rule for a method that an upgrade, a recovery or a certificate depends on.
+func frozen(r Rule) Rule {
+	r.AnyVersion = true
+	return r
 }
 
 var (
@@ -32,10 +41,10 @@ var (
 // command output or logs. Nor do they get the audit log, which contains other users' commands.
 var Rules = map[string]Rule{
 	controllerv1.ControllerService_Plan_FullMethodName:          readers,
-	controllerv1.ControllerService_Status_FullMethodName:        readers,
+	controllerv1.ControllerService_Status_FullMethodName:        frozen(readers),
 	controllerv1.ControllerService_ListRuns_FullMethodName:      readers,
 	controllerv1.ControllerService_FollowRun_FullMethodName:     readers,
-	controllerv1.ControllerService_Version_FullMethodName:       readers,
+	controllerv1.ControllerService_Version_FullMethodName:       frozen(readers),
 	controllerv1.ControllerService_Why_FullMethodName:           readers,
 	controllerv1.ControllerService_Orphans_FullMethodName:       readers,
 	controllerv1.ControllerService_ListSnapshots_FullMethodName: readers,
@@ -45,8 +54,8 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_Exec_FullMethodName:          adminChanges,
 	controllerv1.ControllerService_InspectK3S_FullMethodName:    adminChanges,
 	controllerv1.ControllerService_Kubeconfig_FullMethodName:    adminChanges,
-	controllerv1.ControllerService_Pause_FullMethodName:         adminChanges,
-	controllerv1.ControllerService_Resume_FullMethodName:        adminChanges,
+	controllerv1.ControllerService_Pause_FullMethodName:         frozen(adminChanges),
+	controllerv1.ControllerService_Resume_FullMethodName:        frozen(adminChanges),
 
 	controllerv1.ControllerService_DescribeHost_FullMethodName: adminReads,
 	agentv1.AgentService_DescribeHost_FullMethodName:           controllerReads,
@@ -59,14 +68,14 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_ListNotifyUrls_FullMethodName:  adminReads,
 	controllerv1.ControllerService_RemoveNotifyUrl_FullMethodName: adminChanges,
 
-	controllerv1.ControllerService_GetSpec_FullMethodName:      adminChanges,
+	controllerv1.ControllerService_GetSpec_FullMethodName:      frozen(adminChanges),
 	controllerv1.ControllerService_CreateBackup_FullMethodName: adminChanges,
 	controllerv1.ControllerService_BackUpGuests_FullMethodName: adminChanges,
 	controllerv1.ControllerService_TestVolumes_FullMethodName:  adminChanges,
 	controllerv1.ControllerService_ListBackups_FullMethodName:  readers,
 	controllerv1.ControllerService_GetBackup_FullMethodName:    adminChanges,
 
-	controllerv1.ControllerService_RevokeCertificate_FullMethodName: adminChanges,
+	controllerv1.ControllerService_RevokeCertificate_FullMethodName: frozen(adminChanges),
 	controllerv1.ControllerService_CreateToken_FullMethodName:       adminChanges,
 	controllerv1.ControllerService_ListTokens_FullMethodName:        adminReads,
 	controllerv1.ControllerService_RevokeToken_FullMethodName:       adminChanges,
@@ -74,14 +83,14 @@ var Rules = map[string]Rule{
 	controllerv1.ControllerService_ListSessions_FullMethodName:      adminReads,
 	controllerv1.ControllerService_RevokeSession_FullMethodName:     adminChanges,
 	controllerv1.ControllerService_RotateGossip_FullMethodName:      adminChanges,
-	controllerv1.ControllerService_Trust_FullMethodName:             adminReads,
+	controllerv1.ControllerService_Trust_FullMethodName:             frozen(adminReads),
 	controllerv1.ControllerService_OfferRoot_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_AddRoot_FullMethodName:           adminChanges,
 	controllerv1.ControllerService_DropRoots_FullMethodName:         adminChanges,
 	controllerv1.ControllerService_TestNotifications_FullMethodName: adminChanges,
-	trustv1.TrustService_Present_FullMethodName:                     agentsOnly,
+	trustv1.TrustService_Present_FullMethodName:                     frozen(agentsOnly),
 
-	agentv1.AgentService_Observe_FullMethodName:       controllerReads,
+	agentv1.AgentService_Observe_FullMethodName:       frozen(controllerReads),
 	agentv1.AgentService_Inspect_FullMethodName:       controllerReads,
 	agentv1.AgentService_ReadWorkloads_FullMethodName: controllerReads,
 	agentv1.AgentService_CheckCluster_FullMethodName:  controllerReads,
@@ -94,8 +103,8 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_Run_FullMethodName:           controllerChanges,
 	agentv1.AgentService_Exec_FullMethodName:          controllerChanges,
 	agentv1.AgentService_Credentials_FullMethodName:   controllerChanges,
-	agentv1.AgentService_SetTrust_FullMethodName:      controllerChanges,
-	agentv1.AgentService_Handover_FullMethodName:      controllerChanges,
+	agentv1.AgentService_SetTrust_FullMethodName:      frozen(controllerChanges),
+	agentv1.AgentService_Handover_FullMethodName:      frozen(controllerChanges),
 	agentv1.PeerService_Pull_FullMethodName:           agentsOnly,
 
 	agentv1.AgentService_ProbeAddresses_FullMethodName: controllerReads,
@@ -112,8 +121,8 @@ var Rules = map[string]Rule{
 
 	agentv1.AgentService_ProtectArchive_FullMethodName: controllerChanges,
 
-	agentv1.AgentService_ListBackups_FullMethodName: controllerReads,
-	agentv1.AgentService_GetBackup_FullMethodName:   controllerReads,
+	agentv1.AgentService_ListBackups_FullMethodName: frozen(controllerReads),
+	agentv1.AgentService_GetBackup_FullMethodName:   frozen(controllerReads),
 }
 
 // AllowOf returns the roles from Rules for the given services, which are named in full.

@@ -18,8 +18,8 @@ func TestErrorKeepsFixAcrossCalls(t *testing.T) {
 	for _, cause := range []error{errdefs.ErrRefused, context.DeadlineExceeded, errors.New("no kind"), io.ErrUnexpectedEOF} {
 		sent := remediation.Errorf("%w; %v", cause, fix)
 		wire := ToStatus(FromStatus(ToStatus(sent)))
-		if old := status.Convert(wire).Message(); old != sent.Error() {
-			t.Errorf("an older client reads %q", old)
+		if got := status.Convert(wire).Message(); got != sent.Error() {
+			t.Errorf("message = %q, want %q", got, sent.Error())
 		}
 
 		got := FromStatus(wire)

@@ -64,8 +64,8 @@ var fleetKinds = []KindInfo{
 		Meaning: "A user ran `hlctl pause`, or hosts are being upgraded",
 	},
 	{
-		Kind: VersionsDiffer, Check: CheckVersions, Severity: Warning, Delay: longDelay,
-		Meaning: "A host agent or `hlctl` has a different version than the controller",
+		Kind: VersionsDiffer, Check: CheckVersions, Topic: TopicHost, Severity: Critical, Delay: shortDelay,
+		Meaning: "A host agent has [another version](install.md#one-version-at-a-time) than the controller, so its host is not managed. A warning if `hlctl` has another version",
 	},
 	{
 		Kind: CertificateExpires, Check: CheckCertificates, Topic: TopicCertificate, Severity: Warning,

@@ -2,8 +2,7 @@
 // problems. hlctl status and doctor, the dashboard, notifications, metrics and Home Assistant render that list, and
 // judge nothing themselves.
 //
-// The controller supplies facts, and the planner's advice: only the planner knows which of its commands it would refuse. hlctl
-// also gets a list from an older controller, which has fewer facts and no advice.
+// The controller supplies facts, and the planner's advice: only the planner knows which of its commands it would refuse.
 package problem
 
 import (
@@ -124,5 +123,5 @@ func hostCommandFix(host, purpose, line string) remediation.Fix {
 	return remediation.OnHost(host, purpose, "%s", sh.Code(line))
 }
 
-// seePlan stands in where the planner advises nothing, or the controller is too old to ask it.
+// seePlan stands in where the planner advises nothing.
 var seePlan = remediation.Plan.To("to see what needs to be done")

@@ -52,7 +52,7 @@ func addFinding(f *fleet, kind, guest, name, text string) {
 }
 
 // state is something that happens to a healthy fleet, with the problems that follow.
-// Where a case sets no advice of the planner, its command is hlctl plan, as with an older controller.
+// Where a case sets no advice of the planner, its command is hlctl plan.
 type state struct {
 	name     string
 	cause    func(*fleet)
@@ -279,28 +279,20 @@ var otherStates = []state{
 		headline: "Nothing is broken", want: []string{"servers-on-one-host info: hlctl help hosts add"},
 	},
 	{
-		name: "an agent has another version", cause: func(f *fleet) { f.Host(1).Version = "v0" },
-		headline: "", want: []string{"versions-differ warning: hlctl hosts upgrade"},
-	},
-	{
-		name: "an agent spells the same commit in another way",
-		cause: func(f *fleet) {
-			f.Status.Version = "185ad63"
-			for _, h := range f.Status.GetHosts() {
-				h.Version = "v0.0.0-20260102030405-185ad63c0ffe"
-			}
-		},
-		headline: "", want: nil,
+		name: "an agent has another version", cause: func(f *fleet) { giveOtherVersion(f, 3) },
+		headline: "", want: []string{"versions-differ:pve3 critical: hlctl hosts upgrade pve3", "  guest-unknown:k3s-3 warning"},
 	},
 	{
 		name: "while the hosts are upgraded",
 		cause: func(f *fleet) {
-			f.Host(1).Version = "v0"
+			giveOtherVersion(f, 2, 3)
 			f.Status.Paused = "upgrade"
 		},
 		headline: "Nothing is broken",
 		want: []string{
-			"paused info intended: hlctl resume", "  versions-differ info intended",
+			"versions-differ:pve2 info intended: hlctl hosts upgrade pve2", "  guest-unknown:k3s-2 info intended",
+			"versions-differ:pve3 info intended: hlctl hosts upgrade pve3", "  guest-unknown:k3s-3 info intended",
+			"paused info intended: hlctl resume",
 		},
 	},
 	{
@@ -310,24 +302,6 @@ var otherStates = []state{
 		},
 		headline: "",
 		want:     []string{"certificate-expires:agent@pve1 critical: journalctl -u hl-agent -n 50"},
-	},
-	{
-		name: "an older controller names no voters",
-		cause: func(f *fleet) {
-			f.Crash(1, 2)
-			c := f.Status.GetCluster()
-			c.VoterGuests = 0
-			c.VoterGuestsNeeded = 0
-			c.Etcd = fact.Nof("no leader")
-			f.Status.Guests = f.Status.GetGuests()[:3]
-			for _, g := range f.Status.GetGuests() {
-				g.Voter = false
-			}
-		},
-		headline: "Kubernetes is down",
-		want: []string{
-			"cluster-down critical: hlctl guests start k3s-1 k3s-2", "  guest-stopped:k3s-1 critical", "  guest-stopped:k3s-2 critical", "  guest-unknown:k3s-3 warning",
-		},
 	},
 }
 
@@ -422,5 +396,20 @@ func TestDoctorRemarksOnAHostWithAllCopies(t *testing.T) {
 		if got := strings.Join(outline(problem.OfCopies(status)), "\n"); got != tc.want {
 			t.Errorf("%s: remarks = %q, want %q", name, got, tc.want)
 		}
+	}
+}
+
+// giveOtherVersion gives the agents of servers' hosts another version than the controller. The servers keep running.
+func giveOtherVersion(f *fleet, hosts ...int) {
+	for _, n := range hosts {
+		h := f.Host(n)
+		h.State = homelabv1.HostState_HOST_STATE_AGENT_GONE
+		h.Version = "v0"
+		h.OtherVersion = true
+
+		g := f.Guest(n)
+		g.Health = controllerv1.Health_HEALTH_UNKNOWN
+		g.Power = homelabv1.Power_POWER_UNSPECIFIED
+		f.Status.Cluster.VoterCount.Unseen++
 	}
 }

@@ -26,10 +26,8 @@ type voters struct {
 }
 
 func (j *judge) voters() (v voters) {
-	named := slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetVoter) // an older controller names none
 	for _, g := range j.allGuests() {
-		mayVote := !named && g.GetRole() == homelabv1.Role_ROLE_SERVER && g.GetUuid() != ""
-		if !g.GetVoter() && !mayVote {
+		if !g.GetVoter() {
 			continue
 		}
 

@@ -68,7 +68,7 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 	// A confirmed name also lifts safeguards of the planner, so the controller gets only those that it asks for.
 	q := offer.request
 	req := &controllerv1.ApplyRequest{
-		Spec: q.GetSpec(), SpecName: q.GetSpecName(), Operation: q.GetOperation(), NoRestart: q.GetNoRestart(), AllParts: true, SshKeys: q.GetSshKeys(),
+		Spec: q.GetSpec(), SpecName: q.GetSpecName(), Operation: q.GetOperation(), NoRestart: q.GetNoRestart(), SshKeys: q.GetSshKeys(),
 		Digest: offer.plan.GetDigest(), Destroy: namesForController(offer.plan), NewSpec: r.PostForm.Get("newspec"),
 	}
 	if a.goal || offer.plan.GetNext() != nil || words.RestoresCluster(offer.plan) {
@@ -104,48 +104,25 @@ func (s *site) showChangedPlan(w http.ResponseWriter, r *http.Request, a selecti
 // startRun calls Apply and returns as soon as the run has a number. The run outlives the HTTP request.
 func (s *site) startRun(req *controllerv1.ApplyRequest, spec string) (run int64, changed *homelabv1.Plan, err error) {
 	ctx, stop := context.WithCancel(rpc.WithSpec(s.life, spec))
+	defer stop() // the run does not need the stream, and pages get its events from FollowRun
 	stream, err := s.Client.Apply(ctx, req)
 	if err != nil {
-		stop()
 		return 0, nil, err
 	}
 
-	for {
+	for run == 0 {
 		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return 0, nil, nil
+		}
 		if err != nil || part.GetChangedPlan() != nil || part.GetSummary() != nil {
-			stop()
-			if errors.Is(err, io.EOF) {
-				err = nil
-			}
 			return 0, part.GetChangedPlan(), err
 		}
-
 		run = part.GetEvent().GetRun()
-		switch {
-		case run == 0:
-		case req.GetGoalId() != "":
-			stop() // a goal does not need the stream
-			return run, nil, nil
-		default:
-			s.started.set(run, startedRun{req.GetStopId(), stop})
-			go s.keepStreamOpen(stream, run, stop)
-			return run, nil, nil
-		}
 	}
-}
 
-// keepStreamOpen keeps the stream of a run open until the run ends. Pages get the events from FollowRun.
-func (s *site) keepStreamOpen(stream controllerv1.ControllerService_ApplyClient, run int64, stop context.CancelFunc) {
-	defer stop()
-	defer s.started.remove(run)
-	for {
-		if _, err := stream.Recv(); err != nil {
-			if !errors.Is(err, io.EOF) {
-				s.Log.Warn("run not followed to its end", "run", run, "error", err)
-			}
-			return
-		}
-	}
+	s.started.Store(&startedRun{run, req.GetStopId()})
+	return run, nil, nil
 }
 
 // stopRun stops a goal, or a run that a page started: running steps finish, and no new step starts.
@@ -156,14 +133,9 @@ func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
 
 	var run int64
 	_, err := fmt.Sscan(r.PathValue("run"), &run)
-	goal := r.PostForm.Get("goal")
-	switch started, isOurs := s.started.get(run); {
-	case err == nil && goal != "":
-		err = s.stopGoal(r.Context(), goal, run)
-	case isOurs:
-		_, err = s.Client.StopGoal(r.Context(), &controllerv1.StopGoalRequest{GoalId: started.id})
-		started.disconnect()
-	default:
+	if id := cmp.Or(r.PostForm.Get("goal"), s.started.stopIDOf(run)); err == nil && id != "" {
+		err = s.stopGoal(r.Context(), id, run)
+	} else {
 		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run"))
 	}
 	if err != nil {

@@ -61,9 +61,6 @@ func TestRenameIsOneGoalThatPageCanFollowAndStop(t *testing.T) {
 	shows("/plan", "After the rename", "destroys the data", "destructive step", "type <strong>k3s-2</strong>")
 	post("/apply", url.Values{"typed": {"k3s-2"}})
 	g.wantGoal(t)
-	if !g.applied.GetAllParts() {
-		t.Errorf("applied %v, want all parts", g.applied)
-	}
 
 	shows("/runs/7", `The next phase is <a href="/runs/8">`)
 	shows("/runs/8", `name="goal" value="G"`, "Stop after current steps")

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s/workload"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -185,5 +186,18 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 func TestButtonsNeverContinueWithoutAWorkload(t *testing.T) {
 	if button := buttonFor(workload.ToContinueWithout("home/shop")); button != nil {
 		t.Errorf("button = %+v, want none", button)
+	}
+}
+
+func TestControllerWithAnotherVersionIsTheOnlyProblem(t *testing.T) {
+	status := unhealthyFleet()
+	status.Version = "185ad63"
+
+	got := judgeStatus(status, status.GetAt().AsTime())
+	if len(got.problems) != 1 || got.problems[0].Kind != problem.VersionsDiffer {
+		t.Errorf("problems = %v, want only %s", got.problems, problem.VersionsDiffer)
+	}
+	if len(got.GetGuests()) > 0 || len(got.GetHosts()) != 3 {
+		t.Errorf("the report has %d guests and %d hosts, want only the 3 hosts", len(got.GetGuests()), len(got.GetHosts()))
 	}
 }

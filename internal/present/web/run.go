@@ -104,7 +104,7 @@ func (s *site) buildRunView(r *http.Request, _ *report) (any, error) {
 	v := newRunView(log, r.URL.Query().Get("step"), s.Now())
 	v.Goal = log.record.GetGoalId()
 	v.NextPhase = log.record.GetNextRun()
-	_, isOurs := s.started.get(n)
+	isOurs := s.started.stopIDOf(n) != ""
 	v.Stop = v.Running && s.Admin && (v.Goal != "" || isOurs)
 	return v, nil
 }

@@ -1,40 +1,21 @@
 package web
 
-import (
-	"context"
-	"sync"
-)
+import "sync/atomic"
 
-// startedRuns holds the runs that pages started, except goals. Their streams stay open, because an older controller
-// starts no new step after the caller has disconnected.
-type startedRuns struct {
-	mu   sync.Mutex
-	runs map[int64]startedRun
-}
-
+// startedRun is a run that a page has started, and the id by which StopGoal stops it. A goal needs none, because its id is in
+// the record of its run.
 type startedRun struct {
-	id         string // for StopGoal
-	disconnect context.CancelFunc
+	number int64
+	stopID string
 }
 
-func (t *startedRuns) get(run int64) (started startedRun, found bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	started, found = t.runs[run]
-	return started, found
-}
+// latestRun holds the latest startedRun. The fleet has one run at a time, so all earlier ones have ended.
+type latestRun struct{ atomic.Pointer[startedRun] }
 
-func (t *startedRuns) set(run int64, started startedRun) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.runs == nil {
-		t.runs = map[int64]startedRun{}
+// stopIDOf returns the id of a run, or "" if no page has started that run.
+func (l *latestRun) stopIDOf(run int64) string {
+	if started := l.Load(); started != nil && started.number == run {
+		return started.stopID
 	}
-	t.runs[run] = started
-}
-
-func (t *startedRuns) remove(run int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	delete(t.runs, run)
+	return ""
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 const (
@@ -181,13 +182,10 @@ func (w *watcher) requestStatus() <-chan struct{} {
 func (w *watcher) observe() {
 	ctx, cancel := context.WithTimeout(w.life, statusTimeout)
 	defer cancel()
-	w.mu.Lock()
-	fresh := !w.checking // a check observes the hosts too, and older controllers drop its result if it is overtaken
-	w.mu.Unlock()
 
-	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: fresh})
+	resp, err := w.client.Status(ctx, &controllerv1.StatusRequest{Fresh: true})
 	at := w.clock()
-	fleet := newReport(resp, problem.Of(resp, at))
+	fleet := judgeStatus(resp, at)
 
 	w.set(func(now *snapshot) {
 		close(w.asking)
@@ -207,6 +205,15 @@ func (w *watcher) observe() {
 			go w.checkGuests()
 		}
 	})
+}
+
+// judgeStatus returns the report of a status. If the controller was upgraded while hlctl dashboard runs, the report has only
+// the hosts, and that problem.
+func judgeStatus(resp *controllerv1.StatusResponse, at time.Time) *report {
+	if other := problem.OfClient(version.String(), resp.GetVersion()); len(other) > 0 {
+		return newReport(&controllerv1.StatusResponse{Hosts: resp.GetHosts()}, other)
+	}
+	return newReport(resp, problem.Of(resp, at))
 }
 
 // checkGuests makes the controller check the guests from inside, so that the next status has the result. It runs beside the

@@ -36,7 +36,7 @@ type site struct {
 	life    context.Context // of the runs that pages started, which outlive their HTTP requests
 	pages   *renderer
 	watch   *watcher
-	started startedRuns
+	started latestRun
 }
 
 //go:embed static

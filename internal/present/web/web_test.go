@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
@@ -29,7 +30,7 @@ func at(ago time.Duration) *timestamppb.Timestamp { return timestamppb.New(noon.
 
 // fleetOf returns a fleet of healthy guests, some on each host.
 func fleetOf(hosts, guests int) *controllerv1.StatusResponse {
-	resp := &controllerv1.StatusResponse{Fleet: "home", Version: "1.0", At: at(0)}
+	resp := &controllerv1.StatusResponse{Fleet: "home", Version: version.String(), At: at(0)}
 	for h := range hosts {
 		resp.Hosts = append(resp.Hosts, &homelabv1.HostStatus{
 			Name: fmt.Sprintf("pve%d", h+1), Address: fmt.Sprintf("192.0.2.%d:7443", h+1), State: homelabv1.HostState_HOST_STATE_ONLINE,
@@ -56,6 +57,7 @@ func unhealthyFleet() *controllerv1.StatusResponse {
 	g := resp.GetGuests()[1]
 	g.Health, g.Power, g.Since, g.Signal = controllerv1.Health_HEALTH_UNWELL, homelabv1.Power_POWER_STOPPED, at(3*time.Minute), "stopped"
 	g.Reason = "VM 202 was stopped (qm stop by root@pam)"
+	g.Evidence = &g.Reason
 	resp.Cluster.HealthyVoters = 1
 	resp.Cluster.MayFail = -1
 	resp.Cluster.VoterCount = &controllerv1.VoterCount{All: 3, Off: 1, Unseen: 1}
@@ -82,7 +84,7 @@ func (f *fakeController) Status(context.Context, *controllerv1.StatusRequest, ..
 }
 
 func (f *fakeController) Plan(_ context.Context, req *controllerv1.PlanRequest, _ ...grpc.CallOption) (*controllerv1.PlanResponse, error) {
-	return &controllerv1.PlanResponse{Plan: f.plan, Guests: f.status.GetGuests(), CarriesGoals: true}, nil
+	return &controllerv1.PlanResponse{Plan: f.plan, Guests: f.status.GetGuests()}, nil
 }
 
 func (f *fakeController) Apply(_ context.Context, req *controllerv1.ApplyRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.ApplyResponse], error) {

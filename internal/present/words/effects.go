@@ -110,12 +110,11 @@ func Of(p *homelabv1.Plan) map[string]*Effect {
 		effects[guest] = OfSteps(steps)
 	}
 
-	maps.DeleteFunc(effects, func(_ string, e *Effect) bool { return e == nil }) // an action of a later version
+	maps.DeleteFunc(effects, func(_ string, e *Effect) bool { return e == nil })
 	return effects
 }
 
-// OfSteps returns the effect of steps without a decision, or nil. Those are about a host or the cluster, or come from an
-// older controller.
+// OfSteps returns the effect of steps without a decision, or nil. Those are about a host or the cluster.
 func OfSteps(steps []*homelabv1.Step) *Effect {
 	var list []homelabv1.Action
 	var leading homelabv1.Action

@@ -114,7 +114,7 @@ func VolumeReading(c *controllerv1.ClusterStatus, now time.Time) string {
 	switch {
 	case c == nil:
 	case c.GetVolumesListed() == nil:
-		return "the volumes are unknown, because Kubernetes has not listed them yet, or the controller is too old"
+		return "the volumes are unknown, because Kubernetes has not listed them yet"
 	case age > recentReading, !fact.IsYes(c.GetApi()) && len(c.GetVolumes()) > 0:
 		return "Kubernetes last listed the volumes " + human.Span(age) + " ago"
 	}

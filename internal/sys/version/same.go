@@ -17,3 +17,11 @@ func Same(a, b string) bool {
 	}
 	return (x[2] == "") == (y[2] == "") && (strings.HasPrefix(x[1], y[1]) || strings.HasPrefix(y[1], x[1]))
 }
+
+// Revision returns the tag or the commit that a version was built from, as git checkout takes it.
+func Revision(version string) string {
+	if parts := spelling.FindStringSubmatch(version); parts != nil {
+		return parts[1]
+	}
+	return strings.TrimSuffix(strings.TrimSuffix(version, "-dirty"), "+dirty")
+}

@@ -25,3 +25,14 @@ func TestSpellingsOfOneCommitAreTheSame(t *testing.T) {
 		}
 	}
 }
+
+func TestRevisionIsKnownToGit(t *testing.T) {
+	for version, want := range map[string]string{
+		"185ad63": "185ad63", "185ad63-dirty": "185ad63", "v1.2.0-3-g185ad63": "185ad63", "v1.2.0": "v1.2.0", "v1.2.0-dirty": "v1.2.0",
+		"v0.0.0-20260102030405-185ad63c0ffe+dirty": "185ad63c0ffe",
+	} {
+		if got := Revision(version); got != want {
+			t.Errorf("Revision(%q) = %q, want %q", version, got, want)
+		}
+	}
+}

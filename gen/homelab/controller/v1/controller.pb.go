@@ -378,14 +378,13 @@ type Operation struct {
 	// images; empty is every host that has a guest of the image in the Spec. For drain and undrain: the host. For free:
 	// the host of the VM, if several hosts have that VMID.
 	Host string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
-	// The VMID of the VM to adopt; 0 is the guest's VMID in the Spec. For free: the VM to destroy.
+	// The VMID of the VM to adopt; 0 is the guest's VMID in the Spec.
 	Vmid int32 `protobuf:"varint,4,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// The images; for fetch-images. Empty is all images of the Spec. With OPERATION_KIND_DESTROY_ALL: the images that stay.
 	Images []string `protobuf:"bytes,5,rep,name=images,proto3" json:"images,omitempty"`
 	// Whether to resolve the images' names again; for fetch-images.
 	Newest bool `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`
-	// Several guests, instead of guest; for start, stop and restart. An older controller ignores the field, finds no guest and
-	// refuses.
+	// Several guests, instead of guest; for start, stop and restart.
 	Guests []string `protobuf:"bytes,7,rep,name=guests,proto3" json:"guests,omitempty"`
 	// The version or channel of k3s; for upgrade. Empty is that of the Spec.
 	K3SVersion string `protobuf:"bytes,8,opt,name=k3s_version,json=k3sVersion,proto3" json:"k3s_version,omitempty"`
@@ -410,7 +409,7 @@ type Operation struct {
 	Force bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
 	// Whether the caller of an update or a reboot knows Plan.preliminary.
 	AcceptsPreliminary bool `protobuf:"varint,760,opt,name=accepts_preliminary,json=acceptsPreliminary,proto3" json:"accepts_preliminary,omitempty"`
-	// For OPERATION_KIND_FREE, several VMs in place of vmid. An older controller refuses that.
+	// For OPERATION_KIND_FREE, the VMs to destroy.
 	Vmids []int32 `protobuf:"varint,950,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
 	// For a restore of files, what to restore.
 	Files         *FilesRequest `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
@@ -695,8 +694,6 @@ type PlanRequest struct {
 	NoRestart bool `protobuf:"varint,5,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
 	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
 	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
-	// Whether the plan includes the phase that follows it. See ApplyRequest.all_parts.
-	AllParts bool `protobuf:"varint,6,opt,name=all_parts,json=allParts,proto3" json:"all_parts,omitempty"`
 	// Whether a person is about to read and confirm the plan. Its hosts load their programs meanwhile.
 	ToConfirm bool `protobuf:"varint,7,opt,name=to_confirm,json=toConfirm,proto3" json:"to_confirm,omitempty"`
 	// The public SSH keys of the caller, for new guests of a short Spec that names none.
@@ -781,13 +778,6 @@ func (x *PlanRequest) GetIgnoreBudgets() []string {
 	return nil
 }
 
-func (x *PlanRequest) GetAllParts() bool {
-	if x != nil {
-		return x.AllParts
-	}
-	return false
-}
-
 func (x *PlanRequest) GetToConfirm() bool {
 	if x != nil {
 		return x.ToConfirm
@@ -825,16 +815,10 @@ type PlanResponse struct {
 	Hosts []*v1.HostStatus `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// The status of the guests.
 	Guests []*GuestStatus `protobuf:"bytes,3,rep,name=guests,proto3" json:"guests,omitempty"`
-	// Whether this controller knows all_parts, goal_id and StopGoal. Older controllers leave it unset.
-	CarriesGoals bool `protobuf:"varint,4,opt,name=carries_goals,json=carriesGoals,proto3" json:"carries_goals,omitempty"`
-	// Whether this controller knows the field prune. Older controllers leave it unset, and ignore that field.
-	Prunes bool `protobuf:"varint,81,opt,name=prunes,proto3" json:"prunes,omitempty"`
-	// HOST:PORT of the Spec's k3s.endpoint, if the user must provide it. Empty for a virtual IP, and from older controllers.
+	// HOST:PORT of the Spec's k3s.endpoint, if the user must provide it. Empty for a virtual IP.
 	ExternalEndpoint string `protobuf:"bytes,960,opt,name=external_endpoint,json=externalEndpoint,proto3" json:"external_endpoint,omitempty"`
-	// Whether a request with a stop_id continues when its caller disconnects. Older controllers leave it unset.
-	OutlastsCaller bool `protobuf:"varint,1090,opt,name=outlasts_caller,json=outlastsCaller,proto3" json:"outlasts_caller,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PlanResponse) Reset() {
@@ -888,32 +872,11 @@ func (x *PlanResponse) GetGuests() []*GuestStatus {
 	return nil
 }
 
-func (x *PlanResponse) GetCarriesGoals() bool {
-	if x != nil {
-		return x.CarriesGoals
-	}
-	return false
-}
-
-func (x *PlanResponse) GetPrunes() bool {
-	if x != nil {
-		return x.Prunes
-	}
-	return false
-}
-
 func (x *PlanResponse) GetExternalEndpoint() string {
 	if x != nil {
 		return x.ExternalEndpoint
 	}
 	return ""
-}
-
-func (x *PlanResponse) GetOutlastsCaller() bool {
-	if x != nil {
-		return x.OutlastsCaller
-	}
-	return false
 }
 
 // ApplyRequest holds the Spec and the confirmations.
@@ -940,11 +903,8 @@ type ApplyRequest struct {
 	RenamesSpec bool `protobuf:"varint,170,opt,name=renames_spec,json=renamesSpec,proto3" json:"renames_spec,omitempty"`
 	// Guests that can lose their disk or their place in the cluster although pods stay on their Nodes.
 	IgnoreBudgets []string `protobuf:"bytes,80,rep,name=ignore_budgets,json=ignoreBudgets,proto3" json:"ignore_budgets,omitempty"`
-	// Whether the controller also runs the later phases (Plan.next), and holds the run lock in between. Each phase is
-	// a run of its own, with its plan, events and summary in the stream.
-	AllParts bool `protobuf:"varint,9,opt,name=all_parts,json=allParts,proto3" json:"all_parts,omitempty"`
-	// A random id that the caller chooses. With it, the request is a goal: it continues when the caller disconnects,
-	// until it ends or StopGoal names the id.
+	// A random id that the caller chooses. With it, the request is a goal: it also continues after a restart of the
+	// controller, until it ends or StopGoal names the id.
 	GoalId string `protobuf:"bytes,10,opt,name=goal_id,json=goalId,proto3" json:"goal_id,omitempty"`
 	// The public SSH keys of the caller, for new guests of a short Spec that names none.
 	SshKeys []string `protobuf:"bytes,140,rep,name=ssh_keys,json=sshKeys,proto3" json:"ssh_keys,omitempty"`
@@ -952,7 +912,7 @@ type ApplyRequest struct {
 	Prune bool `protobuf:"varint,81,opt,name=prune,proto3" json:"prune,omitempty"`
 	// The guests whose k3s installation a person lets homelab take over. The name of the Spec stands for all its nodes.
 	TakeOver []string `protobuf:"bytes,500,rep,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
-	// A random id by which StopGoal stops a request that is not a goal. The request then continues when the caller disconnects.
+	// A random id by which StopGoal stops a request that is not a goal.
 	StopId        string `protobuf:"bytes,760,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1058,13 +1018,6 @@ func (x *ApplyRequest) GetIgnoreBudgets() []string {
 	return nil
 }
 
-func (x *ApplyRequest) GetAllParts() bool {
-	if x != nil {
-		return x.AllParts
-	}
-	return false
-}
-
 func (x *ApplyRequest) GetGoalId() string {
 	if x != nil {
 		return x.GoalId
@@ -1150,9 +1103,7 @@ func (x *StopGoalRequest) GetGoalId() string {
 type StopGoalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether this controller was working on the goal.
-	WasRunning bool `protobuf:"varint,1,opt,name=was_running,json=wasRunning,proto3" json:"was_running,omitempty"`
-	// Whether the controller now starts again what the run has stopped, and reports that in the stream of Apply.
-	RollsBack     bool `protobuf:"varint,760,opt,name=rolls_back,json=rollsBack,proto3" json:"rolls_back,omitempty"`
+	WasRunning    bool `protobuf:"varint,1,opt,name=was_running,json=wasRunning,proto3" json:"was_running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1190,13 +1141,6 @@ func (*StopGoalResponse) Descriptor() ([]byte, []int) {
 func (x *StopGoalResponse) GetWasRunning() bool {
 	if x != nil {
 		return x.WasRunning
-	}
-	return false
-}
-
-func (x *StopGoalResponse) GetRollsBack() bool {
-	if x != nil {
-		return x.RollsBack
 	}
 	return false
 }
@@ -1306,7 +1250,7 @@ type ApplyResponse_ChangedPlan struct {
 }
 
 type ApplyResponse_Summary struct {
-	// The summary. It is the last message of a run. With all_parts, the messages of another run can follow.
+	// The summary. It is the last message of a run. The messages of the next phase (Plan.next) can follow, which is a run of its own.
 	Summary *v1.Summary `protobuf:"bytes,3,opt,name=summary,proto3,oneof"`
 }
 
@@ -1396,24 +1340,24 @@ type GuestStatus struct {
 	OldVms []*OldVm `protobuf:"bytes,34,rep,name=old_vms,json=oldVms,proto3" json:"old_vms,omitempty"`
 	// Why its verify commands, or those of the cluster during its update, have failed; empty unless they still must succeed.
 	VerifyFailure string `protobuf:"bytes,220,opt,name=verify_failure,json=verifyFailure,proto3" json:"verify_failure,omitempty"`
-	// The mounts of the Spec that the running guest's /etc/fstab lacks. Empty from older controllers.
+	// The mounts of the Spec that the running guest's /etc/fstab lacks.
 	MissingMounts []*v1.Mount `protobuf:"bytes,300,rep,name=missing_mounts,json=missingMounts,proto3" json:"missing_mounts,omitempty"`
-	// How to start it, if it is stopped on purpose. Only in a status, and empty from older controllers.
+	// How to start it, if it is stopped on purpose. Only in a status.
 	ToStart []*v1.WayOut `protobuf:"bytes,301,rep,name=to_start,json=toStart,proto3" json:"to_start,omitempty"`
-	// How to recreate it, if it is outdated. Only in a status, and empty from older controllers.
+	// How to recreate it, if it is outdated. Only in a status.
 	ToRenew []*v1.WayOut `protobuf:"bytes,302,rep,name=to_renew,json=toRenew,proto3" json:"to_renew,omitempty"`
 	// Its folders that have files of a volume, and belong to no claim. Their claim is the earlier one, or empty.
 	Unclaimed []*v1.LocalVolume `protobuf:"bytes,303,rep,name=unclaimed,proto3" json:"unclaimed,omitempty"`
-	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
+	// The outcome of its last update or reboot; unset if it had none.
 	Maintenance *v1.Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	// Says that the guest is a node of the cluster, and that its entry in the Spec has no role, or another role or Node name.
-	// Unset otherwise, and from older controllers.
+	// Unset otherwise.
 	UndeclaredNode *v1.Note `protobuf:"bytes,500,opt,name=undeclared_node,json=undeclaredNode,proto3" json:"undeclared_node,omitempty"`
 	// The node pool that the guest belongs to; empty if there is none.
 	Pool string `protobuf:"bytes,600,opt,name=pool,proto3" json:"pool,omitempty"`
-	// The first line of the reason, without the name of the symptom. Unset from older controllers.
+	// The first line of the reason, without the name of the symptom.
 	Evidence *string `protobuf:"bytes,620,opt,name=evidence,proto3,oneof" json:"evidence,omitempty"`
-	// The Proxmox user who has stopped its VM (qm stop); empty if it was not stopped that way, and from older controllers.
+	// The Proxmox user who has stopped its VM (qm stop); empty if it was not stopped that way.
 	StoppedBy string `protobuf:"bytes,621,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
 	// Whether a part of the guest has not answered in time, for the first time. The next check shows whether that lasts.
 	LateOnce bool `protobuf:"varint,760,opt,name=late_once,json=lateOnce,proto3" json:"late_once,omitempty"`
@@ -1425,9 +1369,9 @@ type GuestStatus struct {
 	ToRestore []*v1.WayOut `protobuf:"bytes,782,rep,name=to_restore,json=toRestore,proto3" json:"to_restore,omitempty"`
 	// Whether it has a VM, and no record names the image of that VM's system disk.
 	ImageUnknown bool `protobuf:"varint,783,opt,name=image_unknown,json=imageUnknown,proto3" json:"image_unknown,omitempty"`
-	// Says that its VM has a lock without a task; unset otherwise, and from older controllers.
+	// Says that its VM has a lock without a task; unset otherwise.
 	StaleLock *v1.Note `protobuf:"bytes,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
-	// Whether its VM is suspended to disk. False from older controllers.
+	// Whether its VM is suspended to disk.
 	Hibernated bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
 	// Whether a restored backup of its VM would not start without our cloud-init snippets, until the guest is restarted.
 	NeedsSnippets bool `protobuf:"varint,940,opt,name=needs_snippets,json=needsSnippets,proto3" json:"needs_snippets,omitempty"`
@@ -1437,7 +1381,7 @@ type GuestStatus struct {
 	FailedBackup *v1.FailedBackup `protobuf:"bytes,1031,opt,name=failed_backup,json=failedBackup,proto3" json:"failed_backup,omitempty"`
 	// What restores of files have set aside in it.
 	SetAside []*v1.SetAsideFiles `protobuf:"bytes,1040,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// Its copies that are connected to the network, and that run or start at boot. Empty from older controllers.
+	// Its copies that are connected to the network, and that run or start at boot.
 	Copies []*GuestCopy `protobuf:"bytes,1046,rep,name=copies,proto3" json:"copies,omitempty"`
 	// The last test of each of its volumes that has a backup, and of those that have failed their test.
 	Tests         []*v1.VolumeTest `protobuf:"bytes,1060,rep,name=tests,proto3" json:"tests,omitempty"`
@@ -2031,22 +1975,20 @@ type ClusterStatus struct {
 	// Whether the API answers at the virtual IP. Yes when a server that does not have the virtual IP reaches the API there,
 	// unknown when only the server with the virtual IP does, and unset when no server tried.
 	VipAnswers *v1.Fact `protobuf:"bytes,64,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
-	// The server guest that has the virtual IP on an interface; empty when none was seen to have it.
-	VipHolder string `protobuf:"bytes,80,opt,name=vip_holder,json=vipHolder,proto3" json:"vip_holder,omitempty"`
 	// Says that the servers belong to different etcd clusters; empty when they do not.
 	Split string `protobuf:"bytes,65,opt,name=split,proto3" json:"split,omitempty"`
-	// With split: one server guest of each cluster. Empty from an older controller.
+	// With split: one server guest of each cluster.
 	SplitServers []string `protobuf:"bytes,81,rep,name=split_servers,json=splitServers,proto3" json:"split_servers,omitempty"`
 	// How many guests are voters (GuestStatus.voter), and how many servers a quorum needs. Unlike voters and quorum,
 	// these are also known while etcd does not answer. They are 0 with k3s.existing.
 	VoterGuests int32 `protobuf:"varint,66,opt,name=voter_guests,json=voterGuests,proto3" json:"voter_guests,omitempty"`
 	// See voter_guests.
 	VoterGuestsNeeded int32 `protobuf:"varint,67,opt,name=voter_guests_needed,json=voterGuestsNeeded,proto3" json:"voter_guests_needed,omitempty"`
-	// The state of those guests and of unmanaged_servers; unset from older controllers.
+	// The state of those guests and of unmanaged_servers.
 	VoterCount *VoterCount `protobuf:"bytes,68,opt,name=voter_count,json=voterCount,proto3" json:"voter_count,omitempty"`
 	// A newer release of the minor version that the cluster runs; empty if none is known.
 	NewerPatch string `protobuf:"bytes,82,opt,name=newer_patch,json=newerPatch,proto3" json:"newer_patch,omitempty"`
-	// The bound volumes whose Node or folder is gone. Empty from older controllers.
+	// The bound volumes whose Node or folder is gone.
 	MissingVolumes []*MissingVolume `protobuf:"bytes,300,rep,name=missing_volumes,json=missingVolumes,proto3" json:"missing_volumes,omitempty"`
 	// Why an upgrade to newer_patch would not run now; empty if no reason is known.
 	UpgradeObstacle string `protobuf:"bytes,301,opt,name=upgrade_obstacle,json=upgradeObstacle,proto3" json:"upgrade_obstacle,omitempty"`
@@ -2056,23 +1998,23 @@ type ClusterStatus struct {
 	NextMinorObstacle string `protobuf:"bytes,1121,opt,name=next_minor_obstacle,json=nextMinorObstacle,proto3" json:"next_minor_obstacle,omitempty"`
 	// The database of the cluster. With SQLite, the fields about etcd describe its server as the only member.
 	Datastore v1.Datastore `protobuf:"varint,510,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
-	// Whether the cluster could be restored. Unset while there is no cluster, and from older controllers.
+	// Whether the cluster could be restored. Unset while there is no cluster.
 	Rehearsal *RestoreRehearsal `protobuf:"bytes,750,opt,name=rehearsal,proto3" json:"rehearsal,omitempty"`
-	// The names of the servers that are no guests, as last seen. Empty from older controllers.
+	// The names of the servers that are no guests, as last seen.
 	UnmanagedServers []string `protobuf:"bytes,751,rep,name=unmanaged_servers,json=unmanagedServers,proto3" json:"unmanaged_servers,omitempty"`
 	// The persistent volumes, sorted by claim.
 	Volumes []*v1.VolumeStatus `protobuf:"bytes,780,rep,name=volumes,proto3" json:"volumes,omitempty"`
-	// When Kubernetes last listed them; unset if it never did, and from older controllers.
+	// When Kubernetes last listed them; unset if it never did.
 	VolumesListed *timestamppb.Timestamp `protobuf:"bytes,781,opt,name=volumes_listed,json=volumesListed,proto3" json:"volumes_listed,omitempty"`
 	// Set if the conversion from SQLite to etcd has not finished.
 	FailedConversion *v1.Note `protobuf:"bytes,800,opt,name=failed_conversion,json=failedConversion,proto3" json:"failed_conversion,omitempty"`
-	// Set if the etcd files of so many servers are damaged or in conflict that only a restore helps. Unset from older controllers.
+	// Set if the etcd files of so many servers are damaged or in conflict that only a restore helps.
 	DamagedEtcd *v1.Note `protobuf:"bytes,900,opt,name=damaged_etcd,json=damagedEtcd,proto3" json:"damaged_etcd,omitempty"`
 	// The faults of k3s's components and of the Spec's manifests that have outlasted their grace period.
 	AddOnFaults []*v1.AddOnFault `protobuf:"bytes,920,rep,name=add_on_faults,json=addOnFaults,proto3" json:"add_on_faults,omitempty"`
 	// Why the last check of those has failed; empty if it has not.
 	AddOnsUnknown string `protobuf:"bytes,921,opt,name=add_ons_unknown,json=addOnsUnknown,proto3" json:"add_ons_unknown,omitempty"`
-	// The applications at that check, by name. Empty from older controllers and host agents.
+	// The applications at that check, by name.
 	Applications []*v1.Application `protobuf:"bytes,1100,rep,name=applications,proto3" json:"applications,omitempty"`
 	// Whether the cluster was created elsewhere (k3s.existing).
 	Existing bool `protobuf:"varint,922,opt,name=existing,proto3" json:"existing,omitempty"`
@@ -2231,13 +2173,6 @@ func (x *ClusterStatus) GetVipAnswers() *v1.Fact {
 		return x.VipAnswers
 	}
 	return nil
-}
-
-func (x *ClusterStatus) GetVipHolder() string {
-	if x != nil {
-		return x.VipHolder
-	}
-	return ""
 }
 
 func (x *ClusterStatus) GetSplit() string {
@@ -2552,7 +2487,7 @@ type ClusterFinding struct {
 	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	// Whether it is an error and not only a warning.
 	Bad bool `protobuf:"varint,5,opt,name=bad,proto3" json:"bad,omitempty"`
-	// The fixes that the text describes. Empty from older controllers.
+	// The fixes that the text describes.
 	WaysOut       []*v1.WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2786,36 +2721,36 @@ type StatusResponse struct {
 	Dropped []*GuestStatus `protobuf:"bytes,11,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	// The name of the Spec that guests, dropped, kept and cluster describe; empty before the first.
 	Spec string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
-	// The controller's version; empty from older controllers.
+	// The controller's version.
 	Version string `protobuf:"bytes,13,opt,name=version,proto3" json:"version,omitempty"`
 	// When this controller first saw each problem, by its id.
 	FirstSeen map[string]*timestamppb.Timestamp `protobuf:"bytes,14,rep,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Since when other controllers are unreachable by gossip, by name. A controller that was shut down cleanly is omitted.
 	SilentControllers map[string]*timestamppb.Timestamp `protobuf:"bytes,15,rep,name=silent_controllers,json=silentControllers,proto3" json:"silent_controllers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The state of the backups at each destination; empty before the first backup, and from older controllers.
+	// The state of the backups at each destination; empty before the first backup.
 	Backups []*BackupStatus `protobuf:"bytes,16,rep,name=backups,proto3" json:"backups,omitempty"`
-	// The state of that Spec itself; unset from older controllers.
+	// The state of that Spec itself.
 	SpecState *SpecState `protobuf:"bytes,17,opt,name=spec_state,json=specState,proto3" json:"spec_state,omitempty"`
 	// The other Specs, oldest first, unless the call names a Spec. Each has only spec, spec_state, guests, dropped, kept,
 	// cluster and changed_networks.
 	OtherSpecs []*StatusResponse `protobuf:"bytes,18,rep,name=other_specs,json=otherSpecs,proto3" json:"other_specs,omitempty"`
 	// The Specs of which an earlier release kept only the names and the guests, so that they are not watched.
 	SetAside []string `protobuf:"bytes,19,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// What the planner advises for each problem, by the problem's id. Empty from older controllers.
+	// What the planner advises for each problem, by the problem's id.
 	Advice map[string]*Advice `protobuf:"bytes,20,rep,name=advice,proto3" json:"advice,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The state of hlctl selftest; unset if none runs and none has left anything. Its Spec has a status only in a call that names it.
 	Selftest *SelftestStatus `protobuf:"bytes,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
 	// Why this controller's heartbeat has failed several times in a row, without its URL; empty if it arrives, or if there is none.
 	HeartbeatFailed string `protobuf:"bytes,360,opt,name=heartbeat_failed,json=heartbeatFailed,proto3" json:"heartbeat_failed,omitempty"`
-	// What is wrong with each notification URL in this controller's configuration, without the URL. Empty from older controllers.
+	// What is wrong with each notification URL in this controller's configuration, without the URL.
 	NotifyFaults []string `protobuf:"bytes,361,rep,name=notify_faults,json=notifyFaults,proto3" json:"notify_faults,omitempty"`
-	// The failed updates that block package versions, by machine (guest/NAME or host/NAME). It includes deleted machines. Empty from older controllers.
+	// The failed updates that block package versions, by machine (guest/NAME or host/NAME). It includes deleted machines.
 	BlockingUpdates map[string]*v1.Maintenance `protobuf:"bytes,560,rep,name=blocking_updates,json=blockingUpdates,proto3" json:"blocking_updates,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The networks of that Spec that no longer match the hosts, by name. Empty from older controllers.
+	// The networks of that Spec that no longer match the hosts, by name.
 	ChangedNetworks []*ChangedNetwork `protobuf:"bytes,900,rep,name=changed_networks,json=changedNetworks,proto3" json:"changed_networks,omitempty"`
-	// Who learns of problems. Unset from older controllers.
+	// Who learns of problems.
 	Alerting *Alerting `protobuf:"bytes,1110,opt,name=alerting,proto3" json:"alerting,omitempty"`
-	// Why queued notifications were not delivered, by the id of their URL, and without the URL. Empty from older controllers.
+	// Why queued notifications were not delivered, by the id of their URL, and without the URL.
 	NotifyFailures map[string]string `protobuf:"bytes,1111,rep,name=notify_failures,json=notifyFailures,proto3" json:"notify_failures,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3358,13 +3293,13 @@ type SpecState struct {
 	Recovered bool `protobuf:"varint,4,opt,name=recovered,proto3" json:"recovered,omitempty"`
 	// Whether heal is switched on but must wait, because the Spec came from a backup, or because a goal or a restore is unfinished.
 	HealWaits bool `protobuf:"varint,6,opt,name=heal_waits,json=healWaits,proto3" json:"heal_waits,omitempty"`
-	// Whether it has heal: auto. Unset from older controllers.
+	// Whether it has heal: auto.
 	Heals bool `protobuf:"varint,1120,opt,name=heals,proto3" json:"heals,omitempty"`
 	// The goal that was interrupted, and that goes on by itself; unset for none, and while it runs.
 	Goal *GoalStatus `protobuf:"bytes,7,opt,name=goal,proto3" json:"goal,omitempty"`
 	// The run whose failure has stopped the updates in the Spec's window; 0 for none.
 	WindowStoppedBy int64 `protobuf:"varint,220,opt,name=window_stopped_by,json=windowStoppedBy,proto3" json:"window_stopped_by,omitempty"`
-	// The name of its file, without the folder; empty from older controllers.
+	// The name of its file, without the folder.
 	File string `protobuf:"bytes,250,opt,name=file,proto3" json:"file,omitempty"`
 	// The workloads that a run has moved, and that have not come back in time.
 	MissingWorkloads []*v1.WorkloadState `protobuf:"bytes,260,rep,name=missing_workloads,json=missingWorkloads,proto3" json:"missing_workloads,omitempty"`
@@ -3372,7 +3307,7 @@ type SpecState struct {
 	UpdateObstacle string `protobuf:"bytes,300,opt,name=update_obstacle,json=updateObstacle,proto3" json:"update_obstacle,omitempty"`
 	// The goal that has failed, and that nobody has continued or dismissed; unset for none.
 	FailedGoal *GoalStatus `protobuf:"bytes,330,opt,name=failed_goal,json=failedGoal,proto3" json:"failed_goal,omitempty"`
-	// Its updates.window, as it was written; empty for none, and from older controllers.
+	// Its updates.window, as it was written; empty for none.
 	Window string `protobuf:"bytes,440,opt,name=window,proto3" json:"window,omitempty"`
 	// The pods that need attention; unset if there was no reason to read the pods.
 	Pods *v1.PodFindings `protobuf:"bytes,580,opt,name=pods,proto3" json:"pods,omitempty"`
@@ -4490,9 +4425,7 @@ type VersionResponse struct {
 	// The controller's name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The current list of revoked certificates, PEM; empty when it is not newer than the caller's.
-	Revocations []byte `protobuf:"bytes,3,opt,name=revocations,proto3" json:"revocations,omitempty"`
-	// Whether the controller knows the metadata homelab-spec. Older controllers leave it unset, and ignore that.
-	KnowsSpecs    bool `protobuf:"varint,4,opt,name=knows_specs,json=knowsSpecs,proto3" json:"knows_specs,omitempty"`
+	Revocations   []byte `protobuf:"bytes,3,opt,name=revocations,proto3" json:"revocations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4546,13 +4479,6 @@ func (x *VersionResponse) GetRevocations() []byte {
 		return x.Revocations
 	}
 	return nil
-}
-
-func (x *VersionResponse) GetKnowsSpecs() bool {
-	if x != nil {
-		return x.KnowsSpecs
-	}
-	return false
 }
 
 // WhyRequest names a guest.
@@ -5064,7 +4990,7 @@ type HolderStatus struct {
 	Disks []*v1.Disk `protobuf:"bytes,4,rep,name=disks,proto3" json:"disks,omitempty"`
 	// Whether its host did not show its configuration, so that its disks are unknown.
 	DisksUnknown bool `protobuf:"varint,5,opt,name=disks_unknown,json=disksUnknown,proto3" json:"disks_unknown,omitempty"`
-	// Whether it has, or may have, a disk that its guest lacks, so that it must stay. Unset from older controllers.
+	// Whether it has, or may have, a disk that its guest lacks, so that it must stay.
 	Needed        bool `protobuf:"varint,6,opt,name=needed,proto3" json:"needed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5186,7 +5112,7 @@ type ListSnapshotsResponse struct {
 	Snapshots []*v1.Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
 	// Hosts that did not answer, with the reason.
 	Unknown []*v1.Note `protobuf:"bytes,2,rep,name=unknown,proto3" json:"unknown,omitempty"`
-	// The name of each Spec that has a cluster now, by Snapshot.cluster. Empty from an older controller.
+	// The name of each Spec that has a cluster now, by Snapshot.cluster.
 	Specs         map[string]string `protobuf:"bytes,3,rep,name=specs,proto3" json:"specs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5644,7 +5570,7 @@ type RevokeCertificateResponse struct {
 	Serials []string `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
 	// The number of the current list of revoked certificates.
 	Number int64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
-	// The admin whose access was revoked, as ROLE@NAME; empty for other roles, and from older controllers.
+	// The admin whose access was revoked, as ROLE@NAME; empty for other roles.
 	Admin string `protobuf:"bytes,450,opt,name=admin,proto3" json:"admin,omitempty"`
 	// The sessions and links that this admin had created. They are revoked.
 	Sessions []*SessionStatus `protobuf:"bytes,451,rep,name=sessions,proto3" json:"sessions,omitempty"`
@@ -7550,7 +7476,7 @@ type AddNotifyUrlRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The URL, in the syntax of shoutrrr or as a web address. It is secret.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// A heartbeat URL, in place of url. It is secret. An older controller sees no URL, and so stores nothing.
+	// A heartbeat URL, in place of url. It is secret.
 	HeartbeatUrl  string `protobuf:"bytes,1112,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8091,11 +8017,9 @@ type CreateBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The file.
 	File *v1.BackupFile `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
-	// The name of the first etcd snapshot in it; empty when it has none.
-	Snapshot string `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// The result for each destination.
 	Places []*BackupStatus `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
-	// All etcd snapshots in it. Empty from an older controller.
+	// All etcd snapshots in it.
 	Snapshots []*v1.Snapshot `protobuf:"bytes,4,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
 	// Whether a Spec has backups.storage, so that BackUpGuests has something to do.
 	BacksUpGuests bool `protobuf:"varint,5,opt,name=backs_up_guests,json=backsUpGuests,proto3" json:"backs_up_guests,omitempty"`
@@ -8138,13 +8062,6 @@ func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
 		return x.File
 	}
 	return nil
-}
-
-func (x *CreateBackupResponse) GetSnapshot() string {
-	if x != nil {
-		return x.Snapshot
-	}
-	return ""
 }
 
 func (x *CreateBackupResponse) GetPlaces() []*BackupStatus {
@@ -8335,7 +8252,7 @@ type TestVolumesRequest struct {
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The storage for the temporary disks; empty for that of each guest.
 	Storage string `protobuf:"bytes,4,opt,name=storage,proto3" json:"storage,omitempty"`
-	// A random id by which StopGoal stops the test. Without one, the test ends with the call.
+	// A random id by which StopGoal stops the test.
 	StopId        string `protobuf:"bytes,5,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9019,7 +8936,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x122\n" +
 	"\x06before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x18\n" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x12\n" +
-	"\x04undo\x18\x06 \x01(\bR\x04undo\"\xea\x02\n" +
+	"\x04undo\x18\x06 \x01(\bR\x04undo\"\xde\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -9027,21 +8944,17 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\adestroy\x18\x04 \x03(\tR\adestroy\x12\x1d\n" +
 	"\n" +
 	"no_restart\x18\x05 \x01(\bR\tnoRestart\x12%\n" +
-	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\x12\x1b\n" +
-	"\tall_parts\x18\x06 \x01(\bR\ballParts\x12\x1d\n" +
+	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\x12\x1d\n" +
 	"\n" +
 	"to_confirm\x18\a \x01(\bR\ttoConfirm\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
 	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
-	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\"\xb3\x02\n" +
+	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOverJ\x04\b\x06\x10\aR\tall_parts\"\x88\x02\n" +
 	"\fPlanResponse\x12$\n" +
 	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
-	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12#\n" +
-	"\rcarries_goals\x18\x04 \x01(\bR\fcarriesGoals\x12\x16\n" +
-	"\x06prunes\x18Q \x01(\bR\x06prunes\x12,\n" +
-	"\x11external_endpoint\x18\xc0\a \x01(\tR\x10externalEndpoint\x12(\n" +
-	"\x0foutlasts_caller\x18\xc2\b \x01(\bR\x0eoutlastsCaller\"\xe8\x03\n" +
+	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12,\n" +
+	"\x11external_endpoint\x18\xc0\a \x01(\tR\x10externalEndpointJ\x04\b\x04\x10\x05J\x04\bQ\x10RJ\x06\b\xc2\b\x10\xc3\bR\rcarries_goalsR\x06prunesR\x0foutlasts_caller\"\xdc\x03\n" +
 	"\fApplyRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12\x16\n" +
@@ -9053,21 +8966,20 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"no_restart\x18\a \x01(\bR\tnoRestart\x12\x19\n" +
 	"\bnew_spec\x18\b \x01(\tR\anewSpec\x12\"\n" +
 	"\frenames_spec\x18\xaa\x01 \x01(\bR\vrenamesSpec\x12%\n" +
-	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\x12\x1b\n" +
-	"\tall_parts\x18\t \x01(\bR\ballParts\x12\x17\n" +
+	"\x0eignore_budgets\x18P \x03(\tR\rignoreBudgets\x12\x17\n" +
 	"\agoal_id\x18\n" +
 	" \x01(\tR\x06goalId\x12\x1a\n" +
 	"\bssh_keys\x18\x8c\x01 \x03(\tR\asshKeys\x12\x14\n" +
 	"\x05prune\x18Q \x01(\bR\x05prune\x12\x1c\n" +
 	"\ttake_over\x18\xf4\x03 \x03(\tR\btakeOver\x12\x18\n" +
-	"\astop_id\x18\xf8\x05 \x01(\tR\x06stopId\"*\n" +
+	"\astop_id\x18\xf8\x05 \x01(\tR\x06stopIdJ\x04\b\t\x10\n" +
+	"R\tall_parts\"*\n" +
 	"\x0fStopGoalRequest\x12\x17\n" +
-	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"S\n" +
+	"\agoal_id\x18\x01 \x01(\tR\x06goalId\"G\n" +
 	"\x10StopGoalResponse\x12\x1f\n" +
 	"\vwas_running\x18\x01 \x01(\bR\n" +
-	"wasRunning\x12\x1e\n" +
-	"\n" +
-	"rolls_back\x18\xf8\x05 \x01(\bR\trollsBack\"\xd2\x01\n" +
+	"wasRunningJ\x06\b\xf8\x05\x10\xf9\x05R\n" +
+	"rolls_back\"\xd2\x01\n" +
 	"\rApplyResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x125\n" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
@@ -9151,7 +9063,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\arunning\x18\x03 \x01(\bR\arunning\"/\n" +
 	"\x05OldVm\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
-	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xd4\x0e\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\"\xc7\x0e\n" +
 	"\rClusterStatus\x12\"\n" +
 	"\x03api\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x03api\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x12$\n" +
@@ -9173,9 +9085,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"etcdAlarms\x12\x10\n" +
 	"\x03vip\x18? \x01(\tR\x03vip\x121\n" +
 	"\vvip_answers\x18@ \x01(\v2\x10.homelab.v1.FactR\n" +
-	"vipAnswers\x12\x1d\n" +
-	"\n" +
-	"vip_holder\x18P \x01(\tR\tvipHolder\x12\x14\n" +
+	"vipAnswers\x12\x14\n" +
 	"\x05split\x18A \x01(\tR\x05split\x12#\n" +
 	"\rsplit_servers\x18Q \x03(\tR\fsplitServers\x12!\n" +
 	"\fvoter_guests\x18B \x01(\x05R\vvoterGuests\x12.\n" +
@@ -9201,7 +9111,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fapplications\x18\xcc\b \x03(\v2\x17.homelab.v1.ApplicationR\fapplications\x12\x1b\n" +
 	"\bexisting\x18\x9a\a \x01(\bR\bexisting\x12B\n" +
 	"\x0fdeleted_volumes\x18\xb6\a \x03(\v2\x18.homelab.v1.VolumeStatusR\x0edeletedVolumes\x12)\n" +
-	"\x10server_backed_up\x18\x86\b \x01(\bR\x0eserverBackedUp\"\x88\x01\n" +
+	"\x10server_backed_up\x18\x86\b \x01(\bR\x0eserverBackedUpJ\x04\bP\x10QR\n" +
+	"vip_holder\"\x88\x01\n" +
 	"\x10RestoreRehearsal\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\tobstacles\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\tobstacles\x12(\n" +
@@ -9377,13 +9288,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\awarning\x18\x88\x04 \x01(\tR\awarning\x12,\n" +
 	"\x11external_endpoint\x18\xc0\a \x01(\tR\x10externalEndpoint\"2\n" +
 	"\x0eVersionRequest\x12 \n" +
-	"\vrevocations\x18\x01 \x01(\x03R\vrevocations\"\x82\x01\n" +
+	"\vrevocations\x18\x01 \x01(\x03R\vrevocations\"t\n" +
 	"\x0fVersionResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12 \n" +
-	"\vrevocations\x18\x03 \x01(\fR\vrevocations\x12\x1f\n" +
-	"\vknows_specs\x18\x04 \x01(\bR\n" +
-	"knowsSpecs\"8\n" +
+	"\vrevocations\x18\x03 \x01(\fR\vrevocationsJ\x04\b\x04\x10\x05R\vknows_specs\"8\n" +
 	"\n" +
 	"WhyRequest\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x14\n" +
@@ -9605,13 +9514,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x16\n" +
 	"\x06failed\x18\x06 \x01(\tR\x06failed\x12\x17\n" +
 	"\aon_root\x18\a \x01(\bR\x06onRoot\"\x15\n" +
-	"\x13CreateBackupRequest\"\xf7\x01\n" +
+	"\x13CreateBackupRequest\"\xeb\x01\n" +
 	"\x14CreateBackupResponse\x12*\n" +
-	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12\x1a\n" +
-	"\bsnapshot\x18\x02 \x01(\tR\bsnapshot\x12;\n" +
+	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12;\n" +
 	"\x06places\x18\x03 \x03(\v2#.homelab.controller.v1.BackupStatusR\x06places\x122\n" +
 	"\tsnapshots\x18\x04 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12&\n" +
-	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuests\"\x15\n" +
+	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuestsJ\x04\b\x02\x10\x03R\bsnapshot\"\x15\n" +
 	"\x13BackUpGuestsRequest\"}\n" +
 	"\x14BackUpGuestsResponse\x12<\n" +
 	"\abackups\x18\x01 \x03(\v2\".homelab.controller.v1.GuestBackupR\abackups\x12'\n" +

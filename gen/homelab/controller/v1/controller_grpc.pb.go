@@ -77,7 +77,7 @@ type ControllerServiceClient interface {
 	// changes nothing.
 	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
 	// Apply observes and plans again, and runs the plan if it is the confirmed one. When the caller disconnects,
-	// the run continues. Only for a request without a goal_id or stop_id, no new step starts then.
+	// the run continues. The request must have a goal_id or a stop_id.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ApplyResponse], error)
 	// StopGoal stops the request with an id: running steps finish, and no new step starts. It also stops an Apply
 	// that arrives shortly after it. Only the controller that got the Apply can stop it.
@@ -666,7 +666,7 @@ type ControllerServiceServer interface {
 	// changes nothing.
 	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
 	// Apply observes and plans again, and runs the plan if it is the confirmed one. When the caller disconnects,
-	// the run continues. Only for a request without a goal_id or stop_id, no new step starts then.
+	// the run continues. The request must have a goal_id or a stop_id.
 	Apply(*ApplyRequest, grpc.ServerStreamingServer[ApplyResponse]) error
 	// StopGoal stops the request with an id: running steps finish, and no new step starts. It also stops an Apply
 	// that arrives shortly after it. Only the controller that got the Apply can stop it.

@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net/url"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,6 +27,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/sys/version"
 )
 
 // callTimeout bounds one call: a server that does not answer must not hold up the tests.
@@ -73,7 +75,13 @@ func (rawCodec) Unmarshal(data []byte, v any) error { *v.(*[]byte) = data; retur
 
 func (s Server) dial(t *testing.T, creds credentials.TransportCredentials) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+s.Address, grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), grpc.WithDisableRetry())
+	return s.dialAs(t, creds, "homelab/"+version.String())
+}
+
+func (s Server) dialAs(t *testing.T, creds credentials.TransportCredentials, userAgent string) *grpc.ClientConn {
+	t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+s.Address,
+		grpc.WithTransportCredentials(creds), grpc.WithNoProxy(), grpc.WithDisableRetry(), grpc.WithUserAgent(userAgent))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -189,6 +197,28 @@ func (s Server) CheckRejectsUnauthorized(t *testing.T) {
 	}
 }
 
+// CheckRejectsOtherVersions calls every method with its role, as a program of another version and as one that announces none.
+// Only a frozen method may get as far as reading the message, which is garbage.
+func (s Server) CheckRejectsOtherVersions(t *testing.T) {
+	t.Helper()
+	roots := x509.NewCertPool()
+	roots.AddCert(s.CA.Leaf)
+
+	for _, method := range s.methods(t) {
+		rule := rpc.Rules[method]
+		cert := s.issueCertificate(t, s.CA, s.userIdentity(rule.Roles[0]))
+		creds := credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{cert}, ServerName: s.Role + ".homelab.internal"})
+		for _, userAgent := range []string{"homelab/abc1234", ""} {
+			conn := s.dialAs(t, creds, userAgent)
+			end := send(t, conn, method, []byte{0xff, 0xff, 0xff})
+			_ = conn.Close()
+			if refused := strings.Contains(end.Message(), "hlctl hosts upgrade"); refused == rule.AnyVersion {
+				t.Errorf("%s, frozen: %t, called by %q, ended with %s: %s", method, rule.AnyVersion, userAgent, end.Code(), end.Message())
+			}
+		}
+	}
+}
+
 // CheckServesNoOtherMethods calls every method in rpc.Rules at this address, with each role that may call it. The
 // server must implement none of them.
 func (s Server) CheckServesNoOtherMethods(t *testing.T) {
@@ -274,13 +304,10 @@ func (s Server) CheckRejectsMalformed(t *testing.T) {
 		if len(roles) == 0 {
 			continue
 		}
-		conn, err := grpc.NewClient("passthrough:///"+s.Address, grpc.WithNoProxy(), grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{
+		conn := s.dial(t, credentials.NewTLS(&tls.Config{
 			MinVersion: tls.VersionTLS13, RootCAs: ours, ServerName: s.Role + ".homelab.internal",
 			Certificates: []tls.Certificate{s.issueCertificate(t, s.CA, s.userIdentity(roles[0]))},
-		})))
-		if err != nil {
-			t.Fatal(err)
-		}
+		}))
 
 		for what, message := range map[string][]byte{
 			"noise": noise[:], "a length without an end": {0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f}, "a group without an end": {0x0b},

@@ -3,6 +3,7 @@ package problemtest
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -108,6 +109,7 @@ func (f *Fleet) MakeUnhealthy(n int, signal, reason string) {
 	g.Health = controllerv1.Health_HEALTH_UNWELL
 	g.Signal = signal
 	g.Reason = reason
+	g.Evidence = new(strings.TrimPrefix(reason, signal+": "))
 	g.Since = timestamppb.New(f.Began)
 	for _, kind := range []problem.Kind{problem.GuestHangs, problem.K3sDown} {
 		f.Advise(string(kind)+":"+g.GetName(), remediation.Apply.To("to repair it"), remediation.Restart.To("to stop and start it", g.GetName()))
