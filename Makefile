@@ -81,13 +81,13 @@ check-generated: generate
 	@left=$$(git ls-files --others --exclude-standard -- gen); \
 	if [ -n "$$left" ]; then echo "generated but not checked in:"; echo "$$left"; exit 1; fi
 
-# Fails if the protos are incompatible with a release.
+# Fails if the protos are incompatible with the last release.
 check-breaking: $(BUF)
 	proto/breaking.sh
 
-# Build the oldest and the newest release into bin/releases/. A test that needs another release builds it.
+# Build the last release into bin/releases/. A test that needs another release builds it.
 releases:
-	for commit in $$(grep '^[0-9a-f]' test/releases.txt | sed -n '1p;$$p'); do test/build-release.sh $$commit || exit; done
+	test/build-release.sh "$$(tail -n 1 test/releases.txt)"
 
 # The JavaScript library of the web pages, unmodified from npm.
 IDIOMORPH := idiomorph@0.8.0
@@ -238,12 +238,12 @@ release-check: export NO_SKIPS = 1
 release-check: test-deps
 	$(MAKE) --no-print-directory --keep-going --jobs 1 $(release_parts)
 
-# CI's system tests with every fault and every release, where CI takes a sample. % is the first letter of their names.
+# CI's system tests with every fault, and with the oldest release too, where CI takes a sample. % is the first letter of their names.
 e2e-releases e2e-slow: export SWEEP = all
 e2e-faults-%: build releases $(NFPM) $(GOTESTSUM)
 	@SWEEP=all $(call system_tests,$@,-run '^Test[$*]' -skip '$(release_check)|^TestRelease')
 
-e2e-releases: build releases $(GOTESTSUM)
+e2e-releases: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,$@,-run '^TestRelease' -skip '$(release_check)')
 
 e2e-slow: build releases $(NFPM) $(GOTESTSUM)

@@ -26,7 +26,7 @@ func TestHostsAreUpgradedAndRemoved(t *testing.T) {
 
 	s.stage("a run refuses an upgrade, and survives one by dpkg", (*site).upgradeDuringApply)
 	s.stage("a broken package is rolled back on the first host", (*site).mustHaveRolledBack)
-	s.stage("hosts are upgraded one at a time, the controller's last", (*site).upgradeAllHosts)
+	s.stage("hosts are upgraded one at a time, the controller's first", (*site).upgradeAllHosts)
 	s.stage("a removed host keeps its guests", (*site).removeAndReaddHost)
 	s.stage("a host that is removed while it is off stays out", (*site).removeAndReaddUnreachableHost)
 	s.stage("the last host is removed with its controller", (*site).removeAllHosts)
@@ -167,7 +167,7 @@ func (s *site) upgradeDuringApply() {
 	if out.summary.Done == 0 {
 		t.Fatalf("out.summary.Done = 0, want at least 1\n%s", out)
 	}
-	want := fmt.Sprintf("nothing was done: run %d is still running; to wait for it to finish: hlctl runs follow", out.events[0].Run)
+	want := fmt.Sprintf("nothing was done: run %d is still running; repeat this command when it has finished", out.events[0].Run)
 	r.wantExit(t, 1)
 	r.wantStderr(t, want)
 	if out := <-done; !strings.HasPrefix(out, "true ") {
@@ -202,20 +202,21 @@ func (s *site) mustHaveRolledBack() {
 	pids := s.pids()
 
 	u, r := s.upgrade(1, pack)
-	if got, want := u.results(), "pve2 1.0.1->1.0.1 reverted, pve3 1.0->1.0 untouched, pve1 1.0->1.0 untouched"; got != want {
+	if got, want := u.results(), "pve1 1.0->1.0 reverted, pve2 1.0.1->1.0.1 untouched, pve3 1.0->1.0 untouched"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
 	}
-	for _, want := range []string{"host pve2 with package 1.2: ", "rolled back to 1.0.1, and the host is online", "hl-agent: it understands nothing", "not upgraded: pve3, pve1"} {
+	for _, want := range []string{"host pve1 with package 1.2: ", "rolled back to 1.0, and the host is online", "hl-agent: it understands nothing", "not upgraded: pve2, pve3"} {
 		if !strings.Contains(r.stderr, want) {
 			s.t.Errorf("it does not say %q: %s", want, r)
 		}
 	}
 
 	now := s.pids()
-	if now["pve2"] == pids["pve2"] {
-		s.t.Error("the agent of pve2 was not exchanged")
+	if now["pve1"] == pids["pve1"] {
+		s.t.Error("the agent of pve1 was not exchanged")
 	}
-	pids["pve2"] = now["pve2"]
+	pids["pve1"] = now["pve1"]
+	pids["c1"] = now["c1"]
 	if !maps.Equal(now, pids) {
 		s.t.Errorf("daemons before: %v\nnow: %v", pids, now)
 	}
@@ -231,13 +232,13 @@ func (s *site) upgradeAllHosts() {
 	before := s.survivingProcesses()
 	pids := s.pids()
 	u, _ := s.upgrade(0, pack)
-	if got, want := u.results(), "pve2 1.0.1->1.1 upgraded, pve3 1.0->1.1 upgraded, pve1 1.0->1.1 upgraded"; got != want {
+	if got, want := u.results(), "pve1 1.0->1.1 upgraded, pve2 1.0.1->1.1 upgraded, pve3 1.0->1.1 upgraded"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
 	}
 
 	// The machines share one clock. A host's upgrade starts only after the previous host is ready.
 	ready := int64(0)
-	for _, i := range []int{1, 2, 0} {
+	for i := range s.machines {
 		have := s.machines[i].unitProperties("hl-agent")
 		began, _ := strconv.ParseInt(have["ExecMainStartTimestampMonotonic"], 10, 64)
 		if began <= ready {
@@ -260,7 +261,7 @@ func (s *site) upgradeAllHosts() {
 	s.mustChangeNothing(s.spec)
 
 	u, _ = s.upgrade(0, pack)
-	got, want := u.results(), "pve2 1.1->1.1 unchanged, pve3 1.1->1.1 unchanged, pve1 1.1->1.1 unchanged"
+	got, want := u.results(), "pve1 1.1->1.1 unchanged, pve2 1.1->1.1 unchanged, pve3 1.1->1.1 unchanged"
 	expect.Equal(s.t, "second upgrade", got, want)
 	if got := s.pids(); !maps.Equal(got, now) {
 		s.t.Errorf("daemons = %v, want %v", got, now)

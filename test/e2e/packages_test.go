@@ -162,12 +162,13 @@ func packageOf(t *testing.T, version string) builtPackage {
 	builtPackagesMu.Lock()
 	defer builtPackagesMu.Unlock()
 	if _, ok := builtPackages[version]; !ok {
-		builtPackages[version] = buildPackage(t, version)
+		builtPackages[version] = buildPackage(t, version, bin, "../..")
 	}
 	return builtPackages[version]
 }
 
-func buildPackage(t *testing.T, version string) builtPackage {
+// buildPackage packs the daemons in the folder from, as the folder deploy in source describes it.
+func buildPackage(t *testing.T, version, from, source string) builtPackage {
 	t.Helper()
 	stage := t.TempDir()
 	programs := filepath.Join(stage, "linux/amd64")
@@ -177,18 +178,21 @@ func buildPackage(t *testing.T, version string) builtPackage {
 		expect.NoError(t, "MkdirAll", os.MkdirAll(dir, 0o755))
 	}
 
-	expect.NoError(t, "copy the programs", inOwnSession(exec.Command("cp", bin+"/hl-agent", bin+"/hl-controller", programs)).Run())
+	expect.NoError(t, "copy the programs", inOwnSession(exec.Command("cp", from+"/hl-agent", from+"/hl-controller", programs)).Run())
+	for _, program := range []string{"/hl-agent", "/hl-controller"} { // where the oldest release expects them
+		expect.NoError(t, "Link", os.Link(programs+program, stage+program))
+	}
 	if version == brokenVersion {
 		mustWrite(t, programs+"/hl-agent", "#!/bin/sh\necho 'hl-agent: it understands nothing' >&2\nexit 78\n")
 	}
 	mustWrite(t, docs+"/copyright", "Apache-2.0\n")
-	config, err := os.ReadFile("../../deploy/packages/homelab.yaml")
+	config, err := os.ReadFile(source + "/deploy/packages/homelab.yaml")
 	expect.NoError(t, "ReadFile", err)
 	mustWrite(t, stage+"/homelab.yaml", string(config)+"deb: {compression: none}\n")
 
 	file := filepath.Join(target, "homelab_"+version+"_amd64.deb")
 	cmd := inOwnSession(exec.CommandContext(t.Context(), bin+"/nfpm", "package", "--config", stage+"/homelab.yaml", "--packager", "deb", "--target", file))
-	cmd.Dir = "../.."
+	cmd.Dir = source
 	cmd.Env = append(os.Environ(), "ARCH=amd64", "DEB_VERSION="+version, "STAGE="+stage)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("nfpm: %v\n%s", err, out)

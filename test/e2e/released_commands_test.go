@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
-	"testing"
 )
 
 var (
@@ -17,55 +15,41 @@ var (
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?`)
 )
 
-func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	runInParallel(t)
-	var current sync.Map // the help by command: all releases ask for the same
-	forEachRelease(t, func(t *testing.T, r release) {
-		commands, flags := r.mustStillOffer(&current, nil)
-		t.Logf("%d commands, %d flags", commands, flags)
-		if commands < 40 {
-			t.Errorf("commands in the release's help = %v, want at least 40", commands)
-		}
-		if flags < commands {
-			t.Errorf("flags in the release's help = %v, want at least %v", flags, commands)
-		}
-	})
+func (s releasedSite) mustStillOfferCommands() {
+	commands, flags := s.mustStillOffer(nil)
+	s.t.Logf("%d commands, %d flags", commands, flags)
+	if commands < 40 {
+		s.t.Errorf("commands in the release's help = %v, want at least 40", commands)
+	}
+	if flags < commands {
+		s.t.Errorf("flags in the release's help = %v, want at least %v", flags, commands)
+	}
 }
 
 // mustStillOffer compares the help of a command, and of all below it, and counts what the release has.
-func (r release) mustStillOffer(current *sync.Map, path []string) (commands, flags int) {
-	r.t.Helper()
+func (s releasedSite) mustStillOffer(path []string) (commands, flags int) {
+	s.t.Helper()
 	name := strings.Join(slices.Concat([]string{"hlctl"}, path), " ")
-	args := slices.Concat(path, []string{"--help"})
-	all := slices.Concat([]string{"help", "--all"}, path)
-	if r.has(sinceShortHelp) {
-		args = all
-	}
-
-	help, known := current.Load(name)
-	if !known {
-		help = run(r.t, "hlctl", all...)
-		current.Store(name, help)
-	}
-	was := runFrom(r.t, r.bin, "hlctl", args...)
-	now := help.(result)
-	was.mustExit(r.t, 0)
-	now.mustExit(r.t, 0)
+	help := slices.Concat([]string{"help", "--all"}, path)
+	was := s.releasedHlctl(help...)
+	now := s.hlctl(help...)
+	was.mustExit(s.t, 0)
+	now.mustExit(s.t, 0)
 
 	offered := flagsOf(now.stdout)
 	for _, flag := range flagsOf(was.stdout) {
 		flags++
 		if !slices.Contains(offered, flag) {
-			r.t.Errorf("%s has lost %s", name, flag)
+			s.t.Errorf("%s has lost %s", name, flag)
 		}
 	}
 
 	for _, command := range commandsOf(was.stdout) {
 		if !slices.Contains(commandsOf(now.stdout), command) {
-			r.t.Errorf("%s has lost the command %s", name, command)
+			s.t.Errorf("%s has lost the command %s", name, command)
 			continue
 		}
-		c, f := r.mustStillOffer(current, slices.Concat(path, []string{command}))
+		c, f := s.mustStillOffer(slices.Concat(path, []string{command}))
 		commands += c
 		flags += f
 	}

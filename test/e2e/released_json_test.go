@@ -14,22 +14,13 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// lists are commands that print JSON, each with a text that shows that its answer is not empty.
-type lists map[string]string
-
-var (
-	// backedUpLists come from records that a backup holds.
-	backedUpLists = lists{"runs": "done", "runs show 1": "k3s-2", "audit": "admin", "why k3s-1": "201"}
-	// specLists exist since short Specs. The address is one that the controller has chosen.
-	specLists = lists{"spec": "k3s-3", "spec --resolved": ".110/24"}
-	// storedLists come from records that a backup leaves out, or that a recovery changes.
-	storedLists = lists{"token ls": "pve8", "trust": "pve9"}
-	// observedLists come from the agents' state and the hosts.
-	observedLists = lists{
-		"status": "k3s-3", "hosts": "pve2", "guests": "k3s-3", "guests show k3s-2": "k3s-2", "images": "lab", "orphans": "",
-		"k3s status": "k3s-1", "k3s members": "k3s-3", "k3s snapshot ls": "pve", "version": "",
-	}
-)
+// jsonCommands are commands that print JSON, each with a text that shows that its answer is not empty.
+var jsonCommands = map[string]string{
+	"runs": "done", "runs show 1": "k3s-2", "audit": "admin", "why k3s-1": "201", "spec": "k3s-3", "spec --resolved": "k3s-3",
+	"token ls": "pve8", "trust": "pve3", "status": "k3s-3", "hosts": "pve2", "guests": "k3s-3", "guests show k3s-2": "k3s-2",
+	"images": "lab", "orphans": "", "k3s status": "k3s-1", "k3s members": "k3s-3", "k3s snapshot ls": "pve", "backup ls": "",
+	"volumes": "", "doctor": "hosts", "version": "",
+}
 
 // volatileFields are the fields of each command whose values change with time or with the version. Only their shape is compared.
 var volatileFields = map[string][]string{
@@ -39,20 +30,18 @@ var volatileFields = map[string][]string{
 // jsonByCommand is the JSON that the release's hlctl has printed, by command.
 type jsonByCommand map[string]any
 
-// answers asks the release's hlctl.
-func (l *releasedLab) answers(all ...lists) jsonByCommand {
-	l.t.Helper()
+// releasedAnswers asks the release's hlctl.
+func (s releasedSite) releasedAnswers() jsonByCommand {
+	s.t.Helper()
 	got := jsonByCommand{}
-	for _, commands := range all {
-		for command, text := range commands {
-			got[command] = l.answer(command, l.mustSay(l.releasedHlctl(strings.Fields(command+" -o json")...), 0, text))
-		}
+	for command, text := range jsonCommands {
+		got[command] = s.answer(command, s.mustSay(s.releasedHlctl(strings.Fields(command+" -o json")...), 0, text))
 	}
 	return got
 }
 
 // answer decodes what a command has printed. It also decodes the text of a resolved Spec, which may gain keys but must lose none.
-func (l *releasedLab) answer(command string, r result) any {
+func (l *lab) answer(command string, r result) any {
 	l.t.Helper()
 	values := l.decodeValues(r)
 	if command != "spec --resolved" {
@@ -69,7 +58,7 @@ func (l *releasedLab) answer(command string, r result) any {
 }
 
 // decodeValues reads the JSON of a command as a list, because some print one value on each line.
-func (l *releasedLab) decodeValues(r result) any {
+func (l *lab) decodeValues(r result) any {
 	l.t.Helper()
 	var values []any
 	for in := json.NewDecoder(strings.NewReader(l.mustSay(r, 0).stdout)); in.More(); {
@@ -85,18 +74,16 @@ func (l *releasedLab) decodeValues(r result) any {
 	return values
 }
 
-// mustStillAnswer wants the old and the current hlctl to print every field and entry of the earlier answers.
-func (l *releasedLab) mustStillAnswer(earlier jsonByCommand) {
+// mustStillAnswer wants the current hlctl to print every field and entry of the earlier answers.
+func (l *lab) mustStillAnswer(earlier jsonByCommand) {
 	l.t.Helper()
 	for _, command := range slices.Sorted(maps.Keys(earlier)) {
-		args := strings.Fields(command + " -o json")
-		for which, hlctl := range map[string]func(...string) result{"old": l.releasedHlctl, "current": l.hlctl} {
-			// A new agent reads the pending packages in the background.
-			l.eventually("the "+which+" hlctl "+command+" has lost nothing", func() (bool, string) {
-				lost := lostFields("", earlier[command], l.answer(command, hlctl(args...)), volatileFields[command])
-				return len(lost) == 0, strings.Join(lost, "\n")
-			})
-		}
+		// A new agent reads the pending packages in the background.
+		l.eventually("hlctl "+command+" has lost nothing", func() (bool, string) {
+			now := l.answer(command, l.hlctl(strings.Fields(command+" -o json")...))
+			lost := lostFields("", earlier[command], now, volatileFields[command])
+			return len(lost) == 0, strings.Join(lost, "\n")
+		})
 	}
 }
 

@@ -3,42 +3,39 @@
 package e2e
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 )
-
-// scraper reads the metrics of a lab's controller and of one agent.
-type scraper struct {
-	l         *releasedLab
-	addresses map[string]string // by role; none for a release without metrics
-}
 
 // series are the labels of homelab's metrics, by role and name.
 type series map[string][]string
 
 const scrapeToken = "a-token-of-the-lab-only"
 
-func (l *releasedLab) listenForScrapes() scraper {
-	l.t.Helper()
-	if !l.release.has(sinceMetrics) {
-		return scraper{l: l}
+// metricsPorts are the ports of the first machine's daemons, by role.
+var metricsPorts = map[string]string{"controller": "8411", "agent": "8410"}
+
+// enableMetrics makes the daemons of the first machine serve metrics.
+func (s *site) enableMetrics() {
+	s.t.Helper()
+	m := s.machines[0]
+	for role, port := range metricsPorts {
+		state := "/var/lib/hl-" + role + "/"
+		token := state + "metrics.token"
+		m.mustRunAsRoot(fmt.Sprintf("umask 77; cat >%s && chown --reference %s %[1]s", token, state), scrapeToken)
+		m.mustRunAsRoot(fmt.Sprintf("cat >>/etc/homelab/%s.yaml && systemctl restart hl-%[1]s", role),
+			fmt.Sprintf("metrics: {listen: %q, tokenFile: %s}\n", net.JoinHostPort(m.address, port), token))
 	}
-	s := scraper{l, map[string]string{"controller": l.net + ".201:8411", "agent": l.net + ".1:8410"}}
-	mustWrite(l.t, l.path("scrape.token"), scrapeToken)
-	for role, daemon := range map[string]struct{ name, config string }{
-		"controller": {"controller-1", "controllers/controller-1/controller.yaml"},
-		"agent":      {"pve1", "hosts/pve1/agent/agent.yaml"},
-	} {
-		mustWrite(l.t, l.path(daemon.config), l.read(daemon.config)+`metrics: {listen: "`+s.addresses[role]+`", tokenFile: `+l.path("scrape.token")+"}\n")
-		l.restartOld(role, daemon.name)
-	}
-	l.awaitHosts()
-	return s
+	s.awaitOnline(pveNames(3)...)
 }
 
 var (
@@ -46,13 +43,13 @@ var (
 	labelName  = regexp.MustCompile(`[{,](\w+)="`)
 )
 
-func (s scraper) all() series {
-	s.l.t.Helper()
+func (s *site) scrapeMetrics() series {
+	s.t.Helper()
 	found := series{}
-	for role := range s.addresses {
+	for role := range metricsPorts {
 		samples := sampleLine.FindAllStringSubmatch(s.scrape(role), -1)
 		if len(samples) == 0 {
-			s.l.t.Fatalf("the %s has no metrics", role)
+			s.t.Fatalf("the %s has no metrics", role)
 		}
 		for _, sample := range samples {
 			var labels []string
@@ -65,17 +62,25 @@ func (s scraper) all() series {
 	return found
 }
 
-func (s scraper) scrape(role string) string {
-	t := s.l.t
+func (s *site) scrape(role string) string {
+	t := s.t
 	t.Helper()
+	m := s.machines[0]
+	ca, err := os.ReadFile(s.path("home", "ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(s.l.read("pki/trusted.pem")))
+	roots.AppendCertsFromPEM(ca)
 	client := http.Client{Timeout: hangTimeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: role + ".homelab.internal", MinVersion: tls.VersionTLS13},
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			return inNetwork(m, func() (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) })
+		},
+		TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: role + ".homelab.internal", MinVersion: tls.VersionTLS13},
 	}}
 
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+s.addresses[role]+"/metrics", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+net.JoinHostPort(m.address, metricsPorts[role])+"/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,14 +101,14 @@ func (s scraper) scrape(role string) string {
 	return string(text)
 }
 
-// mustStillExist wants each metric of the release, with its labels.
-func (s scraper) mustStillExist(earlier series) {
-	s.l.t.Helper()
-	now := s.all()
+// mustStillExport wants each metric of the release, with its labels.
+func (s *site) mustStillExport(earlier series) {
+	s.t.Helper()
+	now := s.scrapeMetrics()
 	for name, was := range earlier {
 		labels, ok := now[name]
 		if !ok || slices.ContainsFunc(was, func(label string) bool { return !slices.Contains(labels, label) }) {
-			s.l.t.Errorf("the release has %s{%s}. Now it exists: %t, with {%s}", name, strings.Join(was, ","), ok, strings.Join(labels, ","))
+			s.t.Errorf("the release has %s{%s}. Now it exists: %t, with {%s}", name, strings.Join(was, ","), ok, strings.Join(labels, ","))
 		}
 	}
 }

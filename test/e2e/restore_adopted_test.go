@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"crypto/rand"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -20,18 +19,18 @@ const (
 var restoreBefore = []string{"k3s", "restore", "before", "--confirm", "homelab"}
 
 // adoptWithAgentToken builds a server and a worker by hand, adopts both, and takes a snapshot. It returns the Spec.
-func (l *lab) adoptWithAgentToken(hlctl func(...string) result, serverFlags ...string) string {
+func (l *lab) adoptWithAgentToken(serverFlags ...string) string {
 	l.t.Helper()
 	token := rand.Text()
 	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik --agent-token "+token+" "+strings.Join(serverFlags, " "))
 	l.k3sByHand("worker", 2, "INSTALL_K3S_NAME=node sh -s - agent --kubelet-arg max-pods=99 --server https://"+l.net+".31:6443 --token "+token)
 
 	spec := l.path("imported.yaml")
-	l.mustSay(hlctl("import", "--all", "--write", "-f", spec), 0)
+	l.mustSay(l.hlctl("import", "--all", "--write", "-f", spec), 0)
 	for _, command := range []string{"guests adopt control", "guests adopt worker", "apply"} {
-		l.mustSay(hlctl(append(strings.Fields(command), "-f", spec, "--yes")...), 0)
+		l.mustSay(l.hlctl(append(strings.Fields(command), "-f", spec, "--yes")...), 0)
 	}
-	l.mustSay(hlctl("k3s", "snapshot", "--name", "before", "--yes"), 0)
+	l.mustSay(l.hlctl("k3s", "snapshot", "--name", "before", "--yes"), 0)
 	return spec
 }
 
@@ -51,7 +50,7 @@ func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
 		t.Run(stage, func(t *testing.T) {
 			runInParallel(t)
 			l := newSteadyLab(t, options{hosts: 1})
-			spec := l.adoptWithAgentToken(l.hlctl, "--secrets-encryption")
+			spec := l.adoptWithAgentToken("--secrets-encryption")
 			l.inGuest("control", addOwnFiles+" && systemctl stop k3s")
 			l.inGuest("worker", addOwnFiles+" && rm /usr/local/bin/k3s-*.sh")
 			sums := func() string { return l.shellOutput("control", sumOwnFiles) + l.shellOutput("worker", sumOwnFiles) }
@@ -74,52 +73,4 @@ func TestRestoreKeepsStaticPodsAndLogins(t *testing.T) {
 			l.mustWorkWithAgentToken(spec)
 		})
 	}
-}
-
-func TestRestoreOfAnOlderReleaseIsFinished(t *testing.T) {
-	runInParallel(t)
-	r := buildRelease(t, lastToUninstall)
-	for _, step := range sample([]string{"halt", "clean", "restore"}, 1) {
-		t.Run(step, func(t *testing.T) {
-			l := newReleasedLab(t, r)
-			spec := l.adoptWithAgentToken(l.releasedHlctl)
-
-			reached := func(e eventDoc) bool {
-				isChange := e.Call != nil && slices.Contains([]string{"stop", "clean", "restore"}, e.Call.Args[0])
-				return e.Step == step+"/pve1/control" && isChange
-			}
-			l.killIn(step, reached, func(*activeRun) func(eventDoc) { // it then starts the current programs
-				return func(eventDoc) {
-					l.fault("agent-kill", "pve1")
-					l.fault("controller-kill", "controller-1")
-				}
-			}, restoreBefore...)
-
-			l.eventually("the restore ends by itself", func() (bool, string) {
-				status := l.hlctl("status").stdout
-				return l.hlctl("plan", "-f", spec).exit == 0 && !strings.Contains(status, "restore"), status
-			})
-			l.mustWorkWithAgentToken(spec)
-		})
-	}
-}
-
-func TestRestoreRefusesAnAgentThatWouldLoseALogin(t *testing.T) {
-	runInParallel(t)
-	r := buildRelease(t, lastToUninstall)
-	l := newReleasedLab(t, r)
-	spec := l.adoptWithAgentToken(l.releasedHlctl)
-	l.inGuest("control", addOwnFiles)
-
-	l.fault("controller-kill", "controller-1")
-	l.fault("controller-start", "controller-1")
-	l.awaitHosts()
-	l.mustSay(l.hlctl(append(restoreBefore, "--yes")...), 1, "hlctl hosts upgrade pve1", "k3s.registries")
-
-	l.fault("agent-kill", "pve1")
-	l.fault("agent-start", "pve1")
-	l.awaitHosts()
-	l.mustDo(0, restoreBefore...)
-	l.inGuest("control", sumOwnFiles)
-	l.mustWorkWithAgentToken(spec)
 }

@@ -144,32 +144,6 @@ func (l *lab) takeOverThroughAKill(call string, command ...string) {
 	l.mustDo(0, command...)
 }
 
-func TestTakeoverDoesNotFollowAnUpgradeOfHomelab(t *testing.T) {
-	runInParallel(t)
-	l := newReleasedLab(t, buildRelease(t, lastWithoutTakeover))
-	l.k3sByHand("control", 1, "sh -s - server --cluster-init --disable traefik")
-	spec := l.path("imported.yaml")
-	l.mustSay(l.releasedHlctl("import", "--all", "--write", "-f", spec), 0)
-	spec = l.writeEditedSpec(spec, func(d doc) {
-		at(d, "guests", "control")["k3s"] = doc{"role": "server"}
-		d["k3s"] = doc{"version": "v1.35.1+k3s1", "config": doc{"debug": true}}
-	})
-
-	l.mustSay(l.releasedHlctl("guests", "adopt", "control", "-f", spec, "--yes"), 0)
-	l.mustSay(l.releasedHlctl("apply", "-f", spec, "--yes"), 0)
-	l.inGuest("control", "systemctl show -p MainPID k3s >/root/before")
-
-	for _, program := range [][2]string{{"controller", "controller-1"}, {"agent", "pve1"}} {
-		l.fault(program[0]+"-kill", program[1])
-		l.fault(program[0]+"-start", program[1])
-		l.awaitHosts()
-		l.mustSay(l.hlctl("plan", "-f", spec), 0, "not applied until homelab takes over k3s")
-		l.mustDo(0, "guests", "adopt", "control", "-f", spec)
-		l.mustChangeNothing(spec)
-	}
-	l.inGuest("control", `[ "$(systemctl show -p MainPID k3s)" = "$(cat /root/before)" ]`)
-}
-
 func TestTakeoverGuideLeadsInAndOut(t *testing.T) {
 	const prepareWorker = `sh -ec 'printf "ID=debian\nVERSION_ID=12\n" >/etc/os-release; apt-get install -y open-iscsi
 		mkfs.ext4 -q /dev/sdb; mkdir -p /srv/media; echo "/dev/sdb /srv/media ext4 defaults 0 2" >>/etc/fstab; mount /srv/media; echo photos >/srv/media/file
