@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 
-	"github.com/homeiac/homelab/agent/driver"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -15,7 +14,7 @@ func (s *Service) ListArchives(ctx context.Context, req *agentv1.ListArchivesReq
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	resp, err := driver.ListArchives(ctx, s.driver, &driverv1.ListArchivesRequest{Storage: req.GetStorage(), Vmids: req.GetVmids(), NewestOfAll: req.GetNewestOfAll()})
+	resp, err := s.driver.ListArchives(ctx, &driverv1.ListArchivesRequest{Storage: req.GetStorage(), Vmids: req.GetVmids(), NewestOfAll: req.GetNewestOfAll()})
 	if err != nil {
 		return nil, err
 	}
@@ -38,5 +37,5 @@ func (s *Service) ProtectArchive(ctx context.Context, req *agentv1.ProtectArchiv
 	}
 
 	protect := &driverv1.ProtectArchiveRequest{Archive: req.GetArchive(), Protected: req.GetProtected()}
-	return &agentv1.ProtectArchiveResponse{}, driver.RestorerOf(s.driver).ProtectArchive(ctx, protect)
+	return &agentv1.ProtectArchiveResponse{}, s.driver.ProtectArchive(ctx, protect)
 }

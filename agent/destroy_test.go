@@ -513,3 +513,13 @@ func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
 		expect.None(t, "intents", w.svc.intents.List())
 	}
 }
+
+func TestStepWithoutAListOfLossesDestroysNothing(t *testing.T) {
+	w := newDataWorld(t)
+	w.removeDataDisk()
+	req := w.recreateRequest(destroyStep)
+
+	err := w.svc.Run(req, &stream{ctx: t.Context()})
+	expect.Error(t, err, errdefs.ErrRefused, "data that the plan did not list: volume local:201/vm-201-disk-0.raw")
+	expect.Equal(t, "the VM exists", w.hyp.vms[201] != nil, true)
+}

@@ -68,7 +68,7 @@ func TestUncordonLiftsOnlyOurOwnCordon(t *testing.T) {
 	}{
 		{"homelab", true, false},
 		{"kured", true, true},
-		{"kubectl", false, false}, // the controller remembers that an older agent set it
+		{"kubectl", false, false}, // the controller remembers that an earlier release set it
 	} {
 		c.cordonedBy = tc.by
 		req := w.requestThroughServer(homelabv1.Action_ACTION_UNCORDON, 2, c)

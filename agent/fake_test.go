@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/agent/driver"
+	"github.com/homeiac/homelab/agent/driver/drivertest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -28,6 +29,8 @@ import (
 
 // hypervisor is an in-memory driver. It compares identities, and an interrupted create leaves the same remains as a real one.
 type hypervisor struct {
+	driver.Unimplemented
+
 	mu                sync.Mutex
 	vms               map[int32]*homelabv1.VirtualMachine
 	volumes           map[int32][]string
@@ -257,7 +260,7 @@ func (w *world) want() *homelabv1.GuestWant {
 		},
 		Image:         &homelabv1.ImageSource{Name: "noble", Url: "file:" + filepath.Join(w.cfg.FileRoots[0], "noble.img")},
 		ImagesStorage: "local", SnippetsStorage: "local", User: "ubuntu", AuthorizedKeys: []string{"ssh-ed25519 AAAA me"},
-		NodeName: "k3s-1", ReserveMemoryBytes: 1 << 30, K3S: true,
+		NodeName: "k3s-1", K3S: true,
 	}
 }
 
@@ -315,8 +318,27 @@ func (s *stream) calls() []string {
 
 func (w *world) runStep(req *agentv1.RunRequest) (*stream, error) {
 	w.t.Helper()
+	listLoss(w.t.Context(), w.hyp, req)
 	s := &stream{ctx: w.t.Context()}
 	return s, w.svc.Run(req, s)
+}
+
+// listLoss gives a step that destroys a VM a list of all that the VM has, unless the step has a list.
+func listLoss(ctx context.Context, d driver.Driver, req *agentv1.RunRequest) {
+	s := req.GetStep()
+	if s == nil || s.GetLoss() != nil {
+		return
+	}
+
+	switch s.GetAction() {
+	case homelabv1.Action_ACTION_SAVE, homelabv1.Action_ACTION_DESTROY:
+		s.Loss = drivertest.LossOf(ctx, d, req.GetWant().GetIdentity().GetVmid())
+	case homelabv1.Action_ACTION_FREE:
+		s.Loss = drivertest.LossOf(ctx, d, req.GetHolder().GetVmid())
+	case homelabv1.Action_ACTION_PRUNE:
+		s.Loss = drivertest.LossOf(ctx, d, req.GetTemplate().GetVmid())
+	default:
+	}
 }
 
 // mustRun runs a step that must succeed.

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"github.com/homeiac/homelab/agent/driver"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -18,6 +17,6 @@ func (s *Service) BackUpGuest(req *agentv1.BackUpGuestRequest, stream agentv1.Ag
 			_ = stream.Send(&agentv1.BackUpGuestResponse{Event: e}) // without a caller, the context ends
 		}
 	}
-	_, err := driver.ArchiverOf(s.driver).BackUp(stream.Context(), &driverv1.BackUpRequest{Identity: req.GetIdentity(), Storage: req.GetStorage()}, report)
+	_, err := s.driver.BackUp(stream.Context(), &driverv1.BackUpRequest{Identity: req.GetIdentity(), Storage: req.GetStorage()}, report)
 	return err
 }

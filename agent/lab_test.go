@@ -222,6 +222,7 @@ func (l *lab) runStep(n int, action homelabv1.Action, modifiers ...func(*agentv1
 		f(req)
 	}
 
+	listLoss(l.t.Context(), l.agents[n-1].driver, req)
 	s := &stream{ctx: l.t.Context()}
 	return s, l.agents[n-1].Run(req, s)
 }

@@ -32,7 +32,6 @@ func TestUpdateRemovesOnlyNamedObjectsFromManifest(t *testing.T) {
 
 	g.scripts = nil
 	req.Step.Action = homelabv1.Action_ACTION_UPDATE
-	req.ListsDeletes = true
 	req.Step.Changes = []*homelabv1.Change{{Setting: "k3s.manifests.db", Cost: homelabv1.ChangeCost_CHANGE_COST_LIVE}}
 	_, err = w.runStep(req)
 	expect.ErrorOf(t, "an update that names nothing", err, errdefs.ErrRefused, "configmap/web")

@@ -165,7 +165,7 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 	}{
 		{"replication job", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrRefused, "pvesr delete 201-0") }, errdefs.ErrRefused},
 		{"its storage cannot be listed", func(w *world) { w.hyp.unlisted = map[string]string{"local": "pvesr delete 201-0"} }, errdefs.ErrUnavailable},
-		{"older driver", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
+		{"a driver without the check", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newDataWorld(t)

@@ -229,7 +229,7 @@ func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsReq
 	if err != nil {
 		return nil, err
 	}
-	resp := &agentv1.ListSnapshotsResponse{Snapshots: list, ByCluster: true}
+	resp := &agentv1.ListSnapshotsResponse{Snapshots: list}
 	if err := cmp.Or(s.cluster.Snapshots.Verify(req.GetVerify()), s.cluster.Snapshots.VerifyCached(req.GetVerifyCached())); err != nil {
 		resp.Unusable = err.Error()
 	}

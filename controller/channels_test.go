@@ -18,7 +18,7 @@ import (
 
 func (a *fakeAgent) ResolveChannel(_ context.Context, req *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
 	if a.f.channels == nil {
-		return nil, errdefs.ErrUnsupported
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no route to the channel server")
 	}
 	version, err := a.f.channels(a.Name, req.GetChannel())
 	return &agentv1.ResolveChannelResponse{Version: version}, err
@@ -73,15 +73,6 @@ func TestChannelServerWithoutStableHasAnOutage(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "has an outage") {
 			t.Errorf("%s: got %v, want an outage", channel, err)
 		}
-	}
-}
-
-func TestOldAgentsCannotResolveAChannel(t *testing.T) {
-	t.Parallel()
-	c := newFleet(t, "pve1").startController()
-	_, err := c.api.Chooser.ChannelVersion(t.Context(), fleettest.Parse(t, fleettest.Spec(1)), k3s.Stable)
-	if err == nil || !strings.Contains(err.Error(), "hlctl hosts upgrade") {
-		t.Errorf("error = %v, want the advice to upgrade the hosts", err)
 	}
 }
 

@@ -117,7 +117,6 @@ func TestK3sVersionIsAssignedAgainOnlyAfterEverythingWasDestroyed(t *testing.T) 
 		return slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetSection() == "k3s" })
 	}
 
-	f.withLock(func() { f.retainsDisks = false })
 	f.mustRun("destroy --yes --confirm lab")
 	expect.Equal(t, "a version is assigned while data disks are retained", assignsVersion(), false)
 	f.mustRun("destroy --all --yes --confirm lab")

@@ -24,7 +24,7 @@ func (f *fakeFleet) wasStepSent(verb string) bool {
 	return slices.ContainsFunc(f.steps, func(id string) bool { return strings.HasPrefix(id, verb+"/") })
 }
 
-func TestBlockedDrainReportedDoneByOlderAgentIsRefused(t *testing.T) {
+func TestBlockedDrainPreventsARecreationUntilBudgetsAreIgnored(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
@@ -79,7 +79,7 @@ func TestDrainOfANodeThatDiesMeanwhileDelaysNothing(t *testing.T) {
 	c := newAppliedCluster(t, f)
 	f.drainsBlocked = true
 	f.stepHook = func(when, _ string, s *homelabv1.Step) {
-		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
+		if when == "before" && s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			f.stopSecondServer()
 		}
 	}

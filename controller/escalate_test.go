@@ -81,7 +81,6 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.retainsDisks = true
 	c := newAppliedCluster(t, f)
 	f.hangsUntil("destroy")
 	p, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
@@ -92,7 +91,7 @@ func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.retainsDisks = false
+		f.agents["pve2"].storageType = "zfs" // it cannot give a disk to another VM
 	})
 
 	o := c.sendApply(t.Context(), req)

@@ -2,24 +2,44 @@ package controller
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/pve/loss"
+	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
 // volumes returns the VM's disks with the names from its configuration.
 func (vm *fakeVM) volumes() []*homelabv1.Volume {
 	var list []*homelabv1.Volume
-	for i, slot := range slices.Sorted(maps.Keys(vm.disks)) {
-		list = append(list, &homelabv1.Volume{Volid: fmt.Sprintf("local:vm-%d-disk-%d", vm.id.GetVmid(), i+1), Slot: slot, SizeBytes: 1 << 30})
+	for _, slot := range slices.Sorted(maps.Keys(vm.disks)) {
+		list = append(list, &homelabv1.Volume{Volid: fmt.Sprintf("local:vm-%d-disk-%s", vm.id.GetVmid(), strings.TrimPrefix(slot, "scsi")), Slot: slot, SizeBytes: 1 << 30})
 	}
 	return list
+}
+
+// retainsSystemDisk reports whether the VM only holds the old system disk of a guest.
+func (vm *fakeVM) retainsSystemDisk() bool {
+	_, ok := mark.ParseRetainedDisk(vm.id.GetGuest())
+	return ok
+}
+
+// vmsInUse returns a host's VMs, except those that only hold an old system disk. The fleet's mutex is held.
+func (a *fakeAgent) vmsInUse() map[int32]*fakeVM {
+	vms := maps.Clone(a.vms)
+	maps.DeleteFunc(vms, func(_ int32, vm *fakeVM) bool { return vm.retainsSystemDisk() })
+	return vms
 }
 
 // dataDisks returns the VM's disks with the sizes from its configuration.
@@ -64,16 +84,17 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 			change("etcd", "snapshot")
 			result.Learned.Snapshot = a.storeSnapshot(&homelabv1.Snapshot{
 				Name: fmt.Sprint("snapshot-", f.snapshots), Guest: s.GetThrough(), At: timestamppb.New(f.clock.now()), Cluster: req.GetSnapshot().GetCluster(), Spec: req.GetSnapshot().GetSpec(),
+				Bytes: int64(len(snapshotData)), Sha256: snapshotDigest,
 			}, req.GetKeepSnapshots())
 			f.snapshots++
 		case homelabv1.Action_ACTION_LEAVE:
 			return true, f.removeFromCluster(req.GetMember(), change)
-		default: // as the agent of an earlier release: it lifts every cordon, and no drain fails
-			node := f.nodes[req.GetMember().GetNode()]
-			node.Cordoned = s.GetAction() == homelabv1.Action_ACTION_DRAIN
-			node.OwnCordon = node.GetCordoned() && f.supportsMaintenance
-			if node.GetCordoned() && f.drainsBlocked {
-				result.Text = "Node " + node.GetName() + " takes no new pods, but was not drained completely: PodDisruptionBudget home/web prevents the eviction of home/web-0"
+		case homelabv1.Action_ACTION_DRAIN:
+			return true, f.drain(req, result)
+		default:
+			if node := f.nodes[req.GetMember().GetNode()]; node.GetOwnCordon() || !req.GetOwnCordonOnly() {
+				node.Cordoned = false
+				node.OwnCordon = false
 			}
 		}
 		return true, nil
@@ -104,6 +125,9 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 	case homelabv1.Action_ACTION_ATTACH:
 		return true, a.attach(req, vm, change)
 	case homelabv1.Action_ACTION_FREE:
+		if err := checkLoss(a.vms[req.GetHolder().GetVmid()], s); err != nil {
+			return true, err
+		}
 		change("qm", "destroy", fmt.Sprint(req.GetHolder().GetVmid()))
 		delete(a.vms, req.GetHolder().GetVmid())
 		return true, checkSameVM(a.vms[req.GetHolder().GetVmid()], req.GetHolder())
@@ -129,6 +153,9 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 		}
 		if vm.power != homelabv1.Power_POWER_STOPPED {
 			return true, errdefs.Errorf(errdefs.ErrRefused, "VM %d runs", id.GetVmid())
+		}
+		if err := checkLoss(vm, s); err != nil {
+			return true, err
 		}
 
 		change("qm", "destroy", fmt.Sprint(id.GetVmid()))
@@ -173,6 +200,34 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 	default:
 	}
 	return true, nil
+}
+
+// drain cordons a Node. Pods that stay on a Ready Node refuse a step that protects their disk. The fleet's mutex is held.
+func (f *fakeFleet) drain(req *agentv1.RunRequest, result *agentv1.StepResult) error {
+	const why = "PodDisruptionBudget home/web prevents the eviction of home/web-0"
+	node := f.nodes[req.GetMember().GetNode()]
+	if f.drainsBlocked && fact.IsYes(node.GetReady()) {
+		if action.ProtectsDisk(req.GetStep()) {
+			return errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep(), why, true))
+		}
+		result.Learned.WhyPodsStayed = why
+		result.Learned.Stayed = &homelabv1.Override{Pods: []string{"home/web-0"}, Budgets: []string{"home/web"}}
+	}
+
+	node.OwnCordon = node.GetOwnCordon() || !node.GetCordoned()
+	node.Cordoned = true
+	return nil
+}
+
+// checkLoss refuses to destroy a VM that has more than the step lists.
+func checkLoss(vm *fakeVM, s *homelabv1.Step) error {
+	if vm == nil {
+		return nil
+	}
+	if more := loss.Unlisted(s.GetLoss(), loss.Of(&homelabv1.VirtualMachine{Vmid: vm.id.GetVmid(), Volumes: vm.volumes()})); more != "" {
+		return errdefs.Errorf(errdefs.ErrRefused, "VM %d holds data that the plan did not list: %s", vm.id.GetVmid(), more)
+	}
+	return nil
 }
 
 // powerOff stops a VM as a person or a power cut does. The fleet's mutex is held.
@@ -275,15 +330,24 @@ func (a *fakeAgent) Orphans(context.Context, *agentv1.OrphansRequest) (*agentv1.
 func (a *fakeAgent) ListSnapshots(context.Context, *agentv1.ListSnapshotsRequest) (*agentv1.ListSnapshotsResponse, error) {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
-	return &agentv1.ListSnapshotsResponse{Snapshots: slices.Clone(a.snaps), ByCluster: !a.knowsNoClusters, Unusable: a.snapshotFault}, nil
+	return &agentv1.ListSnapshotsResponse{Snapshots: slices.Clone(a.snaps), Unusable: a.snapshotFault}, nil
+}
+
+// snapshotData is the content of every snapshot.
+const snapshotData = "etcd"
+
+var snapshotDigest = fmt.Sprintf("%x", sha256.Sum256([]byte(snapshotData)))
+
+// GetSnapshot implements the agent's service.
+func (a *fakeAgent) GetSnapshot(_ *agentv1.GetSnapshotRequest, stream agentv1.AgentService_GetSnapshotServer) error {
+	if err := stream.Send(&agentv1.GetSnapshotResponse{Token: []byte(k3sToken)}); err != nil {
+		return err
+	}
+	return stream.Send(&agentv1.GetSnapshotResponse{Data: []byte(snapshotData)})
 }
 
 // storeSnapshot stores a snapshot, and rotates the others. The fleet's mutex is held.
 func (a *fakeAgent) storeSnapshot(snap *homelabv1.Snapshot, most int32) *homelabv1.Snapshot {
-	if a.knowsNoClusters {
-		snap.Cluster = ""
-		snap.Spec = ""
-	}
 	a.snaps = append(a.snaps, snap)
 	for i := len(a.snaps) - 1; i >= 0; i-- {
 		if a.snaps[i].GetCluster() != snap.GetCluster() {

@@ -10,12 +10,19 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
+// k3sFileDigest is the SHA-256 of every file of a k3s release.
+const k3sFileDigest = "3333333333333333333333333333333333333333333333333333333333333333"
+
 // executeImageStep executes a step on an image or a template. The fleet's mutex is held.
 func (a *fakeAgent) executeImageStep(req *agentv1.RunRequest, result *agentv1.StepResult, change func(string, ...string)) ([]*homelabv1.Event, error) {
 	f := a.f
 	s := req.GetStep()
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_FETCH:
+		if req.GetK3S() != nil {
+			result.Learned.Image = &homelabv1.ImageCopy{Name: req.GetImage().GetName(), Sha256: k3sFileDigest, Bytes: 1 << 20}
+			return nil, nil
+		}
 		return a.fetchImage(req, result, change)
 	case homelabv1.Action_ACTION_TEMPLATE:
 		id := req.GetTemplate()

@@ -104,7 +104,7 @@ func unknownPackages() *homelabv1.Packages {
 }
 
 // Inspect implements the agent's service.
-func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
+func (a *fakeAgent) Inspect(_ context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
 	f := a.f
 	if f.whileInspecting != nil {
 		f.whileInspecting()
@@ -112,10 +112,7 @@ func (a *fakeAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case !f.supportsMaintenance:
-		return agentv1.UnimplementedAgentServiceServer{}.Inspect(ctx, req)
-	case a.off:
+	if a.off || f.inspectionsFail {
 		return nil, errNoAnswer
 	}
 

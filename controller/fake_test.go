@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -47,7 +48,7 @@ type fakeFleet struct {
 	// wrap returns what serves in place of an agent; may be nil.
 	wrap func(*fakeAgent) agentv1.AgentServiceServer
 
-	// channels simulates the channel server for a host. If it is nil, agents do not implement the call.
+	// channels simulates the channel server for a host. If it is nil, that server is unreachable.
 	channels func(host, channel string) (string, error)
 
 	// reportsHardware says that agents report the hardware of VMs.
@@ -55,13 +56,11 @@ type fakeFleet struct {
 
 	// standaloneHosts says that each host is a PVE cluster by itself.
 	standaloneHosts bool
-	// acceptsBackups says that agents accept the fleet's backups.
-	acceptsBackups bool
-	restoresFiles  bool
+	restoresFiles   bool
 	// reportsCluster says that a probe of a server identifies its cluster.
 	reportsCluster bool
 
-	// supportsMaintenance says that agents inspect, update and reboot machines.
+	// supportsMaintenance says that agents report packages, and update and reboot machines.
 	supportsMaintenance bool
 	// whileWaiting is called whenever a plan of a maintainable fleet waits; may be nil.
 	whileWaiting func()
@@ -70,9 +69,8 @@ type fakeFleet struct {
 	// notifyURLs get the notifications.
 	notifyURLs []string
 
-	clock             fakeClock
-	writesNetworkData atomic.Bool
-	observed          atomic.Int64 // the number of Observe calls
+	clock    fakeClock
+	observed atomic.Int64 // the number of Observe calls
 
 	mu           sync.Mutex
 	agents       map[string]*fakeAgent
@@ -86,16 +84,15 @@ type fakeFleet struct {
 	sourceDigest string   // the digest of the file that image URLs serve now; empty: the requested digest
 	sourceError  string   // why image URLs serve no file
 	sourceReads  int      // how often an image URL was read
-	// mayLeave is the agents' response before a server is stopped. If it is nil, agents do not implement the call.
+	// mayLeave is the agents' response before a server is stopped. If it is nil, they allow it.
 	mayLeave         *homelabv1.Fact
 	token            string // the cluster's; empty: k3sToken
 	kubeSystem       string // the UID of the namespace kube-system; empty: not reported
 	kubeSystemAt     time.Time
-	retainsDisks     bool                  // VMs have system disks, and agents retain them
 	manifests        []*homelabv1.Manifest // on every server
 	serversReturn    bool                  // a server that was stopped is healthy after its join
-	bootID           string                // empty: the agents are too old to be inspected
 	apps             fakePods
+	inspectionsFail  bool
 	drainsBlocked    bool // pods stay on every Node that is drained
 	unansweredProbes int  // the API and etcd of servers do not respond to this many more probes
 }
@@ -139,18 +136,13 @@ func (f *fakeFleet) startAgent(name string) {
 		agentv1.AgentService_Orphans_FullMethodName, agentv1.AgentService_ListSnapshots_FullMethodName, agentv1.AgentService_DeleteSnapshot_FullMethodName,
 		agentv1.AgentService_Exec_FullMethodName, agentv1.AgentService_Credentials_FullMethodName,
 		agentv1.AgentService_ResolveChannel_FullMethodName, agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName,
-		agentv1.AgentService_CheckCluster_FullMethodName,
+		agentv1.AgentService_CheckCluster_FullMethodName, agentv1.AgentService_MayLeave_FullMethodName,
+		agentv1.AgentService_KeepBackup_FullMethodName, agentv1.AgentService_GetSnapshot_FullMethodName,
 		agentv1.AgentService_Inspect_FullMethodName, agentv1.AgentService_ProbeAddresses_FullMethodName,
 	}
 	if f.restoresFiles {
 		methods = append(methods, agentv1.AgentService_ListArchives_FullMethodName, agentv1.AgentService_CheckRestore_FullMethodName,
 			agentv1.AgentService_CopyFiles_FullMethodName, agentv1.AgentService_EndCopy_FullMethodName, agentv1.AgentService_ProtectArchive_FullMethodName)
-	}
-	if f.mayLeave != nil {
-		methods = append(methods, agentv1.AgentService_MayLeave_FullMethodName)
-	}
-	if f.acceptsBackups {
-		methods = append(methods, agentv1.AgentService_KeepBackup_FullMethodName)
 	}
 
 	var service agentv1.AgentServiceServer = f.agents[name]
@@ -207,18 +199,17 @@ type fakeAgent struct {
 	claimedHost string // the host name that the agent reports; empty: its real name
 
 	// All below is guarded by the fleet's mutex.
-	vms      map[int32]*fakeVM
-	requests map[string]*agentv1.RunRequest // the latest by step
-	snaps    []*homelabv1.Snapshot
-	// knowsNoClusters makes it an older agent, whose snapshots name no cluster.
-	knowsNoClusters bool
+	vms             map[int32]*fakeVM
+	requests        map[string]*agentv1.RunRequest // the latest by step
+	snaps           []*homelabv1.Snapshot
 	images          []*homelabv1.ImageCopy
 	fence           *homelabv1.Fence
 	inFlight        map[string]*homelabv1.StepInFlight
 	system          fakeSystem
 	off             bool
 	snippetsEnabled bool
-	staysOff        bool // after its next reboot
+	storageType     string // of the storage local; empty: dir
+	staysOff        bool   // after its next reboot
 
 	snapshotFault      string // why its snapshots cannot be restored
 	savedAgentToken    string
@@ -245,14 +236,14 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 
 	const gib = 1 << 30
 	o := &homelabv1.Observation{
-		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: version.String(), BootId: f.bootID,
+		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: version.String(), BootId: a.system.bootID(),
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400, AllowsContent: true,
-		Capabilities: []homelabv1.Capability{homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION},
-		KeepsDisks:   f.retainsDisks, WritesNetworkData: f.writesNetworkData.Load(), MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
-		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
+		PoolsKnown: yesFact(), Uptimes: &homelabv1.Uptimes{}, MemoryUse: &homelabv1.MemoryUse{}, K3SCache: &homelabv1.K3SCache{Arch: "amd64"}, FileRoots: []string{"/"}, DnsServers: []string{"10.0.0.1"},
+		MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
+		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
-			Name: "local", Type: "dir", Content: []string{"images", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
+			Name: "local", Type: cmp.Or(a.storageType, "dir"), Content: []string{"images", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
 			TotalBytes: 1000 * gib, FreeBytes: 900 * gib, Path: "/var/lib/vz",
 		}},
 	}
@@ -260,8 +251,6 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		o.Storages[0].Content = append(o.Storages[0].Content, "snippets")
 	}
 	if f.supportsMaintenance {
-		o.BootId = a.system.bootID()
-		o.TakesCloudInit = true
 		o.Packages = a.system.observedPackages(f.clock.now())
 	}
 
@@ -273,6 +262,7 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 			Template: vm.template, Process: boolFact(vm.power != homelabv1.Power_POWER_STOPPED), Volumes: vm.volumes(), Disks: vm.dataDisks(),
 			LastRestore: vm.restored,
 		})
+		o.Vms[len(o.Vms)-1].Drives = plantest.DrivesOf(o.Vms[len(o.Vms)-1])
 		if f.reportsHardware {
 			o.Vms[len(o.Vms)-1].Hardware = vm.hw
 		}
@@ -328,7 +318,7 @@ func (a *fakeAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	f := a.f
 	s := req.GetStep()
 	if s.GetAction() == homelabv1.Action_ACTION_ADMIT {
-		return errdefs.Errorf(errdefs.ErrUnsupported, "as an older agent")
+		return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: &agentv1.StepResult{}}}) // the fake cluster has no passwords
 	}
 
 	f.mu.Lock()
@@ -429,7 +419,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	if s.GetAction() == homelabv1.Action_ACTION_ROLLBACK && req.GetK3S() != nil {
 		return result, nil, nil // nothing was left in etcd
 	}
-	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER {
+	if s.GetAction() == homelabv1.Action_ACTION_VERIFY_CLUSTER || len(s.GetTrialStorages()) > 0 {
 		return result, nil, nil
 	}
 	if known, err := a.executeMaintenanceStep(req, result, change); known {
@@ -456,9 +446,7 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 				id: id, name: want.GetHardware().GetName(), power: homelabv1.Power_POWER_STOPPED, hw: want.GetHardware(),
 				address: strings.Split(want.GetHardware().GetNics()[0].GetAddress(), "/")[0], disks: map[string]string{},
 			}
-			if f.retainsDisks {
-				a.vms[id.GetVmid()].disks["scsi0"] = fmt.Sprintf("of generation %d", id.GetGeneration())
-			}
+			a.vms[id.GetVmid()].disks["scsi0"] = fmt.Sprintf("of generation %d", id.GetGeneration())
 			for _, d := range want.GetHardware().GetDataDisks() {
 				a.vms[id.GetVmid()].disks[d.GetSlot()] = fmt.Sprintf("of generation %d", id.GetGeneration())
 			}
@@ -542,7 +530,7 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	defer a.f.mu.Unlock()
 	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "as an older agent")
+		return &agentv1.CredentialsResponse{}, nil
 	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN {
 		return &agentv1.CredentialsResponse{Secret: []byte(a.savedAgentToken)}, a.savedAgentTokenErr
@@ -565,7 +553,7 @@ current-context: default
 `
 
 func (a *fakeAgent) MayLeave(context.Context, *agentv1.MayLeaveRequest) (*agentv1.MayLeaveResponse, error) {
-	return &agentv1.MayLeaveResponse{Allowed: a.f.mayLeave}, nil
+	return &agentv1.MayLeaveResponse{Allowed: cmp.Or(a.f.mayLeave, yesFact())}, nil
 }
 
 // errTimedOut is the error of an agent's wait that timed out.

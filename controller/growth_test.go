@@ -46,11 +46,6 @@ func measureGrowth(t *testing.T, hosts int) (got fleetCost) {
 	}
 	f := newFleet(t, names...)
 	f.standaloneHosts = true
-	f.acceptsBackups = true
-	for _, name := range names {
-		f.stopAgent(name)
-		f.startAgent(name)
-	}
 
 	c := f.startController()
 	text := largeSpec(hosts, 10)

@@ -38,7 +38,7 @@ func (f *fakeFleet) fetchRequests() map[string]*agentv1.RunRequest {
 	all := make(map[string]*agentv1.RunRequest)
 	for name, a := range f.agents {
 		for id, req := range a.requests {
-			if strings.HasPrefix(id, "fetch/") {
+			if strings.HasPrefix(id, "fetch/") && req.GetK3S() == nil {
 				all[name] = req
 			}
 		}

@@ -59,15 +59,10 @@ func TestRunningEtcdIsAskedBeforeAServerIsStopped(t *testing.T) {
 		"the quorum holds": {yesFact(), true},
 		"it does not":      {&homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_NO, Reason: "3 voters, 2 healthy"}, false},
 		"nobody knows":     {&homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_UNKNOWN, Reason: "etcd does not answer"}, false},
-		"an older agent":   {nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			f.mayLeave = c.says
-			for _, host := range hostNames(3) {
-				f.stopAgent(host)
-				f.startAgent(host)
-			}
 
 			r := newAppliedCluster(t, f)
 			o := r.runOperation(t, opRecreate, "k3s-2")

@@ -35,7 +35,6 @@ func plainSpec(name string, first, n int) []byte {
 func twoSpecs(t *testing.T) (*fakeFleet, *testController) {
 	t.Helper()
 	f := newFleet(t, hostNames(3)...)
-	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: plainSpec("trial", 220, 3), Yes: true, NewSpec: "trial"}).mustBeComplete(t)

@@ -236,7 +236,7 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 	}
 
 	f.mu.Lock()
-	placeholders := f.agents["pve2"].vms
+	placeholders := f.agents["pve2"].vmsInUse()
 	if len(f.nodes) != 2 {
 		t.Errorf("Nodes = %v, want 2 of them", f.nodes)
 	}
@@ -303,8 +303,8 @@ func TestGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 	c.mustShowGuests(t, 3)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.agents["pve4"].vms) != 0 {
-		t.Errorf("left: pve4.vms = %v, want none", f.agents["pve4"].vms)
+	if vms := f.agents["pve4"].vmsInUse(); len(vms) != 0 {
+		t.Errorf("left: pve4.vms = %v, want none", vms)
 	}
 	if f.nodes["k3s-4"] != nil {
 		t.Errorf("left: nodes[k3s-4] = %v, want nil", f.nodes["k3s-4"])

@@ -58,8 +58,8 @@ func TestDataDisksOutliveTheLossOfTheStoreInTheMiddleOfARecreation(t *testing.T)
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			vm := f.agents["pve2"].vms[202]
-			if len(f.agents["pve2"].vms) != 1 {
-				t.Errorf("pve2.vms = %v, want one", f.agents["pve2"].vms)
+			if vms := f.agents["pve2"].vmsInUse(); len(vms) != 1 {
+				t.Errorf("pve2.vms = %v, want one", vms)
 			}
 			if vm.disks["scsi1"] != "the photos" {
 				t.Errorf("vm.disks[scsi1] = %q, want %q", vm.disks["scsi1"], "the photos")

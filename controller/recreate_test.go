@@ -84,8 +84,8 @@ func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.agents["pve2"].vms) != 1 {
-		f.T.Errorf("left behind: %v", slices.Collect(maps.Keys(f.agents["pve2"].vms)))
+	if vms := f.agents["pve2"].vmsInUse(); len(vms) != 1 {
+		f.T.Errorf("left behind: %v", slices.Collect(maps.Keys(vms)))
 	}
 	n := f.nodes["k3s-2"]
 	if n.GetUid() == "uid-2" {
@@ -141,8 +141,8 @@ func TestStoppedServerIsRecreatedWithItsIdentityAndItsData(t *testing.T) {
 	if after.SavedAt.IsZero() {
 		t.Error("what was saved: after.SavedAt is not set, want a time")
 	}
-	if len(after.Volumes) != 1 {
-		t.Errorf("what was saved: after.Volumes = %v, want one", after.Volumes)
+	if len(after.Volumes) != 2 {
+		t.Errorf("what was saved: after.Volumes = %v, want the system disk and the data disk", after.Volumes)
 	}
 
 	a := f.agents["pve2"].requests
@@ -516,7 +516,13 @@ func TestRepairKeepsTheNetworkDataOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := newAppliedCluster(t, f)
-	f.writesNetworkData.Store(true)
+	lock := must(c.Store.RunLock.Acquire(t.Context(), "an earlier release", c.Now()))
+	must(c.Store.Guests.Change(t.Context(), lock, "k3s-2", func(g *records.Guest) error {
+		g.OwnNetworkData = false
+		return nil
+	}))
+	lock.Unlock()
+
 	gotOurs := func() bool { return f.agents["pve2"].requests["create/pve2/k3s-2"].GetWant().GetOwnNetworkData() }
 	repair := func() {
 		f.stopSecondServer()

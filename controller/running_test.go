@@ -169,7 +169,7 @@ func (f *fakeFleet) mustBeHealthy(guests, servers int) {
 	defer f.mu.Unlock()
 	names := map[string]int{}
 	for _, a := range f.agents {
-		for _, vm := range a.vms {
+		for _, vm := range a.vmsInUse() {
 			names[vm.name]++
 		}
 	}

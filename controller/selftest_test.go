@@ -37,7 +37,6 @@ func problemKinds(t *testing.T, c *testController) (kinds []problem.Kind) {
 
 func TestSpecOfASelftestIsNeverTheDefaultAndLeavesNoRecord(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
-	f.retainsDisks = true
 	c := f.startController()
 
 	applySelftest(t, c)
@@ -111,7 +110,6 @@ func TestOnlyOneSelftestRunsAtATime(t *testing.T) {
 
 func TestUpdateSkipsSelftestGuests(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
-	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), plainSpec("home", 210, 3), "", true).mustBeComplete(t)
 	applySelftest(t, c)

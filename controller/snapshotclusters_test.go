@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -26,28 +24,6 @@ func (f *fakeFleet) snapshotsOn(host string) string {
 	return strings.Join(names, " ")
 }
 
-func TestOlderAgentRotatesOnlyWhileItHasOneCluster(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, "pve1", "pve2")
-	f.agents["pve1"].knowsNoClusters = true
-	f.agents["pve2"].knowsNoClusters = true
-	f.agents["pve2"].snaps = []*homelabv1.Snapshot{{Name: "other", Guest: "server-1", At: timestamppb.Now()}}
-	c := f.startController()
-	c.apply(t.Context(), []byte(strings.Replace(string(fleettest.Spec(2)), "k3s1}", "k3s1, snapshots: {keep: 1}}", 1)), "", true).mustBeComplete(t)
-
-	o := c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "")
-	one, two := f.snapshotsOn("pve1"), f.snapshotsOn("pve2")
-	if one != "snapshot-1" {
-		t.Errorf("snapshots on pve1 = %q, want snapshot-1", one)
-	}
-	if two != "other snapshot-0 snapshot-1" {
-		t.Errorf("snapshots on pve2 = %q, want %q", two, "other snapshot-0 snapshot-1")
-	}
-	if notes := o.notes(); !strings.Contains(notes, "pve2 does not delete old snapshots") {
-		t.Errorf("want a note that pve2 does not rotate snapshots, got:\n%s", notes)
-	}
-}
-
 func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1", "pve2", "pve3")
@@ -55,7 +31,7 @@ func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").mustBeComplete(t)
 
-	req := &controllerv1.DeleteSnapshotsRequest{Snapshots: []*homelabv1.Snapshot{{Name: "snapshot-1"}, {Name: "snapshot-0", Sha256: "another"}}}
+	req := &controllerv1.DeleteSnapshotsRequest{Snapshots: []*homelabv1.Snapshot{{Name: "snapshot-1", Sha256: snapshotDigest}, {Name: "snapshot-0", Sha256: "another"}}}
 	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{}))
 	if _, err := c.client.DeleteSnapshots(t.Context(), req); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("during a pause: %v", err)
@@ -101,10 +77,10 @@ func TestLastSnapshotOfAnEarlierClusterDoesNotCount(t *testing.T) {
 		last   store.SnapshotStatus
 		counts bool
 	}{
-		"its own, from before a restore":    {store.SnapshotStatus{Cluster: "new", At: noon.Add(-time.Hour)}, true},
-		"to another cluster":                {store.SnapshotStatus{Cluster: "old", At: noon.Add(time.Hour)}, false},
-		"by an older controller":            {store.SnapshotStatus{At: noon.Add(time.Hour)}, true},
-		"by an older controller, too early": {store.SnapshotStatus{At: noon.Add(-time.Hour)}, false},
+		"its own, from before a restore":      {store.SnapshotStatus{Cluster: "new", At: noon.Add(-time.Hour)}, true},
+		"to another cluster":                  {store.SnapshotStatus{Cluster: "old", At: noon.Add(time.Hour)}, false},
+		"stored without a cluster":            {store.SnapshotStatus{At: noon.Add(time.Hour)}, true},
+		"stored without a cluster, too early": {store.SnapshotStatus{At: noon.Add(-time.Hour)}, false},
 	} {
 		if got := tc.last.Of(cluster); got.At.IsZero() == tc.counts {
 			t.Errorf("%s: last snapshot = %+v, want it to count: %t", name, got, tc.counts)

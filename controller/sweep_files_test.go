@@ -73,7 +73,6 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 	}
 
 	const folder = k3s.StorageDir + "/pvc-1"
-	o.Capabilities = append(o.Capabilities, homelabv1.Capability_CAPABILITY_RESTORES_FILES, homelabv1.Capability_CAPABILITY_TESTS_BACKUPS)
 	o.Storages[0].Content = append(o.Storages[0].Content, "backup")
 	if s.isBackingUp {
 		o.Vms[0].Lock = "backup"

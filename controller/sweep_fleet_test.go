@@ -63,7 +63,6 @@ func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 		layouts: map[*fakeVM]homelabv1.K3SLayout{}, results: map[string]*agentv1.StepResult{},
 	}
 	f.supportsMaintenance = true
-	f.retainsDisks = true
 	f.restoresFiles = true
 	f.quickStart = command.quickStart
 	if f.quickStart {
@@ -217,8 +216,6 @@ func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*
 
 // addQuickStartFacts adds what a short Spec takes from its host, and a claim on the data disk of worker-1.
 func addQuickStartFacts(o *homelabv1.Observation) {
-	o.MountsDisks = true
-	o.ReportsNetworks = true
 	o.Bridges[0].Networks = []*homelabv1.HostNetwork{{Address: "10.0.0.1" + strings.TrimPrefix(o.GetHost(), "pve") + "/24", Gateway: "10.0.0.1"}}
 	for _, vm := range o.GetVms() {
 		for _, d := range vm.GetDisks() {
@@ -228,7 +225,6 @@ func addQuickStartFacts(o *homelabv1.Observation) {
 
 	for _, probe := range o.GetLooks() {
 		if nodes := probe.GetK3S().GetNodes(); fact.IsYes(nodes.GetKnown()) {
-			nodes.ListsLocalVolumes = true
 			nodes.LocalVolumes = []*homelabv1.LocalVolume{{Name: "pvc-1", Node: "worker-1", Claim: "apps/photos", Path: k3s.StorageDir + "/pvc-1"}}
 		}
 	}

@@ -25,7 +25,6 @@ func singleGuestSpec() []byte {
 func TestUndoRestoresOldDiskAndCanBeUndone(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
-	f.retainsDisks = true
 	c := f.startController()
 	c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 	vms := f.agents["pve1"].vms
@@ -155,7 +154,6 @@ func TestInterruptedUndoIsFinishedByTheNext(t *testing.T) {
 	for _, at := range []string{"detach", "attach", "start", "boot"} {
 		t.Run(at, func(t *testing.T) {
 			f := newFleet(t, hostNames(1)...)
-			f.retainsDisks = true
 			c := f.startController()
 			c.apply(t.Context(), singleGuestSpec(), "", true).mustBeComplete(t)
 			f.mu.Lock()

@@ -115,8 +115,8 @@ func TestCheckThatStaysUnknownFailsWithAFix(t *testing.T) {
 func TestHostIsNotDrainedWhileProxmoxVotesAreUnknown(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.bootID = "first" // but they answer no inspection
 	c := newAppliedCluster(t, f)
+	f.withLock(func() { f.inspectionsFail = true })
 	c.engine.Timing.ResponseTimeout = 20 * time.Millisecond
 	o := c.sendApply(t.Context(), drainOf("pve1"))
 	if o.err == nil {

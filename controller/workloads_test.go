@@ -13,7 +13,6 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
-	"github.com/homeiac/homelab/test/expect"
 )
 
 const (
@@ -27,19 +26,15 @@ type fakePods struct {
 	budgets     []workload.Budget
 	rejections  []*homelabv1.AddOnFault
 	unreachable bool
-	tooOld      bool // the agents do not implement ReadWorkloads
 	reads       int
 }
 
-func (a *fakeAgent) ReadWorkloads(ctx context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
+func (a *fakeAgent) ReadWorkloads(_ context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {
 	f := a.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.apps.reads++
-	switch {
-	case f.apps.tooOld:
-		return agentv1.UnimplementedAgentServiceServer{}.ReadWorkloads(ctx, req)
-	case f.apps.unreachable:
+	if f.apps.unreachable {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 	}
 	c := &workload.Cluster{Pods: f.apps.pods, Budgets: f.apps.budgets}
@@ -209,36 +204,20 @@ func TestPodsThatComeAndGoChangeTheCostOfAPlanButNotItsDigest(t *testing.T) {
 	}
 }
 
-func TestOlderAgentsRestartAGuestWithAWarning(t *testing.T) {
-	t.Parallel()
-	f, c, _ := withShop(t, 3, "", withShopState(wt.Crashing))
-	f.changeApps(func(apps *fakePods) { apps.tooOld = true })
-	f.drainsBlocked = true
-	o := c.runOperation(t, opRestart, "k3s-1")
-	o.mustBeComplete(t)
-	notes := o.notes()
-	expect.Contains(t, notes, "hlctl hosts upgrade")
-	if len(o.summary.GetOverrides()) != 1 {
-		t.Errorf("summary.Overrides = %v, want one", o.summary.GetOverrides())
-	}
-}
-
-func TestOlderAgentIsNotAskedToDrainTheOnlyServer(t *testing.T) {
+func TestOnlyServerIsDrainedForItsRestart(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(2)...)
 	f.serversReturn = true
 	c := f.startController()
 	text := strings.Replace(string(fleettest.Spec(2)), "{role: server}", "{role: agent}", 1)
 	c.apply(t.Context(), []byte(text), "", true).mustBeComplete(t)
-	for _, tooOld := range []bool{false, true} {
-		f.changeApps(func(apps *fakePods) { apps.tooOld = tooOld })
-		c.runOperation(t, opRestart, "k3s-2").mustBeComplete(t)
-		if f.wasStepSent("drain") == tooOld {
-			t.Errorf("agents too old %t: drained = %t, want %t", tooOld, tooOld, !tooOld)
-		}
-		if f.isCordoned("k3s-2") {
-			t.Errorf("agents too old %t: k3s-2 is cordoned, want it schedulable", tooOld)
-		}
+
+	c.runOperation(t, opRestart, "k3s-2").mustBeComplete(t)
+	if !f.wasStepSent("drain") {
+		t.Error("no drain step was sent, want one")
+	}
+	if f.isCordoned("k3s-2") {
+		t.Error("k3s-2 is cordoned, want it schedulable")
 	}
 }
 

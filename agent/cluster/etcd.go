@@ -221,7 +221,7 @@ func statusOf(st *clientv3.StatusResponse) memberStatus {
 		return s
 	}
 
-	// A full member is reported as unhealthy, so that no member leaves and an older controller repairs nothing.
+	// A full member is reported as unhealthy, so that no member leaves.
 	s.healthy = fact.No(strings.Join(st.Errors, "; "))
 	s.healthy.Cause = homelabv1.Cause_CAUSE_ETCD_FULL
 	for _, text := range st.Errors {

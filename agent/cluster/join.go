@@ -106,11 +106,6 @@ func (j *joiner) enterCluster(ctx context.Context) (*agentv1.StepResult, error) 
 			return nil, err
 		}
 	}
-	if j.from != nil && !j.from.keepsPasswords {
-		if err := j.run(ctx, "forget", k3s.DeleteNodePasswordsScript(j.want.GetNodeName())); err != nil {
-			return nil, err
-		}
-	}
 	if !j.marker.joined && !j.returning {
 		if _, err := runChecked(ctx, j.sh, "finish the join", k3s.MarkRejoinedScript, nil); err != nil {
 			return nil, err

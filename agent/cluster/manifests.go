@@ -93,7 +93,7 @@ func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest) 
 
 	var unnamed []string
 	for _, id := range l.Gone {
-		if req.GetListsDeletes() && !slices.Contains(req.GetStep().GetDeletes(), string(id)) {
+		if !slices.Contains(req.GetStep().GetDeletes(), string(id)) {
 			unnamed = append(unnamed, string(id))
 		}
 	}

@@ -18,9 +18,8 @@ import (
 
 // restoration identifies a restore and the etcd snapshot that it uses.
 type restoration struct {
-	id             string
-	snap           *homelabv1.Snapshot
-	keepsPasswords bool
+	id   string
+	snap *homelabv1.Snapshot
 }
 
 // restore starts a new cluster from an etcd snapshot. The other servers join afterwards.
@@ -40,7 +39,7 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	server, _ := k3s.ParseToken(tokens.Server) // getForRestore has checked it
 	j.token = server.Password
 	j.agentToken = cmp.Or(tokens.Agent, j.agentToken)
-	j.from = &restoration{id: req.GetRestoration(), snap: snap, keepsPasswords: req.GetKeepsPasswords()}
+	j.from = &restoration{id: req.GetRestoration(), snap: snap}
 	if forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken); separate {
 		// A reset without this token, as by an earlier release, leaves a k3s that does not start. It must be repeated.
 		j.from.id += k3s.TokenID(forAgents.Password)

@@ -247,7 +247,7 @@ func TestEachClusterKeepsItsOwnSnapshots(t *testing.T) {
 	}
 
 	for _, n := range []string{"1", "2"} {
-		keep("trial"+n, "", trial, 1) // for an older controller
+		keep("trial"+n, "", trial, 1) // the controller does not know the cluster yet
 		keep("copy"+n, "c", home, 1)  // a cluster that was restored from a snapshot of home
 	}
 	wantList("copy2:c trial2:b home2:a home1:a lost:")

@@ -93,7 +93,10 @@ func TestRemovingAReleasedVIPKeepsTheRoleOfTheUsersKubeVIP(t *testing.T) {
 			}
 			return 0
 		})
-		req := &agentv1.RunRequest{Want: server, K3S: &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER}}
+		req := &agentv1.RunRequest{Step: &homelabv1.Step{}, Want: server, K3S: &homelabv1.K3SWant{Role: homelabv1.Role_ROLE_SERVER}}
+		for _, id := range k3s.ManifestsOf([]k3s.File{manifest}).Diff(nil).Gone {
+			req.Step.Deletes = append(req.Step.Deletes, string(id))
+		}
 		u := s.newUnit(req, func(*homelabv1.Event) {}, "updating")
 		if err := u.connect(t.Context()); err != nil {
 			t.Fatal(err)

@@ -9,7 +9,8 @@ import (
 )
 
 // Optional has the methods that a driver may lack. Such a driver embeds Unimplemented, which returns Unsupported.
-// Adopt, CreateHolder, CreateTemplate, Migrate, MoveDisk and Reset follow the rules of Driver for mutating calls.
+// Adopt, AllowContent, CreateHolder, CreateTemplate, Migrate, MoveDisk, Reset, SetCloudInit and TryStorages
+// follow the rules of Driver for mutating calls.
 type Optional interface {
 	// Reset resets a running VM, even if its guest hangs. A repeated call resets it again. A stopped VM is Refused, and
 	// a paused VM stays paused. If QEMU does not answer, the error is Unavailable.
@@ -43,6 +44,37 @@ type Optional interface {
 	// has already left this node. After a failure the VM is unchanged, unless the error says that it is on the other
 	// node.
 	Migrate(ctx context.Context, req *driverv1.MigrateRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// ListArchives lists the backups of some VMs on a storage. It answers before ctx ends, with as much as it has read.
+	ListArchives(ctx context.Context, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error)
+	// BackUp writes a backup of a VM to a storage, and deletes no archive. Each call writes another archive. It is Refused if
+	// the VM does not have that identity. If ctx ends, the backup continues.
+	BackUp(ctx context.Context, req *driverv1.BackUpRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// SetBackupJob creates or changes a job, and keeps the job's other settings. It removes a job that has no existing VM.
+	SetBackupJob(ctx context.Context, req *driverv1.SetBackupJobRequest, report Report) error
+	// CopyTemplate writes the disk of anybody's template into a file, as qcow2 or raw, and leaves the template as it is.
+	// It is Refused if the VM is not that build of a template, before the copy or after it, and if the file would
+	// exceed its limit. The copy ends with ctx. A driver with it sets VirtualMachine.template_disk.
+	CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// RestoreArchive restores a backup as a stopped VM. If that VM has another identity or more access to its host than the request
+	// allows, the call removes the VM and is Refused. After any other failure, DetachArchive removes what is left.
+	RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// ProtectArchive protects a backup from pruning, or ends that protection. It is safe to repeat.
+	ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error
+	// AttachArchive unpacks a backup into a spare VM that never starts, and plugs disks of that VM into a running VM. Whether it
+	// succeeds or not, DetachArchive must follow.
+	AttachArchive(ctx context.Context, req *driverv1.AttachArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// DetachArchive stops the unpacking, unplugs the disks, and destroys the spare VM. It leaves another VM with that VMID alone. It is
+	// safe to repeat.
+	DetachArchive(ctx context.Context, req *driverv1.DetachArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// AllowContent adds a content type to those that a storage allows, and removes none. If the storage allows it
+	// already, it changes nothing. No such storage: NotFound. A driver with it sets ObserveResponse.allows_content.
+	AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report Report) error
+	// TryStorages allocates a small volume for the VM on each storage, and frees it. A storage that creates none is
+	// Refused. The VM need not be on this host, and is not changed.
+	TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// SetCloudInit with eject frees the volume of the VM's cloud-init drive, and leaves the drive empty. Without, it
+	// gives such a drive a new volume beside the system disk. The VM may run.
+	SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report Report) (*homelabv1.VirtualMachine, error)
 }
 
 // Full is a driver with the optional methods.
@@ -112,5 +144,60 @@ func (Unimplemented) Migrate(context.Context, *driverv1.MigrateRequest, Report) 
 
 // CheckDestroy implements Optional.
 func (Unimplemented) CheckDestroy(context.Context, *driverv1.CheckDestroyRequest) error {
+	return errUnsupported
+}
+
+// BackUp implements Optional.
+func (Unimplemented) BackUp(context.Context, *driverv1.BackUpRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// CopyTemplate implements Optional.
+func (Unimplemented) CopyTemplate(context.Context, *driverv1.CopyTemplateRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// RestoreArchive implements Optional.
+func (Unimplemented) RestoreArchive(context.Context, *driverv1.RestoreArchiveRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// ProtectArchive implements Optional.
+func (Unimplemented) ProtectArchive(context.Context, *driverv1.ProtectArchiveRequest) error {
+	return errUnsupported
+}
+
+// AttachArchive implements Optional.
+func (Unimplemented) AttachArchive(context.Context, *driverv1.AttachArchiveRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// DetachArchive implements Optional.
+func (Unimplemented) DetachArchive(context.Context, *driverv1.DetachArchiveRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// TryStorages implements Optional.
+func (Unimplemented) TryStorages(context.Context, *driverv1.TryStoragesRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// SetCloudInit implements Optional.
+func (Unimplemented) SetCloudInit(context.Context, *driverv1.SetCloudInitRequest, Report) (*homelabv1.VirtualMachine, error) {
+	return nil, errUnsupported
+}
+
+// AllowContent implements Optional.
+func (Unimplemented) AllowContent(context.Context, *driverv1.AllowContentRequest, Report) error {
+	return errUnsupported
+}
+
+// ListArchives implements Optional.
+func (Unimplemented) ListArchives(context.Context, *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
+	return nil, errUnsupported
+}
+
+// SetBackupJob implements Optional.
+func (Unimplemented) SetBackupJob(context.Context, *driverv1.SetBackupJobRequest, Report) error {
 	return errUnsupported
 }

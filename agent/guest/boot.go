@@ -8,7 +8,6 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/link/oldtext"
 )
 
 // BootStatus reports whether a guest has booted. Exactly one of Booted, Waiting and Wrong is set.
@@ -60,7 +59,7 @@ func CheckBoot(want *homelabv1.GuestWant, p k3s.Probe) BootStatus {
 	case !p.CloudInit.Known:
 		return BootStatus{Waiting: "the state of cloud-init is unknown: " + p.CloudInit.Reason}
 	case p.CloudInit.Value.Failed():
-		return BootStatus{Wrong: oldtext.CloudInitFailed + ": " + p.CloudInit.Value.String(), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
+		return BootStatus{Wrong: "cloud-init failed: " + p.CloudInit.Value.String(), Cause: homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED}
 	case p.CloudInit.Value.Absent():
 		return BootStatus{Wrong: "the image has no cloud-init, so the guest has no hostname or SSH keys; use a cloud image"}
 	default:

@@ -459,7 +459,7 @@ func (s *Store) abandonedParts(sha256 string, in Folder) []string {
 }
 
 // isPartOf reports whether file is a part of exactly this image: .NAME-KEY.part, or
-// .NAME.RANDOM.part from older agents.
+// .NAME.RANDOM.part that earlier releases have left.
 func isPartOf(file, name string) bool {
 	rest := strings.TrimSuffix(strings.TrimPrefix(file, "."+name), partSuffix)
 	if rest == "" || strings.Contains(rest[1:], "-") {

@@ -30,7 +30,7 @@ type Record struct {
 	SHA256 string `json:"sha256"`
 	SHA512 string `json:"sha512,omitempty"` // set only if it was requested
 	// Verified is true if the file was compared with a checksum. Verification is the checksum's
-	// origin: spec, list or no. Older agents wrote only Verified.
+	// origin: spec, list or no. The records of earlier releases have only Verified.
 	Verified     bool   `json:"verified"`
 	Verification string `json:"verification,omitempty"`
 	Type         string `json:"type,omitempty"` // "iso", or empty for a disk image

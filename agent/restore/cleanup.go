@@ -185,7 +185,7 @@ func (r *Restorer) stopCopy(ctx context.Context, want *homelabv1.GuestWant) erro
 
 func (r *Restorer) detach(ctx context.Context, req *agentv1.CopyFilesRequest, e step.Emit) error {
 	detach := &driverv1.DetachArchiveRequest{Identity: req.GetWant().GetIdentity(), Spare: req.GetSpare(), Storage: req.GetFiles().GetStorage()}
-	_, err := driver.AttacherOf(r.Driver).DetachArchive(ctx, detach, driver.Report(e))
+	_, err := r.Driver.DetachArchive(ctx, detach, driver.Report(e))
 	return err
 }
 

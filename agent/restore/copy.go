@@ -138,7 +138,7 @@ func (r *Restorer) attachAndRead(ctx context.Context, req *agentv1.CopyFilesRequ
 		Identity: req.GetWant().GetIdentity(), Spare: req.GetSpare(), Slots: slots,
 		Archive: files.GetArchive(), Storage: files.GetStorage(), Bandwidth: files.GetBandwidth(),
 	}
-	if _, err := driver.AttacherOf(r.Driver).AttachArchive(ctx, attach, driver.Report(e)); err != nil {
+	if _, err := r.Driver.AttachArchive(ctx, attach, driver.Report(e)); err != nil {
 		return nil, err
 	}
 

@@ -46,7 +46,7 @@ func (r *Restorer) RestoreVM(ctx context.Context, run *agentv1.RunRequest, e ste
 	}
 
 	go r.watchSpace(ctx, req.GetRestore().GetStorages(), "free some space on that storage", cancel)
-	if _, err := driver.RestorerOf(r.Driver).RestoreArchive(ctx, req, driver.Report(e)); err != nil {
+	if _, err := r.Driver.RestoreArchive(ctx, req, driver.Report(e)); err != nil {
 		r.cleanUpVM(context.WithoutCancel(ctx), id.GetVmid(), path, e)
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
@@ -68,7 +68,7 @@ func (r *Restorer) removeIncompleteVM(ctx context.Context, path string, e step.E
 	stub := &homelabv1.Identity{Vmid: req.GetIdentity().GetVmid(), Uuid: uuid.NewString(), Mark: req.GetIdentity().GetMark()} // no VM has that uuid
 	for _, storage := range req.GetRestore().GetStorages() {
 		detach := &driverv1.DetachArchiveRequest{Identity: stub, Spare: stub, Storage: storage}
-		if _, err := driver.AttacherOf(r.Driver).DetachArchive(ctx, detach, driver.Report(e)); err != nil {
+		if _, err := r.Driver.DetachArchive(ctx, detach, driver.Report(e)); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package vm
 import (
 	"context"
 
-	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -18,7 +17,7 @@ func (s *site) setBackupJob(ctx context.Context, req *agentv1.RunRequest, e step
 
 	job := req.GetStep().GetBackupJob()
 	changed := false
-	err := driver.SetBackupJob(ctx, s.driver, &driverv1.SetBackupJobRequest{Job: job}, func(event *homelabv1.Event) {
+	err := s.driver.SetBackupJob(ctx, &driverv1.SetBackupJobRequest{Job: job}, func(event *homelabv1.Event) {
 		changed = changed || event.GetCall().GetMutating()
 		e(event)
 	})

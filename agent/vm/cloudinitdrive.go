@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
@@ -25,7 +24,7 @@ import (
 
 func (s *site) setCloudInitDrive(ctx context.Context, req *driverv1.SetCloudInitRequest, e step.Emit) error {
 	req.Deadline = step.Remaining(ctx)
-	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).SetCloudInit, req, e)
+	_, err := step.ChangeVM(ctx, s.driver.SetCloudInit, req, e)
 	return err
 }
 

@@ -3,7 +3,6 @@ package vm
 import (
 	"context"
 
-	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -17,7 +16,7 @@ func (s *site) allowSnippets(ctx context.Context, req *agentv1.RunRequest, e ste
 	}
 	storage := req.GetStep().GetStorage()
 	changed := false
-	err := driver.VolumesOf(s.driver).AllowContent(ctx, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
+	err := s.driver.AllowContent(ctx, &driverv1.AllowContentRequest{Storage: storage, Content: "snippets"}, func(event *homelabv1.Event) {
 		changed = changed || event.GetCall().GetMutating()
 		e(event)
 	})

@@ -107,7 +107,7 @@ func (s *Images) templateDisk(disk *homelabv1.TemplateDisk, e step.Emit) *image.
 	return &image.Disk{
 		Name: fmt.Sprintf("template %d", disk.GetVmid()), Bytes: disk.GetSizeBytes(),
 		Copy: func(ctx context.Context, path string, maxBytes int64) error {
-			_, err := driver.CopierOf(s.Driver).CopyTemplate(ctx, &driverv1.CopyTemplateRequest{Disk: disk, Path: path, MaxBytes: maxBytes}, driver.Report(e))
+			_, err := s.Driver.CopyTemplate(ctx, &driverv1.CopyTemplateRequest{Disk: disk, Path: path, MaxBytes: maxBytes}, driver.Report(e))
 			return err
 		},
 	}

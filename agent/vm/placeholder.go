@@ -405,9 +405,9 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 		return false, "", err
 	}
 
-	// The empty Loss makes the driver refuse if a disk has arrived since the check above.
+	// Without a list of losses, the driver refuses if a disk has arrived since the check above.
 	err = s.destroyVM(ctx, &driverv1.DestroyRequest{
-		Identity: id, KeepSlots: slotsOf(req.GetDataDisks()), Loss: &homelabv1.Loss{},
+		Identity: id, KeepSlots: slotsOf(req.GetDataDisks()),
 		Purge: action.VariantOf(req.GetStep()).OnRetainedDisk(),
 	}, e)
 	if err != nil {

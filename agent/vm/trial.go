@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
@@ -17,7 +16,7 @@ import (
 
 // tryStorages proves that the storages create a volume for the replacement VM.
 func (s *site) tryStorages(ctx context.Context, id *homelabv1.Identity, storages []string, e step.Emit) error {
-	_, err := step.ChangeVM(ctx, driver.VolumesOf(s.driver).TryStorages, &driverv1.TryStoragesRequest{Identity: id, Storages: storages}, e)
+	_, err := step.ChangeVM(ctx, s.driver.TryStorages, &driverv1.TryStoragesRequest{Identity: id, Storages: storages}, e)
 	if err == nil || errors.Is(err, errdefs.ErrUnsupported) {
 		return nil
 	}

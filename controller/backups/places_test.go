@@ -52,19 +52,18 @@ func TestStorageIsADestinationIfItIsAMountedFolder(t *testing.T) {
 }
 
 func TestStorageIsUsedOnlyThroughHostsThatKnowIt(t *testing.T) {
-	hostWith := func(name, path string, can ...homelabv1.Capability) host {
-		return host{name: name, observation: &homelabv1.Observation{Storages: []*homelabv1.Storage{nasAt(path)}, Capabilities: can}}
+	hostWith := func(name, path string) host {
+		return host{name: name, observation: &homelabv1.Observation{Storages: []*homelabv1.Storage{nasAt(path)}}}
 	}
-	old := hostWith("old", "/mnt/pve/nas")
-	otherPath := hostWith("other", "/srv", homelabv1.Capability_CAPABILITY_BACKUP_JOBS)
-	current := hostWith("current", "/mnt/pve/nas", homelabv1.Capability_CAPABILITY_BACKUP_JOBS)
+	otherPath := hostWith("other", "/srv")
+	samePath := hostWith("same", "/mnt/pve/nas")
 	o := offSiteDestination{where: folderOnNAS, configs: []*homelabv1.BackupPlace{{Storage: "nas"}}}
 	succeed := func(backup.Agent) error { return nil }
 
-	by, err := o.tryHosts([]host{old, otherPath, current}, succeed)
-	expect.NoError(t, "with a current agent", err)
-	expect.Equal(t, "host", by, "current")
+	by, err := o.tryHosts([]host{otherPath, samePath}, succeed)
+	expect.NoError(t, "with a host that has the folder", err)
+	expect.Equal(t, "host", by, "same")
 
-	_, err = o.tryHosts([]host{old, otherPath}, succeed)
-	expect.ErrorText(t, "without a current agent", err, "on old: the host agent is too old", "hlctl hosts upgrade")
+	_, err = o.tryHosts([]host{otherPath}, succeed)
+	expect.ErrorText(t, "without such a host", err, "no host with access to it is reachable")
 }

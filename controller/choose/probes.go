@@ -29,7 +29,7 @@ type probeResults struct {
 }
 
 // ProbeExplicitAddresses tells the planner which machines answer at the addresses that are newly set in a Spec. If a host
-// cannot probe, for example because its agent is too old, only the machines that the fleet knows count.
+// cannot probe, only the machines that the fleet knows count.
 func (c *Chooser) ProbeExplicitAddresses(ctx context.Context, req *request.Request, planned bool) error {
 	guests, err := c.Store.Guests.All(ctx)
 	if err != nil {

@@ -42,7 +42,7 @@ func (r *run) needsAuthorization(s *homelabv1.Step, rec records.Guest) bool {
 // reports whether one has done so. A failure is no error, because the step then tries the guest agent and checks the login.
 func (r *run) authorizeHost(ctx context.Context, s *homelabv1.Step, rec records.Guest, want *homelabv1.GuestWant) bool {
 	here := r.state.Hosts[s.GetHost()].Observation
-	if here.GetAgentKey() == "" {
+	if here == nil {
 		return false
 	}
 
@@ -50,8 +50,8 @@ func (r *run) authorizeHost(ctx context.Context, s *homelabv1.Step, rec records.
 	want.KnownAddresses = slices.Concat(want.GetKnownAddresses(), rec.VMIn(here).GetAddresses()) // the lease may be new
 	others := slices.DeleteFunc(slices.Sorted(maps.Keys(r.state.Hosts)), func(host string) bool { return host == rec.MovedFrom })
 	for _, host := range slices.Insert(others, 0, rec.MovedFrom) {
-		supported := r.state.Hosts[host].Observation.GetAgentKey() != ""
-		if host == s.GetHost() || !supported {
+		observed := r.state.Hosts[host].Observation != nil
+		if host == s.GetHost() || !observed {
 			continue
 		}
 

@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -10,10 +9,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/test/expect"
 )
 
 // releaseRun returns the release of a run with steps for k3s-1, which is a node on pve1, and the run's notes.
@@ -67,25 +64,6 @@ func TestOnlyARunThatInstallsK3sFetchesIt(t *testing.T) {
 			t.Errorf("%s: want a fetch: %t", c.name, c.want)
 		}
 	}
-}
-
-func TestGuestOfAnOldAgentDownloadsK3sByItself(t *testing.T) {
-	rel, notes := releaseRun(t, spec.Source{Script: spec.DefaultScript}, nil, homelabv1.Action_ACTION_CHECK)
-	got, err := rel.waitForFiles(t.Context(), rel.run.steps[0])
-	want := "a host cannot download k3s v1.35.0+k3s1, so its nodes download it directly: the host agent of pve1 is too old; to upgrade it: hlctl hosts upgrade"
-	if err != nil {
-		t.Fatalf("await: %v", err)
-	}
-	if got.GetBinarySha256() != "" {
-		t.Errorf("release = %v, want no binary", got)
-	}
-	if strings.Join(*notes, "|") != want {
-		t.Errorf("notes = %q, want %q", *notes, want)
-	}
-
-	rel, _ = releaseRun(t, spec.Source{Script: spec.DefaultScript, ReleaseImages: true}, nil, homelabv1.Action_ACTION_CHECK)
-	_, err = rel.waitForFiles(t.Context(), rel.run.steps[0])
-	expect.Error(t, err, errdefs.ErrRefused, "hlctl hosts upgrade")
 }
 
 func TestStepThatFetchesNothingGetsTheFilesOfItsHostsArchitecture(t *testing.T) {

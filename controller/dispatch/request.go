@@ -141,7 +141,6 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 	case homelabv1.Action_ACTION_INIT:
 		err = d.initializer.fillInit(ctx, s, req)
 	case homelabv1.Action_ACTION_RESTORE:
-		req.KeepsPasswords = true
 		err = d.initializer.fillRestore(ctx, s, req)
 	case homelabv1.Action_ACTION_JOIN:
 		req.ReturningTaints = d.Nodes.taintsUntilRestored(guest)
@@ -151,7 +150,6 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 	case homelabv1.Action_ACTION_CLEAN:
 		req.K3S, _ = k3sWant(d.run.sp, d.guests.all(), guest, nil) // for the install script; a guest that left the Spec has none
 	case homelabv1.Action_ACTION_UPDATE, homelabv1.Action_ACTION_CHECK, homelabv1.Action_ACTION_TAKEOVER:
-		req.ListsDeletes = true
 		err = d.updater.fillUpdate(ctx, s, req)
 	case homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH:
 		switch {

@@ -40,9 +40,7 @@ func setAddresses(sp *spec.Spec, s *homelabv1.Step, rec records.Guest, h *homela
 			continue
 		}
 		now := h.GetNics()[i]
-		if rec.IsNICUnused(i) {
-			now.NextAddress = "dhcp" // older agents would look for a guest with DHCP only at the new address
-		} else if nic.GetAddress() != now.GetAddress() {
+		if nic.GetAddress() != now.GetAddress() {
 			now.NextAddress = cmp.Or(now.GetAddress(), "dhcp")
 		}
 		now.Address = nic.GetAddress()

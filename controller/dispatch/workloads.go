@@ -22,7 +22,7 @@ import (
 )
 
 // Workloads keeps the record of the workloads whose pods a run terminates. Its methods return an unknown error if the pods
-// cannot be read, and ErrUnsupported if the agents are too old to read pods.
+// cannot be read.
 type Workloads struct {
 	run                *run
 	servers            *servers

@@ -60,7 +60,7 @@ func (r *run) sendWithRetries(s *homelabv1.Step) (result *agentv1.StepResult, v 
 	return result, v
 }
 
-// isUnanswered reports whether a step has failed for lack of an answer. kubectl and older agents do not tell that from other failures.
+// isUnanswered reports whether a step has failed for lack of an answer. kubectl does not tell that from other failures.
 func isUnanswered(s *homelabv1.Step, err error) bool {
 	return errdefs.IsUnknown(err) || (s.GetThrough() != "" && errors.Is(err, errdefs.ErrUnavailable))
 }

@@ -63,7 +63,7 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 }
 
 // forgetEndedCordons forgets the cordons that somebody else has lifted. Otherwise the record of a cordon that an
-// older agent set would make the next cordon of that Node count as ours.
+// earlier release has left would make the next cordon of that Node count as ours.
 func (sr *stageRun) forgetEndedCordons(ctx context.Context, w fleet.State) error {
 	for name, rec := range w.Guests {
 		if !rec.Cordoned || w.Specs.IsOwnedByOtherSpec(name) {

@@ -195,15 +195,11 @@ func (r *run) sendUnplanned(w fleet.State, p *homelabv1.Plan, s *homelabv1.Step)
 	return d.Results.Record(r.life, s, result.GetLearned())
 }
 
-// locateVerifyFailure prefixes the error of a verify step with the location of its commands. The refusal of an older agent
-// begins with the command, so that text moves to the second line.
+// locateVerifyFailure prefixes the error of a verify step with the location of its commands.
 func locateVerifyFailure(s *homelabv1.Step, err error) error {
 	key := verifytext.Key(s)
-	switch {
-	case err == nil, key == "", verifytext.NamesSpecKey(err.Error()):
+	if err == nil || key == "" || verifytext.NamesSpecKey(err.Error()) {
 		return err
-	case errors.Is(err, errdefs.ErrRefused):
-		return fmt.Errorf("%s: did not succeed\n  %w", key, err)
 	}
 	return fmt.Errorf("%s: %w", key, err)
 }

@@ -46,7 +46,7 @@ func (f *Fleet) ReadCredentials(ctx context.Context, sp *spec.Spec, sv Server, k
 	return k3s.NewSecret(string(resp.GetSecret())), err
 }
 
-// Tokens are the tokens that a server requires from joining servers and workers. Agent is zero from an older hl-agent.
+// Tokens are the tokens that a server requires from joining servers and workers.
 type Tokens k3s.Tokens
 
 // TokensOf returns the tokens in an agent's answer.

@@ -81,7 +81,7 @@ func (s Signer) GuestWant(sp *spec.Spec, rec records.Guest) (*homelabv1.GuestWan
 		VerifyTimeout:    durationpb.New(g.Timeouts.Verify),
 		HostKeys:         rec.HostKeys, MachineId: rec.MachineID, KnownAddresses: rec.Addresses,
 		DiskUuid: rec.Disk.UUID, DiskGeneration: rec.Disk.Generation, TakesBack: !rec.IsBeforeFirstBoot(),
-		ReserveMemoryBytes: host.Reserve.Memory, K3S: g.K3s != nil,
+		K3S:    g.K3s != nil,
 		OwnCni: sp.OwnCNI(), Proxy: sp.ProxyOf(g),
 	}, nil
 }

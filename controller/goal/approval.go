@@ -130,7 +130,7 @@ func coversDestruction(shown, s *homelabv1.Step) bool {
 	if risksMore(shown.GetSafety(), s.GetSafety()) {
 		return false
 	}
-	losesMore := loss.Unlisted(cmp.Or(shown.GetLoss(), &homelabv1.Loss{}), s.GetLoss()) != ""
+	losesMore := loss.Unlisted(shown.GetLoss(), s.GetLoss()) != ""
 	return !losesMore && isSubset(s.GetDeletes(), shown.GetDeletes()) && isSubset(s.GetPackages().GetRemovals(), shown.GetPackages().GetRemovals())
 }
 

@@ -158,6 +158,7 @@ func TestBackupAgeHoldsWhateverTheStoragesDo(t *testing.T) {
 		}, ""},
 	} {
 		s := newOldVolumeStory(t, c.days...)
+		s.host.BackupJobs = []*homelabv1.BackupJob{{Id: "nightly", Storage: "nas", Vmids: []int32{202}}}
 		c.change(s)
 		s.observe()
 		expect.Equal(t, name, s.backupProblem(), c.want)

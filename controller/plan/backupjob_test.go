@@ -179,7 +179,6 @@ func TestPlanNamesTheArchivesOfALostVM(t *testing.T) {
 func TestJobKeepsTheArchiveWithLostFiles(t *testing.T) {
 	s := newBackupStory(t)
 	s.want.Spec.Backups = &spec.Backups{Storage: "nas"}
-	s.host.Capabilities = append(s.host.Capabilities, homelabv1.Capability_CAPABILITY_BACKUP_JOBS)
 	s.archive.Volid = "nas:backup/vzdump-qemu-202-2026_11_21-02_00_00.vma.zst"
 	s.host.ClusterVmids = []*homelabv1.ClusterVmid{{Vmid: 202, Node: "pve1", Type: "qemu", Uuid: uuidOf(202)}}
 	s.loseFolder()
@@ -224,10 +223,9 @@ func TestApplyCorrectsTheJobAndKeepsItsRetention(t *testing.T) {
 
 func TestJobIsRefusedWithAFix(t *testing.T) {
 	for want, change := range map[string]func(jobWorld){
-		`pve1 has no storage "usb"`:                        func(w jobWorld) { w.Spec.Backups.Storage = "usb" },
-		"use a storage that allows backups: nas":           func(w jobWorld) { w.Spec.Backups.Storage = "usb" },
-		"storage local on pve1 does not allow backups":     func(w jobWorld) { w.Spec.Backups.Storage = "local" },
-		"the host agent of pve1 is too old to manage a ba": func(w jobWorld) { w.host.OldAgent = true },
+		`pve1 has no storage "usb"`:                    func(w jobWorld) { w.Spec.Backups.Storage = "usb" },
+		"use a storage that allows backups: nas":       func(w jobWorld) { w.Spec.Backups.Storage = "usb" },
+		"storage local on pve1 does not allow backups": func(w jobWorld) { w.Spec.Backups.Storage = "local" },
 	} {
 		w := newJobWorld(t)
 		w.setKey()
@@ -280,7 +278,6 @@ func TestFailedCreationLeavesTheOtherGuestsInTheJob(t *testing.T) {
 // An undo detaches the system disk for a moment.
 func TestStatusSurvivesAVMWithoutASystemDisk(t *testing.T) {
 	s := newBackupStory(t)
-	s.host.Capabilities = append(s.host.Capabilities, homelabv1.Capability_CAPABILITY_BACKUP_JOBS)
 	s.host.Vms[1].Hardware = &homelabv1.Hardware{}
 
 	expect.Equal(t, "selection", s.observe().GetSelection(), homelabv1.BackupSelection_BACKUP_SELECTION_NOT_SELECTED)

@@ -78,10 +78,6 @@ func TestDoctorJudgesAnyBackupJob(t *testing.T) {
 			onlyServer(w)
 			w.Spec.Guests["worker-1"].DataDisks[0].Backup = spec.BackupExclude
 		}, "", ""},
-		"an older agent cannot tell": {func(w jobWorld) {
-			onlyServer(w)
-			w.host.OldAgent = true
-		}, "volumes-not-backed-up", "/srv of worker-1 (no backup)"},
 		"nothing has a backup": {func(w jobWorld) {
 			w.host.BackupJobs = nil
 			w.Archives[0].Disks = nil

@@ -19,14 +19,13 @@ func stepsOfAction(p *homelabv1.Plan, a homelabv1.Action) []*homelabv1.Step {
 func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {
 	const name = "guest-00003"
 	for _, c := range []struct {
-		name                    string
-		heal, adopted, oldAgent bool
-		want                    int
+		name          string
+		heal, adopted bool
+		want          int
 	}{
 		{name: "apply", want: 1},
 		{name: "heal", heal: true},
 		{name: "an adopted guest", adopted: true},
-		{name: "an old agent", oldAgent: true},
 	} {
 		w := plantest.NewFleet(1, 4, 0)
 		w.Apply(w.Plan(), alwaysSucceed)
@@ -34,7 +33,6 @@ func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {
 		want, seen := w.Desired(), w.Observed()
 		want.HealOnly = c.heal
 		host := seen.Hosts["pve0000"].Observation
-		host.InstallsPackages = !c.oldAgent
 		if rec := want.Guests[name]; c.adopted {
 			rec.VMIn(host).Mark = w.Mark(name, rec.VMID, rec.UUID, 0)
 			rec.Generation = 0
@@ -61,6 +59,7 @@ func TestGuestsWhoseFirstBootFailedAreRecreatedOnlyByName(t *testing.T) {
 		rec.MachineID = ""
 		want.Guests[name] = rec
 		seen.Hosts[rec.Host].Probes[name].Booted = plantest.No("cloud-init failed: error")
+		seen.Hosts[rec.Host].Probes[name].Booted.Cause = homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED
 		seen.Hosts[rec.Host].Probes[name].CloudInit = plantest.No("no such package\nthe log repeats: no such package")
 
 		// That boot has mounted a disk whose key mount is gone since.

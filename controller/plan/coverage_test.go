@@ -207,7 +207,6 @@ func TestRestoreOverAVMIsNotAdvisedAtAnyRisk(t *testing.T) {
 func TestRecreationNamesAHostPath(t *testing.T) {
 	s := newVolumeStory(t, volumeScene{})
 	s.want.Spec.Guests["worker"].Keep = 7 * day
-	s.seen.Hosts["pve1"].Observation.KeepsDisks = true
 	s.want.Check.HostPaths = []records.HostPath{{Workload: "apps/ha", Node: "worker", Path: "/opt/ha"}, {Workload: "apps/db", Node: "worker", Path: "/data/db"}}
 
 	p := s.plan()
@@ -219,6 +218,7 @@ func TestRecreationNamesAHostPath(t *testing.T) {
 func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
 	s := newBackupStory(t)
 	s.observe()
+	s.want.Spec.Guests["worker"].Keep = 0
 	s.want.Operation = &assess.Operation{Kind: assess.OpDelete, Guest: "worker"}
 	expect.Contains(t, renderProse(s.plan()), "backup of apps/photos: 25 h ago on nas")
 }

@@ -27,7 +27,17 @@ func checkFixes(t *testing.T, p *homelabv1.Plan) {
 	}
 }
 
-// checkDecisions checks that each guest with steps has a decision, described by the same word as in the plan of an older controller.
+// checkDrains checks that each drain names its Node, without which the host agent would evict no pods.
+func checkDrains(t *testing.T, p *homelabv1.Plan) {
+	t.Helper()
+	for _, s := range stepsOfAction(p, homelabv1.Action_ACTION_DRAIN) {
+		if s.GetNode() == "" {
+			t.Errorf("step %s names no Node", s.GetId())
+		}
+	}
+}
+
+// checkDecisions checks that each guest with steps has a decision, described by the same word as its steps are.
 func checkDecisions(t *testing.T, p *homelabv1.Plan) {
 	t.Helper()
 	effects := words.Of(p)

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/plan/plantest"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/mark"
@@ -411,12 +412,16 @@ uptime_seconds: 86400
 memory_bytes: 32GiB
 cpus: 8
 root_used_percent: 30
-follows_qm_start: true
-capabilities: [keeps_installation]
+boot_id: first
+uptimes: {}
+memory_use: {}
+k3s_cache: {arch: amd64}
+file_roots: [/srv, /var/lib/homelab]
+pools_known: "yes"
 bridges_known: "yes"
 bridges:
-- {name: vmbr0, up: "yes", carrier: "yes", vlan_aware: "yes", mtu: 1500}
-- {name: vmbr1, up: "no: administratively down", carrier: "no", vlan_aware: "no", mtu: 1500}
+- {name: vmbr0, kind: linux, ports: [eno1], up: "yes", carrier: "yes", vlan_aware: "yes", mtu: 1500}
+- {name: vmbr1, kind: linux, ports: [eno2], up: "no: administratively down", carrier: "no", vlan_aware: "no", mtu: 1500}
 storages_known: "yes"
 storages:
 - {name: local, type: dir, content: [images, snippets, iso], active: "yes", total_bytes: 500GiB, free_bytes: 200GiB, space_known: "yes", path: /var/lib/vz}
@@ -436,7 +441,8 @@ func (s *story) healthyObservation(t *testing.T, name string) *homelabv1.Observa
 	return o
 }
 
-// vm builds a VM of the story. With the key `guest`, the VM is ours and matches the Spec.
+// vm builds a VM of the story. With the key `guest`, the VM is ours and matches the Spec. With `hardware: null`, its
+// driver reports no hardware.
 func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.VirtualMachine {
 	t.Helper()
 	vm := &homelabv1.VirtualMachine{
@@ -449,13 +455,23 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 	}
 	delete(given, "guest")
 	delete(given, "generation")
+	hardware, setsHardware := given["hardware"]
+	if hardware == nil {
+		delete(given, "hardware")
+	}
 
+	storage, _ := s.want.Spec.Hosts[host].Storage(assess.KindDisks)
+	_, recorded := s.want.Guests[guest]
+	isGuest := recorded || s.want.Spec.Guests[guest] != nil
+	if isGuest {
+		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", Storage: storage, SizeBytes: 20 << 30}}
+	}
 	if g := s.want.Spec.Guests[guest]; g != nil {
 		vm.Cpus = int32(g.CPUs)
 		vm.MemoryBytes = g.Memory.Bytes
 		vm.Onboot = g.OnBoot
 		vm.Tags = g.Tags
-		vm.Disks = []*homelabv1.Disk{{Slot: "scsi0", SizeBytes: g.Disk}}
+		vm.Disks[0].SizeBytes = g.Disk
 		for _, nic := range g.NICs {
 			bridge, _ := s.want.Spec.Hosts[host].Bridge(nic.Network)
 			vm.Bridges = append(vm.Bridges, bridge)
@@ -475,7 +491,36 @@ func (s *story) vm(t *testing.T, host string, given map[string]any) *homelabv1.V
 		vm.Uuid = uuidOf(vm.GetVmid())
 		vm.Mark = mark.Make(s.key, s.want.Fleet, guest, vm.GetVmid(), vm.GetUuid(), generation)
 	}
+	if _, has := given["volumes"]; !has && isGuest {
+		vm.Volumes = volumesOfDisks(vm)
+	}
+	if !setsHardware && s.want.Spec.Guests[guest] != nil {
+		vm.Hardware = s.hardwareOf(host, guest)
+	}
+	if _, has := given["drives"]; !has {
+		vm.Drives = plantest.DrivesOf(vm)
+	}
 	return vm
+}
+
+// hardwareOf returns the hardware that the Spec gives a guest. It returns nil if the host
+// lacks a storage or a bridge for the guest.
+func (s *story) hardwareOf(host, guest string) *homelabv1.Hardware {
+	rec := s.want.Guests[guest]
+	hw, err := change.Hardware(s.want.Spec, s.want.Spec.Hosts[host], s.want.Spec.Guests[guest], rec.MACs, rec.MemoryBytes)
+	if err != nil {
+		return nil
+	}
+	return plantest.WithBackups(hw)
+}
+
+// volumesOfDisks returns a volume for each disk of a VM, named as on a directory storage.
+func volumesOfDisks(vm *homelabv1.VirtualMachine) (all []*homelabv1.Volume) {
+	for i, d := range vm.GetDisks() {
+		volid := fmt.Sprintf("%s:%d/vm-%[2]d-disk-%d.raw", d.GetStorage(), vm.GetVmid(), i)
+		all = append(all, &homelabv1.Volume{Volid: volid, Slot: d.GetSlot(), SizeBytes: d.GetSizeBytes()})
+	}
+	return all
 }
 
 // guestProbe returns the probe result of a booted guest without k3s. With the key `member`, the guest is a node of the cluster

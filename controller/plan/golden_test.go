@@ -14,7 +14,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -58,6 +57,7 @@ func TestGoldenPlans(t *testing.T) {
 
 				checkFixes(t, p)
 				checkDecisions(t, p)
+				checkDrains(t, p)
 				checkSafety(t, p)
 				graphs += renderGraph(p)
 				texts += renderProse(p)
@@ -170,7 +170,6 @@ func TestStepsDoNotDependOnWording(t *testing.T) {
 			}
 		}
 		for _, f := range facts {
-			f.Cause = blocker.CauseOf(f)
 			f.Reason = "said in other words"
 		}
 

@@ -15,7 +15,7 @@ func TestApplyGrowsAFileSystemThatIsSmallerThanItsDisk(t *testing.T) {
 	}{
 		"after the Resize button": {true, func(*story, *homelabv1.DiskMount) {}},
 		"the log of XFS":          {false, func(_ *story, m *homelabv1.DiskMount) { m.SizeBytes = 2*m.GetSizeBytes() - 64<<20 }},
-		"an older agent":          {false, func(_ *story, m *homelabv1.DiskMount) { m.SizeBytes = 0 }},
+		"an unknown size":         {false, func(_ *story, m *homelabv1.DiskMount) { m.SizeBytes = 0 }},
 		"a mount of the user":     {false, func(_ *story, m *homelabv1.DiskMount) { m.Path = "/srv" }},
 		"heal":                    {false, func(s *story, _ *homelabv1.DiskMount) { s.want.HealOnly = true }},
 	} {

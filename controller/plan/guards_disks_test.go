@@ -232,7 +232,6 @@ func TestDiskThatAnUndoDetachedMayHaveVolumesFromAfterTheRecreation(t *testing.T
 			r.RollbackDiskVM = records.RollbackDiskVM{VMID: 250, UUID: uuidOf(250)}
 		})
 		s.editAnswers(func(k *homelabv1.K3SLook) {
-			k.Nodes.ListsLocalVolumes = true
 			k.Nodes.LocalVolumes = []*homelabv1.LocalVolume{
 				{Name: "pvc-1", Node: "k3s-4", Claim: "apps/photos", Path: photosFolder, Created: timestamppb.New(s.now.Add(-9 * day))},
 			}

@@ -85,7 +85,6 @@ func TestTeardownRemovesOnlyHostKeysThatNoVMNeeds(t *testing.T) {
 			s.want.Guests["gone"] = records.Guest{Name: "gone", Host: "pve1", VMID: 220, UUID: uuidOf(220), Generation: 1, TrackedSinceCreation: true}
 		}, []string{"lab_db_1", "lab_db_2"}},
 		"a key is of another fleet": {func(s *story) { s.observation("pve1").HostKeys = []string{"other_db_1"} }, nil},
-		"the host agent is too old": {func(s *story) { s.observation("pve1").Sweeps = false }, nil},
 		"a VM is unreadable": {func(s *story) {
 			s.observation("pve1").Vms = append(s.observation("pve1").Vms, &homelabv1.VirtualMachine{Vmid: 300, Readable: fact.Unknown("timeout")})
 		}, []string{"lab_db_1"}},

@@ -32,7 +32,6 @@ func newCredentialsStory(t *testing.T) credentialsStory {
 
 		host := s.seen.Hosts[rec.Host].Observation
 		host.FileRoots = []string{"/var/lib/homelab"}
-		host.Capabilities = append(host.Capabilities, homelabv1.Capability_CAPABILITY_COMPARES_CREDENTIALS)
 		s.seen.Hosts[rec.Host].Probes[name].K3S.Registries = &homelabv1.FileComparison{Source: registriesFile, Equal: fact.Yes("")}
 	}
 
@@ -59,11 +58,6 @@ func TestUpgradeOfHomelabRestartsNoNodeWhoseFilesAreRight(t *testing.T) {
 	s := newCredentialsStory(t)
 	expect.Equal(t, "steps", len(s.plan().GetSteps()), 0)
 	expect.Absent(t, renderProse(s.plan()), "warning")
-
-	s.host.Capabilities = nil
-	s.worker.Registries = nil
-	s.worker.ConfigYaml = "node-name: db\n"
-	s.wantNoRestart(t, "too old to notice a change of k3s.config.vpn-auth-file and k3s.registries")
 }
 
 func TestChangedCredentialsRestartK3s(t *testing.T) {

@@ -64,7 +64,6 @@ etcd:
   members:
   - {id: "a1", name: k3s-1-00000001, learner: false, healthy: "yes"}
 -- seen/pve1.yaml --
-observation: {mounts_disks: true}
 vms:
 - {vmid: 202, guest: db, disks: [{slot: scsi0, storage: local, size_bytes: 20GiB}, {slot: scsi1, storage: local, size_bytes: 10GiB}]}
 looks:

@@ -113,6 +113,13 @@ func (m *moveStory) outcome() string {
 
 // Each row is a rule of QemuMigrate.pm, or of a storage plugin.
 func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
+	// homelab replaces only the cloud-init drive that it has created.
+	withForeignCloudInit := func(from, to string) func(*moveStory) {
+		return func(m *moveStory) {
+			m.setStorages(from, to)
+			m.vm.Drives[1].Slot = "sata3"
+		}
+	}
 	const zfsClone = "zfspool:base-9000-disk-0/vm-201-disk-0"
 	otherCPU := func(m *moveStory) {
 		m.vm.Hardware.Options = map[string]string{"cpu": "host"}
@@ -155,18 +162,14 @@ func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
 			m.addSnapshot()
 		}, "qm delsnapshot 201 NAME"},
 		{"a detached linked clone", func(m *moveStory) { m.addDrive(&homelabv1.Drive{Slot: "unused0", Volid: zfsClone}) }, "qm set 201 --delete unused0"},
-		{"a linked clone and an older agent", func(m *moveStory) {
-			m.vm.Drives = nil
-			m.vm.Volumes = []*homelabv1.Volume{{Slot: "scsi0", Volid: zfsClone}}
-		}, "hlctl hosts upgrade pve1"},
 
 		{"from LVM-thin to a folder", func(m *moveStory) { m.setStorages("lvmthin", "local") }, "live, lvmthin to local"},
 		{"from LVM-thin to LVM, stopped", func(m *moveStory) { m.setStorages("lvmthin", "lvm"); otherCPU(m) }, "stopped, lvmthin to lvm"},
-		{"from LVM-thin to ZFS", func(m *moveStory) { m.setStorages("lvmthin", "zfspool") }, "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --ide2 none,media=cdrom"},
+		{"from LVM-thin to ZFS", withForeignCloudInit("lvmthin", "zfspool"), "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --sata3 none,media=cdrom"},
 		{"the same without a cloud-init drive", func(m *moveStory) { m.setStorages("lvmthin", "zfspool"); m.vm.Drives = m.vm.Drives[:1] }, "live, lvmthin to zfspool"},
 		{"the same, stopped", func(m *moveStory) { m.setStorages("lvmthin", "zfspool"); otherCPU(m) }, "cannot send disk scsi0 (lvmthin:vm-201-disk-0)"},
-		{"from ZFS to a folder", func(m *moveStory) { m.setStorages("zfspool", "local") }, "cannot send the cloud-init drive"},
-		{"a qcow2 cloud-init drive to LVM-thin", func(m *moveStory) { m.setStorages("local", "lvmthin") }, "cannot send the cloud-init drive"},
+		{"from ZFS to a folder", withForeignCloudInit("zfspool", "local"), "cannot send the cloud-init drive"},
+		{"a qcow2 cloud-init drive to LVM-thin", withForeignCloudInit("local", "lvmthin"), "cannot send the cloud-init drive"},
 		{"from a folder to shared storage", func(m *moveStory) { m.setStorages("local", "nfs") }, "live, local to nfs"},
 		{"a storage of another type", func(m *moveStory) { m.setStorages("lvm", "lvm"); m.storage(m.from, "lvm").Type = "drbd" }, "cannot migrate disks from storage lvm (drbd)"},
 
@@ -216,7 +219,7 @@ func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
 			m.vm.Hardware.Usb = []string{"mapping=zigbee"}
 			m.to.Mappings = []string{"usb:zigbee"}
 		}, "stopped"},
-		{"a device that is not mapped there", func(m *moveStory) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "is not known to exist on pve2"},
+		{"a device that is not mapped there", func(m *moveStory) { m.vm.Hardware.Pci = []string{"mapping=gpu"} }, "PCI mapping gpu has no entry on pve2"},
 		{"a USB device that has left the Spec", func(m *moveStory) { m.addDroppedDevices(&homelabv1.Hardware{Usb: []string{"18d1:9302"}}) }, "live"},
 		{"a PCI device that has left the Spec", func(m *moveStory) { m.addDroppedDevices(&homelabv1.Hardware{Pci: []string{"0000:01:00.0"}}) }, "stopped"},
 		{"a USB device that is new in the Spec", func(m *moveStory) {
@@ -294,7 +297,6 @@ func TestSnippetFollowsVMMovedByProxmox(t *testing.T) {
 			m.storage(m.to, "local").Shared = true
 		}, ""},
 		{"managed by HA", func(m *moveStory) { m.vm.HaManaged = true }, "write on pve2, remove on pve1"},
-		{"an older agent", func(m *moveStory) { m.to.PlacesSnippets = false }, ""},
 		{"a paused host", func(m *moveStory) { m.to.Paused = true }, ""},
 		{"the snippet of an adopted VM", func(m *moveStory) { m.vm.Snippets = []string{"local:snippets/mine.yaml"} }, ""},
 	} {
@@ -305,7 +307,6 @@ func TestSnippetFollowsVMMovedByProxmox(t *testing.T) {
 				m.from.Vms, m.to.Vms, m.vm.Snippets = m.from.Vms[1:], m.from.Vms[:1], []string{volid}
 				m.from.HostKeys = []string{"lab_db_1"}
 				m.storage(m.from, "local").Snippets = []string{file}
-				m.to.PlacesSnippets = true
 				m.storage(m.to, "local").HookScriptsKnown = fact.Yes("")
 				c.change(m)
 

@@ -56,7 +56,7 @@ func TestTemplateIsCopiedOnlyIfUniqueAndCompatible(t *testing.T) {
 			pve1: "observation: {cluster_vmids: [{vmid: 9000, node: pve1, type: lxc}]}", pve2: "{}",
 			want: "is a container",
 		},
-		{name: "an older agent", keys: "", pve1: vm("template: true"), pve2: "{}", want: "too old to copy a template"},
+		{name: "a driver that cannot copy", keys: "", pve1: vm("template: true"), pve2: "{}", want: "cannot copy a template"},
 		{name: "locked", keys: "", pve1: vm(good + ", lock: create"), pve2: "{}", want: "is locked (create)"},
 		{name: "UEFI", keys: "", pve1: vm(good + ", hardware: {firmware: ovmf}"), pve2: "{}", want: "set firmware: ovmf"},
 		{

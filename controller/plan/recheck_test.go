@@ -453,7 +453,6 @@ func TestFindingsReportDifferentServerFlags(t *testing.T) {
 func TestServerRecreationWaitsForALearner(t *testing.T) {
 	w := threeServers(t)
 	never := w.Hosts["pve2"].VMs[202]
-	w.ObserveFor(time.Second) // an older agent lists the volumes of a guest only while it has a Node
 	delete(w.Nodes, "k3s-2")
 	never.Data = false
 	never.Active = false

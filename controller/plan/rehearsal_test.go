@@ -53,16 +53,6 @@ func TestRehearsalOnlyRemarksOnWhatTheUserHasChosen(t *testing.T) {
 	}
 }
 
-func TestDigestDistinguishesStateRemovalFromUninstall(t *testing.T) {
-	s := readStory(t, "op-restore")
-	confirmed := s.plan().GetDigest()
-
-	s.seen.Hosts["pve1"].Observation.Capabilities = nil
-	if s.plan().GetDigest() == confirmed {
-		t.Error("the digest is the same with an older agent, want another")
-	}
-}
-
 func TestClusterIsNotLostWhileUnmanagedServersMayRun(t *testing.T) {
 	s := readStory(t, "op-restore-beside-unmanaged-servers")
 	for _, h := range s.seen.Hosts {

@@ -43,7 +43,6 @@ func TestCallersAgreeOnWhatAHostLacks(t *testing.T) {
 			t.Run(string(kind)+" in a "+caller, func(t *testing.T) {
 				m := newMoveStory(t)
 				for _, o := range []*homelabv1.Observation{m.from, m.to} {
-					o.PlacesSnippets = true
 					o.PciDevices = []string{"0000:00:02.0"}
 					m.storage(o, "local").HookScriptsKnown = fact.Yes("")
 					m.storage(o, "local").Snippets = []string{"plain.sh"}

@@ -25,7 +25,6 @@ func drawRecoverable(t *rapid.T) *editableFleet {
 			w.makeAdopted(name)
 		}
 	}
-	w.Hosts["pve1"].OldAgent = rapid.IntRange(0, 5).Draw(t, "age of an agent") == 5
 	if rapid.IntRange(0, 5).Draw(t, "HA") == 5 {
 		w.vm(rapid.SampledFrom(w.Spec.GuestNames()).Draw(t, "guest with HA")).HA = true
 	}

@@ -27,7 +27,6 @@ type restoreStory struct {
 func newRestoreStory(t *testing.T, targets ...string) *restoreStory {
 	s := &restoreStory{backupStory: newBackupStory(t), request: &assess.FilesRequest{Targets: targets, ID: "id"}}
 	s.worker = s.seen.Hosts["pve1"].Probes["worker"]
-	s.host.Capabilities = append(s.host.Capabilities, homelabv1.Capability_CAPABILITY_RESTORES_FILES)
 	s.list.Archives = nil
 	s.addNight(3)
 	s.addNight(1)
@@ -141,7 +140,6 @@ func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {
 		"no backup is known to have":            func(s *restoreStory) { s.list.Archives = nil },
 		"no backup matches --from":              func(s *restoreStory) { s.request.Archive = "2.vma" },
 		"there is no restore of apps/photos to": func(s *restoreStory) { s.request.Undo = true },
-		"too old to restore files":              func(s *restoreStory) { s.host.Capabilities = nil },
 		"the guest does not respond":            func(s *restoreStory) { s.worker.Ssh = fact.Unknown("timeout") },
 		`no active storage "nas" for disks`:     func(s *restoreStory) { s.request.Storage = "nas" },
 		"is not on the disk of one guest":       func(s *restoreStory) { s.nodes.Claims = map[string]string{"pvc-9": "apps/db"}; targets("apps/db")(s) },

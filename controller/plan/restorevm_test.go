@@ -78,7 +78,6 @@ func (s *story) forgetAfterRecovery(guest string) {
 
 func (s *story) addClaim(node string) {
 	s.editAnswers(func(k *homelabv1.K3SLook) {
-		k.Nodes.ListsLocalVolumes = true
 		k.Nodes.LocalVolumes = append(k.Nodes.LocalVolumes, &homelabv1.LocalVolume{Node: node, Claim: "apps/photos", Name: "pvc-1", Path: photosFolder})
 	})
 }
@@ -132,9 +131,8 @@ func TestLostVMIsRestoredOnlyWithProof(t *testing.T) {
 			newer := &homelabv1.Archive{Volid: "nas:backup/b.vma", Vmid: 206, At: timestamppb.New(s.now), Unreadable: "timeout"}
 			s.editLists(func(list *records.ArchiveList) { list.Archives = append(slices.Clip(list.Archives), newer) })
 		}),
-		"the NAS is off":    blocks("pve3 cannot read that storage", func(s *story) { s.editLists(func(list *records.ArchiveList) { list.Failure = "timeout" }) }),
-		"it does not fit":   blocks("it needs at least 8 TiB on local", func(s *story) { s.archiveOf(206).Bytes = 8 << 40 }),
-		"an old host agent": blocks("too old to restore a VM", func(s *story) { s.observation("pve3").Capabilities = nil }),
+		"the NAS is off":  blocks("pve3 cannot read that storage", func(s *story) { s.editLists(func(list *records.ArchiveList) { list.Failure = "timeout" }) }),
+		"it does not fit": blocks("it needs at least 8 TiB on local", func(s *story) { s.archiveOf(206).Bytes = 8 << 40 }),
 	})
 }
 
@@ -248,7 +246,6 @@ func TestCopyThatIsOlderThanTheBackupIsTakenBackOnlyByName(t *testing.T) {
 		backUpAll(w)
 		s := storyOf(w)
 		s.stop("db")
-		s.observation("pve3").TakesBack = true
 		s.vmOf("db").Vmid = 101
 		s.vmAt("pve3", 101).LastRestore = timestamppb.New(s.now.Add(-day))
 		for _, h := range s.seen.Hosts {

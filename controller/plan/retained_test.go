@@ -21,25 +21,25 @@ func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	const host = "-- seen/pve1.yaml --\n"
 	const disk = "disks: [{slot: scsi0, storage: local, size_bytes: 20GiB}]"
 	for _, c := range []struct{ name, old, now, why string }{
 		{name: "kept", old: "", now: "", why: "kept"},
 		{name: "the Spec wants none", old: "disk: 20GiB", now: "disk: 20GiB, keep: 0", why: ""},
-		{name: "an agent that cannot", old: "keeps_disks: true", now: "keeps_disks: false", why: ""},
 		{name: "a linked clone", old: disk, now: disk + ", linked_clone: true", why: "kept"},
 		{
-			name: "no room", old: "keeps_disks: true",
-			now: "keeps_disks: true, storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thick, path: /var/lib/vz}]",
+			name: "no room", old: host,
+			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thick, path: /var/lib/vz}]\n",
 			why: "storage local has no space for both the old and the new disk (9 GiB free",
 		},
 		{
-			name: "thin, and room for the image", old: "keeps_disks: true",
-			now: "keeps_disks: true, storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thin, path: /var/lib/vz}]",
+			name: "thin, and room for the image", old: host,
+			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thin, path: /var/lib/vz}]\n",
 			why: "kept",
 		},
 		{
-			name: "a storage that cannot rename", old: "keeps_disks: true",
-			now: "keeps_disks: true, storages: [{name: local, type: zfs, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 90GiB, path: /x}]",
+			name: "a storage that cannot rename", old: host,
+			now: host + "observation:\n  storages: [{name: local, type: zfs, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 90GiB, path: /x}]\n",
 			why: "storage local (zfs) cannot reassign a disk to another VM",
 		},
 		{name: "snapshots", old: disk, now: disk + ", snapshots: [before]", why: "the VM has snapshots"},

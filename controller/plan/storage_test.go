@@ -1,7 +1,6 @@
 package plan_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/controller/plan"
@@ -14,12 +13,6 @@ func TestCloudInitDriveOfHomelabBlocksNoMove(t *testing.T) {
 	for _, c := range [][2]string{{"lvmthin", "zfspool"}, {"zfspool", "local"}, {"local", "lvmthin"}} {
 		m := newMoveStory(t)
 		m.setStorages(c[0], c[1])
-		m.from.ReplacesCloudInit = true
-		if got := m.outcome(); !strings.Contains(got, "cannot send the cloud-init drive") {
-			t.Errorf("to an older agent: %s", got)
-		}
-
-		m.to.ReplacesCloudInit = true
 		expect.Equal(t, "outcome", m.outcome(), "live, "+c[0]+" to "+c[1])
 	}
 }

@@ -23,7 +23,6 @@ func newRenumberedStory(t *testing.T) *backupStory {
 	s := &backupStory{story: newVolumeStory(t, volumeScene{})}
 	s.host = s.seen.Hosts["pve1"].Observation
 	s.nodes = s.seen.Hosts["pve1"].Probes["server"].GetK3S().GetNodes()
-	s.host.TakesBack = true
 	s.host.Vms[1].Vmid = 100
 	return s
 }

@@ -146,7 +146,7 @@ type Guest struct {
 	// while the guest cannot be asked.
 	Installation *homelabv1.K3SInstallation `json:"installation,omitempty"`
 	// Cordoned is true if a drain cordoned the Node. CordonManaged is true if the Node itself shows whether its
-	// cordon still comes from that drain. After a drain by an older agent it does not.
+	// cordon still comes from that drain. After a drain by an earlier release it does not.
 	Cordoned      bool `json:"cordoned,omitempty"`
 	CordonManaged bool `json:"cordonManaged,omitempty"`
 	// BackAt is when the guest came back from a restart or an update. It is cleared after the soak.

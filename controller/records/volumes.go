@@ -141,7 +141,7 @@ type ArchiveList struct {
 	Listed   time.Time            `json:"listed,omitzero"`
 	VMIDs    []int32              `json:"vmids,omitempty"`
 	Archives []*homelabv1.Archive `json:"archives,omitempty"`
-	// Archived are all VMIDs that had archives at Listed. It is incomplete unless NamesAll is true, because older agents omit it.
+	// Archived are all VMIDs that had archives at Listed. It is incomplete unless NamesAll is true, as in a list that an earlier release has stored.
 	Archived []int32 `json:"archived,omitempty"`
 	NamesAll bool    `json:"namesAll,omitempty"`
 	// NewestOfAll is true if Archives also has the newest archive of each other VMID.

@@ -38,9 +38,8 @@ type fleet struct {
 	last, written *spec.Spec
 	removed       map[string]bool
 	keys          []string
-	version       string          // what the channel server says
-	answering     map[string]bool // the addresses of other machines
-	oldAgents     bool
+	version       string                       // what the channel server says
+	answering     map[string]bool              // the addresses of other machines
 	shows         func(*homelabv1.Observation) // adds what the model lacks; may be nil
 	images        map[string]records.Image
 }
@@ -87,7 +86,6 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 		if f.removed[name] {
 			delete(hosts, name)
 		} else if h.Observation != nil {
-			h.Observation.ReportsNetworks = !f.oldAgents
 			h.Observation.DnsServers = []string{"192.0.2.2", "2001:db8::53"}
 			if f.shows != nil {
 				f.shows(h.Observation)

@@ -91,8 +91,8 @@ func TestChoicesForANewFleet(t *testing.T) {
 		{
 			name: "mappings and a hook script",
 			text: lan + "guests:\n  ai: {pci: [mapping=gpu], usb: [mapping=zigbee], options: {virtiofs0: media}, hookscript: 'nas:snippets/a.sh', hosts: [pve1]}\n",
-			said: "REFUSED ai: the guest does not fit on any host\n  pve1: hook script nas:snippets/a.sh is missing or not executable; PCI mapping gpu is not known to exist; " +
-				"USB mapping zigbee is not known to exist; directory mapping media is not known to exist\nchange guests.ai in homelab.yaml:6, free up resources, or add a host, then: hlctl plan",
+			said: "REFUSED ai: the guest does not fit on any host\n  pve1: hook script nas:snippets/a.sh is missing or not executable; PCI mapping gpu has no entry; " +
+				"USB mapping zigbee has no entry; directory mapping media has no entry\nchange guests.ai in homelab.yaml:6, free up resources, or add a host, then: hlctl plan",
 		},
 		{
 			name: "a data disk needs its storage", text: lan + "guests:\n  nas: {dataDisks: [{size: 1G, storage: tank}]}\n",
@@ -144,10 +144,6 @@ func TestChoicesForANewFleet(t *testing.T) {
 		{
 			name: "a host that the fleet lacks", text: lan + "guests:\n  web: {host: pve9}\n",
 			said: "homelab.yaml:6: there is no host pve9; the fleet has pve1, pve2, pve3\n  correct the name, or add the host: hlctl hosts add root@ADDRESS",
-		},
-		{
-			name: "old agents cannot probe", text: lan + "guests:\n  web: {}\n", change: func(f *fleet) { f.oldAgents = true },
-			said: "REFUSED web: the host agent of pve1 is too old to check that an address is free\nto upgrade it: hlctl hosts upgrade pve1\nor set an ip under guests.web.networks",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -50,7 +50,7 @@ func (r *resolver) chooseStorages(h *host) {
 	}
 	if !h.keepEarlierValue(snippetsKey, "") {
 		h.chooseStorage(snippetsKey, storagerule.ForSnippets(h.Obs, h.Want.Storages[imagesKey.name]), "storages for snippets",
-			noCandidate("no storage allows snippets, and the host agent is too old to enable them", h.upgradeAgentFix()))
+			noCandidate("no storage allows snippets, and the driver cannot enable them", remediation.Manual("add the content type snippets to a storage in Proxmox")))
 	}
 }
 

@@ -25,7 +25,7 @@ var SavedAgentTokenScript = sh.WithArgs(savedAgentTokenSh, OldServerDir)
 var savedAgentTokenSh string
 
 // Tokens are the join tokens of a cluster for servers and workers. If the cluster has no agent token, Agent is a server token.
-// Agent is zero if it is unknown, as from an older host agent.
+// Agent is zero if it is unknown.
 type Tokens struct{ Server, Agent Secret }
 
 // TokenMessage is a message of the protocol that has both tokens.

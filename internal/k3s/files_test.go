@@ -19,7 +19,7 @@ func TestFilesBesideTheConfiguration(t *testing.T) {
 	var b strings.Builder
 	for _, f := range x.Files(Server) {
 		b.WriteString("== " + f.Setting + " " + f.Path + " " + f.From + "\n" + f.Text)
-		if !setting.OfK3sFile(f.Setting).IsK3sFile() {
+		if !setting.ParseName("k3s." + f.Setting).IsK3sFile() {
 			t.Error(f.Setting, "is not known as one that has a file")
 		}
 	}

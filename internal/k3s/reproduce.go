@@ -97,11 +97,6 @@ func hasVariables(env, wanted map[string]string) bool {
 	return true
 }
 
-// RemovedWithK3s reports whether k3s's uninstall script deletes a file.
-func RemovedWithK3s(file string) bool {
-	return strings.HasPrefix(file, "/etc/rancher/k3s/") || strings.HasPrefix(file, "/var/lib/rancher/k3s/")
-}
-
 // RoleOf converts a role of the protocol. It returns "" if none is set.
 func RoleOf(r homelabv1.Role) Role {
 	switch r {

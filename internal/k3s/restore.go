@@ -30,12 +30,3 @@ func RestoreScript(id string) string {
 
 //go:embed scripts/restore.sh
 var restoreSh string
-
-// DeleteNodePasswordsScript deletes the password Secrets of all Nodes except node. Only an older controller
-// needs that, because it does not check a guest's password before its join.
-func DeleteNodePasswordsScript(node string) string {
-	return scriptEnv + sh.WithArgs(forgetPasswordsSh, NodePasswordSecret(node))
-}
-
-//go:embed scripts/forget-passwords.sh
-var forgetPasswordsSh string

@@ -1,7 +1,7 @@
 package remediation
 
-// These fixes appear in some texts of the status. Older clients print those texts as they are, and hlctl hosts upgrade
-// recognises its pause by its text. A screen that gives its own advice removes these fixes with Without.
+// These fixes appear in some texts of the status. hlctl hosts upgrade recognises its pause by its text.
+// A screen that gives its own advice removes these fixes with Without.
 var (
 	EndPause     = Resume.To("end it with")
 	CheckAgent   = OnHost("", "on the host", "systemctl status hl-agent")

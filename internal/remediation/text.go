@@ -8,8 +8,8 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// Text is a message, and the fixes that it contains. Older programs get only the words. Code that reads or changes
-// the advice uses Fixes. A command that is only in the words, such as in a guest's log, is not advice.
+// Text is a message, and the fixes that it contains. Code that reads or changes the advice uses Fixes.
+// A command that is only in the words, such as in a guest's log, is not advice.
 type Text struct {
 	Words string
 	Fixes []Fix

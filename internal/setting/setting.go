@@ -88,9 +88,6 @@ func ParseName(name string) Setting {
 	return Setting{Key: Key(first), Option: option}
 }
 
-// OfK3sFile returns the setting of a file of k3s, by the name that the records have for the file.
-func OfK3sFile(name string) Setting { return ParseName("k3s." + name) }
-
 // Position returns the position of an interface among those of its guest, from 0.
 func (s Setting) Position() int {
 	position, _ := strconv.Atoi(strings.TrimPrefix(s.Device, "net"))

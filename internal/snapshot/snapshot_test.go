@@ -24,14 +24,14 @@ func TestSnapshotBelongsToClusterOnlyWithProof(t *testing.T) {
 		record *homelabv1.ClusterRecord
 		want   bool
 	}{
-		"from before a rename and a restore": {&homelabv1.Snapshot{Cluster: "id", Spec: "old", At: before}, record, true},
-		"after the records were lost":        {&homelabv1.Snapshot{Cluster: "ca"}, &homelabv1.ClusterRecord{CaHash: "ca"}, true},
-		"of an earlier cluster of the Spec":  {&homelabv1.Snapshot{Cluster: "x", Spec: "home", Guest: "server-1", At: after}, record, false},
-		"by an older agent":                  {&homelabv1.Snapshot{Guest: "server-1", At: after}, record, true},
-		"by an older agent, too early":       {&homelabv1.Snapshot{Guest: "server-1", At: before}, record, false},
-		"by an older agent, another guest":   {&homelabv1.Snapshot{Guest: "try-1", At: after}, record, false},
-		"by an older agent, at no known age": {&homelabv1.Snapshot{Guest: "server-1", At: after}, &homelabv1.ClusterRecord{CaHash: "ca"}, false},
-		"without a cluster":                  {&homelabv1.Snapshot{}, nil, false},
+		"from before a rename and a restore":   {&homelabv1.Snapshot{Cluster: "id", Spec: "old", At: before}, record, true},
+		"after the records were lost":          {&homelabv1.Snapshot{Cluster: "ca"}, &homelabv1.ClusterRecord{CaHash: "ca"}, true},
+		"of an earlier cluster of the Spec":    {&homelabv1.Snapshot{Cluster: "x", Spec: "home", Guest: "server-1", At: after}, record, false},
+		"by an early release":                  {&homelabv1.Snapshot{Guest: "server-1", At: after}, record, true},
+		"by an early release, too early":       {&homelabv1.Snapshot{Guest: "server-1", At: before}, record, false},
+		"by an early release, another guest":   {&homelabv1.Snapshot{Guest: "try-1", At: after}, record, false},
+		"by an early release, at no known age": {&homelabv1.Snapshot{Guest: "server-1", At: after}, &homelabv1.ClusterRecord{CaHash: "ca"}, false},
+		"without a cluster":                    {&homelabv1.Snapshot{}, nil, false},
 	} {
 		if got := BelongsToCluster(tc.snap, sp, tc.record); got != tc.want {
 			t.Errorf("%s: BelongsToCluster = %t, want %t", name, got, tc.want)

@@ -133,9 +133,6 @@ func kubectlCalls() []kubectlCall {
 		// A command in a pod needs a kubelet: podnet_test.go has those.
 		{of: "ShowPodNetwork", script: kubectlLine(k3s.ShowPodNetwork("one")), fails: true, read: func(r result) string { return r.stderr }, want: "not found"},
 
-		secret("k3s-2", "true"),
-		{of: "DeleteNodePasswordsScript", script: k3s.DeleteNodePasswordsScript("k3s-1")},
-		secret("k3s-2", "false"),
 		secret("k3s-1", "true"),
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},

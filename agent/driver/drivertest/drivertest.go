@@ -16,6 +16,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/loss"
 )
 
 // World is a fresh host for one test: the driver that manages it, and functions that change it as
@@ -133,8 +134,23 @@ func (c *caller) stop(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error)
 	return c.w.Driver.Stop(c.context(), &driverv1.StopRequest{Identity: id, Force: true, Deadline: deadline()}, c.report)
 }
 
+// LossOf lists all that a VM has, as a plan that destroys it does. It returns nil if the driver does not report the VM.
+func LossOf(ctx context.Context, d driver.Driver, vmid int32) *homelabv1.Loss {
+	seen, _ := d.Observe(ctx, true)
+	for _, vm := range seen.GetVms() {
+		if vm.GetVmid() == vmid {
+			return loss.Of(vm)
+		}
+	}
+	return nil
+}
+
+// destroy allows the loss of all that the VM has, unless req has a list or rolls back.
 func (c *caller) destroy(req *driverv1.DestroyRequest) (*homelabv1.VirtualMachine, error) {
 	req.Deadline = deadline()
+	if req.GetLoss() == nil && !req.GetHalfBuilt() {
+		req.Loss = LossOf(c.context(), c.w.Driver, req.GetIdentity().GetVmid())
+	}
 	return c.w.Driver.Destroy(c.context(), req, c.report)
 }
 

@@ -35,7 +35,7 @@ func newHostWithAccessSettings(t *testing.T) *host {
 // qm destroy drops these settings, with or without --purge. Each call uses a new driver, as after a crash.
 func TestRecreatedVMKeepsPoolPermissionsAndFirewall(t *testing.T) {
 	h := newHostWithAccessSettings(t)
-	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
+	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: h.lossOf(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	got := h.read("etc/pve/user.cfg")
@@ -68,7 +68,7 @@ func TestRecreatedVMKeepsPoolPermissionsAndFirewall(t *testing.T) {
 func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 	h := newHostWithAccessSettings(t)
 	d := h.driver()
-	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201)}, ignoreEvents); err != nil {
+	if _, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: h.lossOf(201)}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 
@@ -95,7 +95,7 @@ func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 // The next guest with that VMID must not inherit the access settings.
 func TestDeletedGuestLeavesNothingBehind(t *testing.T) {
 	h := newHostWithAccessSettings(t)
-	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Purge: true}, ignoreEvents); err != nil {
+	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: h.lossOf(201), Purge: true}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	create(t, h, h.driver())

@@ -17,7 +17,7 @@ import (
 // deadlineMargin is how long before the caller's deadline a listing gives up.
 const deadlineMargin = 2 * time.Second
 
-// ListArchives implements driver.ArchiveLister.
+// ListArchives implements driver.Optional.
 func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc

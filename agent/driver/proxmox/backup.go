@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// BackUp implements driver.Archiver with vzdump. It does not take the driver's lock on the VMID, for which a repair would have to wait.
+// BackUp implements driver.Optional with vzdump. It does not take the driver's lock on the VMID, for which a repair would have to wait.
 func (d *Driver) BackUp(ctx context.Context, req *driverv1.BackUpRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
 	if err := checkIdentity(id); err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// SetBackupJob implements driver.BackupScheduler.
+// SetBackupJob implements driver.Optional.
 func (d *Driver) SetBackupJob(ctx context.Context, req *driverv1.SetBackupJobRequest, report driver.Report) error {
 	want := proto.CloneOf(req.GetJob())
 	if !backupjob.HasOurForm(want.GetId()) {

@@ -21,7 +21,10 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	if err != nil {
 		return err
 	}
-	if err := s.checkDestroyable(c, &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge()}); err != nil {
+
+	// The VM still has the disks that will be moved, so only Destroy can compare it with the plan's list of losses.
+	destroy := &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge(), Loss: lossOf(s.id.GetVmid(), c)}
+	if err := s.checkDestroyable(c, destroy); err != nil {
 		return err
 	}
 

@@ -51,7 +51,7 @@ func TestReplicatedVMIsRefusedWhileStillRunning(t *testing.T) {
 	if _, err := d.Stop(t.Context(), &driverv1.StopRequest{Identity: id, Force: true}, ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
-	_, err = d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id}, ignoreEvents)
+	_, err = d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Loss: h.lossOf(201)}, ignoreEvents)
 	wantRefusedFor(t, err, "pvesr delete 201-0")
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// SetCloudInit implements driver.Volumes. A change of the medium works on every bus, and needs no hotplug.
+// SetCloudInit implements driver.Optional. A change of the medium works on every bus, and needs no hotplug.
 func (d *Driver) SetCloudInit(ctx context.Context, req *driverv1.SetCloudInitRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	edits := []configEdit{removeEjectedFromBootOrder, insertCloudInit(req)}
 	if req.GetEject() {

@@ -14,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// AllowContent implements driver.Volumes. pvesm takes only the whole list, so the digest of storage.cfg keeps it
+// AllowContent implements driver.Optional. pvesm takes only the whole list, so the digest of storage.cfg keeps it
 // from removing what somebody has added meanwhile.
 func (d *Driver) AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report driver.Report) error {
 	has, digest, err := d.storageContent(req.GetStorage())

@@ -55,7 +55,7 @@ func bootDisk(c *parse.Config, disks []parse.Drive) parse.Drive {
 	return parse.Drive{}
 }
 
-// CopyTemplate implements driver.Copier. It runs qemu-img, as Proxmox does for a full clone: pvesm export has no format
+// CopyTemplate implements driver.Optional. It runs qemu-img, as Proxmox does for a full clone: pvesm export has no format
 // that all storages can write.
 func (d *Driver) CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	if !filepath.IsAbs(req.GetPath()) || req.GetMaxBytes() < 0 {

@@ -140,6 +140,11 @@ func (s *session) readDestroyableConfig(req *driverv1.DestroyRequest) (*parse.Co
 	return c, nil
 }
 
+// lossOf lists what Proxmox would delete with a VM.
+func lossOf(vmid int32, c *parse.Config) *homelabv1.Loss {
+	return loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})
+}
+
 // checkDestroyable refuses a VM that must not be destroyed. It does not check whether the VM runs.
 func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
@@ -176,8 +181,7 @@ func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest
 	if isPlaceholder(s.id, c) && len(c.Volumes()) > 0 && !purgedByName {
 		return refuse("it is a placeholder VM and still holds %s", strings.Join(c.Volumes(), ", "))
 	}
-	lost := loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})
-	if more := loss.Unlisted(req.GetLoss(), lost); more != "" {
+	if more := loss.Unlisted(req.GetLoss(), lossOf(vmid, c)); more != "" {
 		return refuse("it holds data that the plan did not list: %s", more)
 	}
 

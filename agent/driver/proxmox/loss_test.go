@@ -42,6 +42,15 @@ func TestDestroyRefusesVMWithDiskAddedAfterPlan(t *testing.T) {
 	}
 }
 
+func TestDestroyWithoutAListOfLossesIsRefused(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Purge: true, Deadline: halfMinute}, ignoreEvents)
+	wantRefused(t, err, "the plan did not list", "vm-201-disk-0")
+}
+
 // The Proxmox CSI plugin plugs volumes of VMID 9999 into guests.
 func TestVolumeOfAnotherVMIDIsNeverChanged(t *testing.T) {
 	h := newHost(t)
@@ -133,4 +142,9 @@ func TestFullSizeIsNeededOnlyForThickDisk(t *testing.T) {
 			t.Errorf("Create on %s: %v", storage, err)
 		}
 	}
+}
+
+// lossOf lists all that a VM has now.
+func (h *host) lossOf(vmid int32) *homelabv1.Loss {
+	return drivertest.LossOf(h.t.Context(), h.driver(), vmid)
 }

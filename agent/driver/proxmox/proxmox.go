@@ -80,9 +80,7 @@ type Driver struct {
 }
 
 var (
-	_ driver.Full    = (*Driver)(nil)
-	_ driver.Copier  = (*Driver)(nil)
-	_ driver.Volumes = (*Driver)(nil)
+	_ driver.Full = (*Driver)(nil)
 )
 
 // Timeouts and intervals.

@@ -54,7 +54,7 @@ func create(t *testing.T, h *host, d *proxmox.Driver) {
 }
 
 func destroy(t *testing.T, d *proxmox.Driver) error {
-	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: drivertest.LossOf(t.Context(), d, 201), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 	return err
 }
 
@@ -264,7 +264,10 @@ func TestDestroyRefusesVMThatChangedSinceCheck(t *testing.T) {
 	create(t, h, d)
 	// Somebody attaches a disk between the claim and the destroy.
 	h.wrapProgram("qm", fmt.Sprintf(`if [ "$1" = set ]; then $REAL "$@" || exit $?; echo "unused0: local:201/vm-201-disk-9.raw" >> %s; exit 0; fi`, h.path(h.configPath(201))))
-	wantRefused(t, destroy(t, d), "changed")
+	listed := h.lossOf(201)
+	listed.Volumes = append(listed.Volumes, &homelabv1.Volume{Volid: "local:201/vm-201-disk-9.raw"}) // so that only the claim can notice it
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: listed, Deadline: halfMinute}, ignoreEvents)
+	wantRefused(t, err, "changed")
 	if h.read(h.configPath(201)) == "" {
 		t.Error("it was destroyed")
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// RestoreArchive implements driver.ArchiveRestorer.
+// RestoreArchive implements driver.Optional.
 func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	vmid := req.GetIdentity().GetVmid()
 	call, err := args.Restore(vmid, req.GetRestore())
@@ -52,7 +52,7 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 	return errors.Join(errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid), removeErr)
 }
 
-// ProtectArchive implements driver.ArchiveRestorer.
+// ProtectArchive implements driver.Optional.
 func (d *Driver) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error {
 	members, err := d.host.Members()
 	if err != nil {

@@ -22,7 +22,7 @@ const (
 	plugDeadline = 6 * time.Hour
 )
 
-// AttachArchive implements driver.ArchiveAttacher. It locks the running VM only to plug the disks in, so no repair waits for the unpacking.
+// AttachArchive implements driver.Optional. It locks the running VM only to plug the disks in, so no repair waits for the unpacking.
 func (d *Driver) AttachArchive(ctx context.Context, req *driverv1.AttachArchiveRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	call, err := args.Unpack(req.GetSpare(), req.GetArchive(), req.GetStorage(), req.GetBandwidth())
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *session) plugDisk(ctx context.Context, slot, volid string) error {
 	return nil
 }
 
-// DetachArchive implements driver.ArchiveAttacher.
+// DetachArchive implements driver.Optional.
 func (d *Driver) DetachArchive(ctx context.Context, req *driverv1.DetachArchiveRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	spare := req.GetSpare()
 	gone := &homelabv1.VirtualMachine{Vmid: spare.GetVmid()}

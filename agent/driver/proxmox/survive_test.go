@@ -305,7 +305,7 @@ func callsAreReportedAsHostSawThem(t *testing.T, h *host) {
 			return d.Stop(t.Context(), &driverv1.StopRequest{Identity: id}, report)
 		},
 		func() (*homelabv1.VirtualMachine, error) {
-			return d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id}, report)
+			return d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Loss: h.lossOf(201)}, report)
 		},
 	} {
 		if _, err := call(); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// TryStorages implements driver.Volumes. pvesm status shows free space also on a pool that creates no volume.
+// TryStorages implements driver.Optional. pvesm status shows free space also on a pool that creates no volume.
 func (d *Driver) TryStorages(ctx context.Context, req *driverv1.TryStoragesRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	return d.changeVM(ctx, "checking", req.GetIdentity(), 0, report, func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 		for _, name := range req.GetStorages() {

@@ -20,7 +20,7 @@ const (
 // of the host's drain lists the other guests.
 func (st *State) InstancesToAwait(host string) (all []records.AwaitedVM) {
 	h := st.Fleet.Hosts[host]
-	if h == nil || h.Obs.GetBootId() == "" {
+	if h == nil || h.Obs == nil {
 		return nil
 	}
 
@@ -31,8 +31,7 @@ func (st *State) InstancesToAwait(host string) (all []records.AwaitedVM) {
 		}
 		within += r.Up + timePerStart
 		weStartIt := st.InAnySpec(r) && !st.CheckPowerProtection(host, r.VMID, r.VM).Blocks()
-		canBeSeen := !r.Container || h.Obs.GetUptimes() != nil
-		if r.Runs && canBeSeen && !weStartIt {
+		if r.Runs && !weStartIt {
 			all = append(all, records.AwaitedVM{VMID: r.VMID, Name: r.Name, Container: r.Container, BootID: h.Obs.GetBootId(), Up: r.Up})
 		}
 	}

@@ -30,7 +30,7 @@ func DrainedHosts(want Desired, seen Observed, now time.Time) (off map[string]re
 	return off, back
 }
 
-// hasRebooted reports whether a host has booted since it was drained. Only older agents and records lack the id of a boot.
+// hasRebooted reports whether a host has booted since it was drained. The record of an earlier release lacks the id of the boot.
 func hasRebooted(h *inventory.Host, d records.Drain, now time.Time) bool {
 	if id := h.Obs.GetBootId(); id != "" && d.BootID != "" {
 		return id != d.BootID

@@ -151,7 +151,7 @@ func (dr Drift) Pending() (ofSpec, others string) {
 }
 
 // Unmanaged describes differences that an apply does not correct: those of an adopted VM, and of a VM whose
-// agent is too old to report its hardware. Values that were not observed are skipped.
+// driver does not report its hardware. Values that were not observed are skipped.
 func (dr Drift) Unmanaged() []string {
 	vm := dr.g.VM
 	w := dr.g.Want
@@ -210,7 +210,7 @@ func ExplainRefusal(g *Guest, c *homelabv1.Change) blocker.Reason {
 	stays := blocker.Refused("homelab does not move a data disk to another storage")
 	switch {
 	case parsed.Option == "backup":
-		return ExplainOldAgent(g.Host.Name, "for that")
+		return blocker.Refused("the driver of " + g.Host.Name + " cannot change that").With(remediation.Edit(key, "", "remove that key from the Spec"))
 	case !moves:
 		return blocker.Refused("a disk cannot shrink").With(remediation.Edit(key, "", "set the current size in the Spec: "+strings.ReplaceAll(c.GetFrom(), " ", "")))
 	case g.Target != nil:

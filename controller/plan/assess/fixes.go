@@ -27,16 +27,6 @@ func (st *State) CorrectKeyFix(key string) remediation.Fix {
 	return remediation.Edit(key, "", text).Then(remediation.Plan)
 }
 
-// ExplainOldAgent refuses what the agent of a host cannot do. what continues "is too old".
-func ExplainOldAgent(host, what string) blocker.Reason {
-	return blocker.Refused("the host agent of " + host + " is too old " + what).With(UpgradeAgentFix(host))
-}
-
-// UpgradeAgentFix returns the fix that installs a newer agent on a host.
-func UpgradeAgentFix(host string) remediation.Fix {
-	return remediation.UpgradeHosts.To("to upgrade it", host)
-}
-
 // RetireVMFix returns the fix that makes a VM stop being a guest, and keeps its disks. Deleting the description deletes the mark.
 func RetireVMFix(host, which, vmid, guest string) remediation.Fix {
 	return remediation.OnHost(host, "to retire "+which+" and keep its disks, stop it and run", "qm set %s --onboot 0 --name old-%s --delete description", vmid, guest)

@@ -29,7 +29,7 @@ func checkLockAndTasks(host string, vm *homelabv1.VirtualMachine, tasks []string
 		return checkRunningTask(vm, tasks)
 	case vm.GetStaleLock():
 		return blocker.Busy(locked + ", but no task is running").With(unlockFix(host, vm))
-	case vm.GetLock() == parse.HibernationLock: // this fix also works with an older host agent
+	case vm.GetLock() == parse.HibernationLock:
 		return blocker.Busy(locked).With(remediation.OnHost(host, "to wake the hibernated VM", "qm start %d", vm.GetVmid()))
 	}
 	return blocker.Busy(locked)

@@ -198,7 +198,7 @@ func (st *State) MemberRef(guest string) *homelabv1.MemberRef {
 }
 
 // HasOwnCordon reports whether we cordoned the guest's Node. The Node itself says so, except after a drain by
-// an older agent, which only the record shows.
+// an earlier release, which only the record shows.
 func (st *State) HasOwnCordon(g *Guest) bool {
 	node := st.Cluster.Node(g.Want.NodeName())
 	return node.GetCordoned() && (node.GetOwnCordon() || g.Record.Cordoned)

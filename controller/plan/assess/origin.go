@@ -115,7 +115,7 @@ func checkCopyable(st *State, c *ImageChoice) blocker.Reason {
 	case h.Blocked.Blocks():
 		return h.Blocked
 	case disk == nil:
-		return ExplainOldAgent(h.Name, "to copy a template, or its driver cannot do that")
+		return blocker.Refused("the driver of " + h.Name + " cannot copy a template").With(st.CorrectKeyFix("images." + c.Entry.Name + ".template"))
 	case o.VM.GetLock() != "":
 		return blocker.Busy(name + " is locked (" + o.VM.GetLock() + ")")
 	case st.Work.Transfers[c.FetchID(h.Name)]:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
@@ -123,16 +124,16 @@ func detectSymptoms(st *State, g *Guest) (seen []Symptom, unchecked []Signal) {
 	}
 
 	reason := probe.GetBooted().GetReason()
-	cause := blocker.CauseOf(probe.GetBooted())
+	cause := probe.GetBooted().GetCause()
 	switch {
 	case fact.IsYes(probe.GetBooted()):
 		add(SignalHealthy, "", "booted")
 	case fact.IsNo(probe.GetBooted()) && cause == homelabv1.Cause_CAUSE_CLOUD_INIT_FAILED:
-		evidence := oldtext.WithoutSymptom(reason)
+		evidence := strings.TrimPrefix(reason, cloudInitFailed+": ")
 		if tail := probe.GetCloudInit().GetReason(); len(tail) > len(reason) {
 			evidence = tail
 		}
-		add(SignalCloudInit, oldtext.CloudInitFailed, evidence)
+		add(SignalCloudInit, cloudInitFailed, evidence)
 	case fact.IsNo(probe.GetBooted()) && cause == homelabv1.Cause_CAUSE_WRONG_ADDRESS:
 		add(SignalWrongAddress, "", reason)
 	case !fact.IsNo(probe.GetBooted()):
@@ -199,7 +200,7 @@ func detectK3sSymptoms(st *State, g *Guest) (seen []Symptom, unchecked []Signal)
 	node := st.Cluster.Node(g.Want.NodeName())
 	switch {
 	case node == nil, fact.IsYes(node.GetReady()):
-	case fact.IsNo(node.GetReady()), blocker.CauseOf(node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT:
+	case fact.IsNo(node.GetReady()), node.GetReady().GetCause() == homelabv1.Cause_CAUSE_KUBELET_SILENT:
 		seen = append(seen, newSymptom(SignalNotReady, "Node "+node.GetName()+" is not Ready", node.GetReady().GetReason()))
 	default:
 		unchecked = append(unchecked, SignalNotReady)
@@ -251,6 +252,9 @@ func k3sWarning(st *State, g *Guest) blocker.Reason {
 func isSSHUnreachable(why string) bool {
 	return why == sshFiltered || why == sshUnreachable || why == sshTimeout
 }
+
+// cloudInitFailed is the name of a symptom, with which the host agent also begins its reason.
+const cloudInitFailed = "cloud-init failed"
 
 // taskSlack allows for Proxmox's task times, which are whole seconds of the host's clock.
 const taskSlack = 3 * time.Second

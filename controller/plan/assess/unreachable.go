@@ -32,7 +32,7 @@ func (st *State) WhyClusterUnreachable() string {
 func (st *State) WhyNodeUnreachable() string {
 	for _, g := range st.Guests {
 		recent := g.Condition.Signal == SignalNotReady && st.Now.Sub(g.Condition.Since) < nodeLag
-		if recent && fact.IsYes(g.K3sActive()) && blocker.CauseOf(st.Node(g).GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT {
+		if recent && fact.IsYes(g.K3sActive()) && st.Node(g).GetReady().GetCause() == homelabv1.Cause_CAUSE_KUBELET_SILENT {
 			return "the kubelet of " + g.Name + " has stopped posting its status"
 		}
 	}

@@ -52,7 +52,7 @@ func backupOf(exclude bool) homelabv1.Backup {
 	return homelabv1.Backup_BACKUP_INCLUDE
 }
 
-// compareBackups compares what backups include. An agent that reports no Backup of a disk cannot set it either.
+// compareBackups compares what backups include. A driver that reports no Backup of a disk cannot set it either.
 func (l *changeList) compareBackups(target, have *homelabv1.Hardware) {
 	if !hasBackup(target.GetSystemDisk()) {
 		l.addIfDifferent("backup", "backup", backupText(have, nil), backupText(target, nil))

@@ -297,7 +297,7 @@ func TestSingleDiskIsExcludedFromBackups(t *testing.T) {
 			want: with(none), changes: "scsi1.backup LIVE",
 		},
 		{name: "somebody did it in Proxmox", applied: with(none), have: with(out), want: with(none), changes: ""},
-		{name: "an older agent", applied: with(none), have: with(none), want: with(out), changes: "scsi1.backup REFUSED"},
+		{name: "a driver that does not report it", applied: with(none), have: with(none), want: with(out), changes: "scsi1.backup REFUSED"},
 	} {
 		if got := changeTexts(change.Diff(change.Target(c.want, c.have, c.applied), c.have)); got != c.changes {
 			t.Errorf("%s: changes = %q, want %q", c.name, got, c.changes)

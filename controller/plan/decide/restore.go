@@ -90,8 +90,7 @@ func warnOfOtherCluster(p *planner, op assess.Operation) {
 		return
 	case snap.GetCluster() == "":
 		text = "this snapshot may belong to another cluster: it was taken from " + cmp.Or(snap.GetGuest(), "an unknown server") +
-			", and the host agent is too old to identify the cluster"
-		fixes = append(fixes, remediation.UpgradeHosts.To("to upgrade the host agent"))
+			", and does not record its cluster"
 	case snap.GetSpec() == p.Spec.Name:
 		text += ", in a cluster that " + p.Spec.Name + " had before"
 	case snap.GetSpec() != "":

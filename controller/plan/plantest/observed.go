@@ -61,14 +61,9 @@ func (w *World) observe(h *Host) *homelabv1.Observation {
 		RootUsedPercent: h.RootPercent, Bridges: h.Bridges, BridgesKnown: Yes(), Storages: h.Storages, StoragesKnown: Yes(),
 		VmsKnown: Yes(), ClusterVmidsKnown: Yes(), LeftoverVmids: slices.Clone(h.Leftovers), Intents: h.Intents,
 		Pools: []string{"nightly"}, PoolsKnown: Yes(), BackupJobs: h.BackupJobs,
-		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps, FollowsQmStart: true, MountsDisks: true, TakesCloudInit: true, TakesSshSettings: true, InstallsPackages: true, KeepsDisks: true, MovesUnusedDisks: true,
-		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, ReportsNetworks: true, BootId: h.bootID(),
-	}
-	if !h.OldAgent {
-		o.Capabilities = []homelabv1.Capability{
-			homelabv1.Capability_CAPABILITY_COMPARES_CREDENTIALS, homelabv1.Capability_CAPABILITY_KEEPS_INSTALLATION, homelabv1.Capability_CAPABILITY_MOVES_CLOUD_INIT,
-			homelabv1.Capability_CAPABILITY_RESTORES_VMS, homelabv1.Capability_CAPABILITY_BACKUP_JOBS,
-		}
+		Images: h.Images, Driver: Yes(), Paused: h.Paused, Steps: h.Steps,
+		Processor: &homelabv1.Processor{Model: h.Processor, Features: h.Processor}, AllowsContent: true, BootId: h.bootID(),
+		Uptimes: &homelabv1.Uptimes{}, K3SCache: &homelabv1.K3SCache{Arch: "amd64"}, FileRoots: []string{"/"},
 	}
 	if h.NoQuorum {
 		o.Quorate = No("1 of 2 votes")
@@ -165,11 +160,16 @@ func observeVM(vm *VM) *homelabv1.VirtualMachine {
 	for _, slot := range vm.Plugged {
 		v.Volumes = append(v.Volumes, &homelabv1.Volume{Volid: "local:9999/vm-9999-pvc-" + slot + ".raw", Slot: slot})
 	}
-
-	for _, one := range v.GetVolumes() {
-		v.Drives = append(v.Drives, &homelabv1.Drive{Slot: one.GetSlot(), Volid: one.GetVolid(), SizeBytes: one.GetSizeBytes(), InSnapshot: len(vm.Snapshots) > 0})
-	}
+	v.Drives = DrivesOf(v)
 	return v
+}
+
+// DrivesOf returns a drive for each volume of a VM.
+func DrivesOf(vm *homelabv1.VirtualMachine) (all []*homelabv1.Drive) {
+	for _, v := range vm.GetVolumes() {
+		all = append(all, &homelabv1.Drive{Slot: v.GetSlot(), Volid: v.GetVolid(), SizeBytes: v.GetSizeBytes(), InSnapshot: len(vm.GetSnapshots()) > 0})
+	}
+	return all
 }
 
 // volumeOf names a disk as a directory storage does. Only qcow2 files can be linked clones, or have snapshots.
@@ -240,7 +240,7 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	for _, node := range slices.Sorted(maps.Keys(w.Nodes)) {
 		m := w.Nodes[node]
 		if !m.NoNode {
-			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints, LocalClaims: m.VM.Claims})
+			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints})
 		}
 		if m.Server {
 			k.Etcd.Members = append(k.Etcd.Members, &homelabv1.EtcdMember{Id: m.ID, Name: fmt.Sprintf("%s-%08s", node, m.ID), Learner: m.Learner, Healthy: factOf(w.isK3sUp(m.VM), "connection refused")})
@@ -250,16 +250,11 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	return l
 }
 
-// listVolumes adds the volumes with their folders, if there are claims on data disks.
+// listVolumes adds the local volumes with their folders.
 func (w *World) listVolumes(view *homelabv1.NodesView) {
-	if len(w.DataClaims) == 0 {
-		return
-	}
-
-	view.ListsLocalVolumes = true
 	for _, node := range view.GetNodes() {
-		for _, claim := range node.GetLocalClaims() {
-			view.LocalVolumes = append(view.LocalVolumes, &homelabv1.LocalVolume{Node: node.GetName(), Claim: claim, Path: "/srv/" + claim})
+		for _, claim := range w.Nodes[node.GetName()].VM.Claims {
+			view.LocalVolumes = append(view.LocalVolumes, &homelabv1.LocalVolume{Name: "pv-" + claim, Node: node.GetName(), Claim: claim, Path: "/srv/" + claim})
 		}
 	}
 	for _, guest := range slices.Sorted(maps.Keys(w.DataClaims)) {

@@ -17,12 +17,13 @@ type System struct {
 }
 
 func (sys *System) packages() *homelabv1.Packages {
-	pk := &homelabv1.Packages{Known: factOf(!sys.FailingRepository, "a repository answers 401"), Manager: "apt", Updates: sys.Updates}
+	pk := &homelabv1.Packages{Known: factOf(!sys.FailingRepository, "a repository answers 401"), Manager: "apt", Updates: sys.Updates, RunningKernel: "6.8"}
 	if sys.Kernel {
 		pk.Kernel = "6.14"
 	}
 	if sys.NeedsReboot {
 		pk.RebootNeeded = "another kernel is installed"
+		pk.NextKernel = "6.14"
 	}
 	return pk
 }

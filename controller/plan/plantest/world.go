@@ -68,7 +68,6 @@ type World struct {
 type Host struct {
 	System
 	Ceph              bool
-	OldAgent          bool   // its agent has no capabilities
 	StaysOff          bool   // it does not come back from a reboot
 	Name, Node, PVE   string // PVE is its PVE cluster; empty for none
 	Off, AgentGone    bool

@@ -26,7 +26,7 @@ const (
 type BackupSelection int32
 
 const (
-	// Unknown, also from older controllers.
+	// Unknown.
 	BackupSelection_BACKUP_SELECTION_UNSPECIFIED BackupSelection = 0
 	// An enabled job selects the disk with the data.
 	BackupSelection_BACKUP_SELECTION_SELECTED BackupSelection = 1
@@ -144,7 +144,7 @@ func (Coverage) EnumDescriptor() ([]byte, []int) {
 type FilesPlace int32
 
 const (
-	// Unknown, also from older controllers.
+	// Unknown.
 	FilesPlace_FILES_PLACE_UNSPECIFIED FilesPlace = 0
 	// In the volume's folder in its guest.
 	FilesPlace_FILES_PLACE_IN_GUEST FilesPlace = 1
@@ -412,10 +412,9 @@ type Archive struct {
 	Disks map[string]string `protobuf:"bytes,8,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether it is encrypted with the storage's key.
 	Encrypted bool `protobuf:"varint,9,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
-	// Its size in bytes; 0 from older agents. On a Proxmox Backup Server, that is the size of the disks.
+	// Its size in bytes. On a Proxmox Backup Server, that is the size of the disks.
 	Bytes int64 `protobuf:"varint,10,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// The saved settings that give the VM access to its host, or to disks that the archive lacks, as "key: value". Older agents
-	// omit them.
+	// The saved settings that give the VM access to its host, or to disks that the archive lacks, as "key: value".
 	HostAccess    []string `protobuf:"bytes,11,rep,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -619,7 +618,7 @@ func (x *VmRestore) GetStaysOff() bool {
 	return false
 }
 
-// BackupJob is a backup job of Proxmox. Older agents report only the id and the VMIDs, and only of jobs that list their VMs.
+// BackupJob is a backup job of Proxmox.
 type BackupJob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its id, or vzdump.cron for a job in that file.

@@ -210,20 +210,17 @@ type Node struct {
 	EtcdName string `protobuf:"bytes,7,opt,name=etcd_name,json=etcdName,proto3" json:"etcd_name,omitempty"`
 	// Whether it is unschedulable (spec.unschedulable).
 	Cordoned bool `protobuf:"varint,8,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
-	// Claims (namespace/name) whose volumes exist only on this Node. The list is complete only when
-	// NodesView.volumes_known is yes.
-	LocalClaims []string `protobuf:"bytes,9,rep,name=local_claims,json=localClaims,proto3" json:"local_claims,omitempty"`
 	// Its labels, key=value, sorted. Every Node has some: empty is not known.
 	Labels []string `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty"`
 	// Its taints, key=value:effect or key:effect, sorted. Not known when labels is empty.
 	Taints []string `protobuf:"bytes,11,rep,name=taints,proto3" json:"taints,omitempty"`
-	// Whether homelab cordoned it, by the field manager of spec.unschedulable. An older agent never sets it.
+	// Whether homelab cordoned it, by the field manager of spec.unschedulable.
 	OwnCordon bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// The machine-id of the machine that reported its status; empty when not known.
 	MachineId string `protobuf:"bytes,50,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// The keys of the labels that were set with kubectl. An older agent sends none.
+	// The keys of the labels that were set with kubectl.
 	LabelsByHand []string `protobuf:"bytes,320,rep,name=labels_by_hand,json=labelsByHand,proto3" json:"labels_by_hand,omitempty"`
-	// The annotations that a new Node of the same guest gets, key=value, sorted. An older agent sends none.
+	// The annotations that a new Node of the same guest gets, key=value, sorted.
 	Annotations []string `protobuf:"bytes,321,rep,name=annotations,proto3" json:"annotations,omitempty"`
 	// The settings with which its k3s last started, from the annotation k3s.io/node-args, in the form of
 	// K3sInstallation.settings_yaml. Empty when not known.
@@ -316,13 +313,6 @@ func (x *Node) GetCordoned() bool {
 		return x.Cordoned
 	}
 	return false
-}
-
-func (x *Node) GetLocalClaims() []string {
-	if x != nil {
-		return x.LocalClaims
-	}
-	return nil
 }
 
 func (x *Node) GetLabels() []string {
@@ -496,18 +486,16 @@ type NodesView struct {
 	VolumesKnown *Fact `protobuf:"bytes,3,opt,name=volumes_known,json=volumesKnown,proto3" json:"volumes_known,omitempty"`
 	// The volumes of Node.local_claims with their paths, and those of Nodes that are gone.
 	LocalVolumes []*LocalVolume `protobuf:"bytes,4,rep,name=local_volumes,json=localVolumes,proto3" json:"local_volumes,omitempty"`
-	// Whether local_volumes is filled. Unset from older agents.
-	ListsLocalVolumes bool `protobuf:"varint,5,opt,name=lists_local_volumes,json=listsLocalVolumes,proto3" json:"lists_local_volumes,omitempty"`
-	// The claims of all bound volumes, local or not, by the volume's name. Empty from older agents.
+	// The claims of all bound volumes, local or not, by the volume's name.
 	Claims map[string]string `protobuf:"bytes,300,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The kube-vip DaemonSets that homelab did not deploy, by NAMESPACE/NAME. The value is the address at which the
-	// DaemonSet provides the API, and is empty if it names none. Missing if not asked for or unreadable, and from older agents.
+	// DaemonSet provides the API, and is empty if it names none. Missing if not asked for or unreadable.
 	KubeVips map[string]string `protobuf:"bytes,520,rep,name=kube_vips,json=kubeVips,proto3" json:"kube_vips,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The persistent volumes that are released, or have no claim yet. Empty from older agents.
+	// The persistent volumes that are released, or have no claim yet.
 	UnboundVolumes []*LocalVolume `protobuf:"bytes,780,rep,name=unbound_volumes,json=unboundVolumes,proto3" json:"unbound_volumes,omitempty"`
 	// The network interfaces that the kube_vips are configured to use.
 	KubeVipInterfaces []string `protobuf:"bytes,800,rep,name=kube_vip_interfaces,json=kubeVipInterfaces,proto3" json:"kube_vip_interfaces,omitempty"`
-	// The cluster that has answered. Unset if the server's CA could not be read, and from older agents.
+	// The cluster that has answered. Unset if the server's CA could not be read.
 	Cluster       *ClusterIdentity `protobuf:"bytes,806,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -569,13 +557,6 @@ func (x *NodesView) GetLocalVolumes() []*LocalVolume {
 		return x.LocalVolumes
 	}
 	return nil
-}
-
-func (x *NodesView) GetListsLocalVolumes() bool {
-	if x != nil {
-		return x.ListsLocalVolumes
-	}
-	return false
 }
 
 func (x *NodesView) GetClaims() map[string]string {
@@ -686,9 +667,9 @@ type LocalVolume struct {
 	Claim string `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
 	// Its folder on that machine; empty when not known.
 	Path string `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
-	// The name of the PersistentVolume; empty from older agents.
+	// The name of the PersistentVolume.
 	Name string `protobuf:"bytes,300,opt,name=name,proto3" json:"name,omitempty"`
-	// When the PersistentVolume was created; unset from older agents.
+	// When the PersistentVolume was created.
 	Created       *timestamppb.Timestamp `protobuf:"bytes,780,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -858,13 +839,13 @@ type EtcdView struct {
 	// Identifies the server token with which the cluster's keys are encrypted: the first 6 hex digits of the SHA-256 of
 	// its password. Empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
-	// The database of the member that answered; unset when not known, or from an older agent. Its quota is negative when
+	// The database of the member that answered; unset when not known. Its quota is negative when
 	// it has no limit.
 	Space *EtcdSpace `protobuf:"bytes,61,opt,name=space,proto3" json:"space,omitempty"`
 	// The alarms that any member reported, sorted: CORRUPT, NOSPACE.
 	Alarms []string `protobuf:"bytes,62,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	// The name of this server's member, from its disk, so also while etcd does not answer. k3s chooses a new one for each
-	// join and restore. Empty when not known, or from an older agent.
+	// join and restore. Empty when not known.
 	SelfName      string `protobuf:"bytes,63,opt,name=self_name,json=selfName,proto3" json:"self_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1142,13 +1123,13 @@ type Snapshot struct {
 	// In a request for a new one without a name: what it is taken before, in one word (upgrade). Its name says so.
 	Before string `protobuf:"bytes,10,opt,name=before,proto3" json:"before,omitempty"`
 	// Its cluster: a ClusterRecord.id. For a snapshot that was taken without one, the hash of the CA in its token. Empty
-	// when not known: from an older agent, or if the token cannot be read.
+	// if the token cannot be read.
 	Cluster string `protobuf:"bytes,11,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// The name that the cluster's Spec had then, for people. Empty if an older agent or controller took the snapshot.
+	// The name that the cluster's Spec had then, for people. Empty if an early release took the snapshot.
 	Spec string `protobuf:"bytes,12,opt,name=spec,proto3" json:"spec,omitempty"`
 	// The names of the PersistentVolumes in it; valid only when lists_volumes is set.
 	Volumes []string `protobuf:"bytes,300,rep,name=volumes,proto3" json:"volumes,omitempty"`
-	// Whether volumes is filled. Unset if an older agent took or copied the snapshot.
+	// Whether volumes is filled. Unset if an early release took or copied the snapshot.
 	ListsVolumes  bool `protobuf:"varint,301,opt,name=lists_volumes,json=listsVolumes,proto3" json:"lists_volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1504,7 +1485,7 @@ type K3SWant struct {
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	// The https address of k3s's releases, if the Spec names one. Empty: the install script decides.
 	Releases string `protobuf:"bytes,16,opt,name=releases,proto3" json:"releases,omitempty"`
-	// The files of the release that the host has for the guest. Unset from an older controller.
+	// The files of the release that the host has for the guest.
 	Release *K3SRelease `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"`
 	// The keys of config.yaml that the node got from a Spec. A node that keeps its installation loses those that the Spec
 	// no longer has.
@@ -1696,7 +1677,7 @@ type K3SRelease struct {
 	// The install script.
 	ScriptSha256 string `protobuf:"bytes,3,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"`
 	// The archive of k3s's container images, if the Spec does not ask for it. A guest that cannot take it pulls the images
-	// by itself, as it does with an older agent.
+	// by itself.
 	OptionalImagesSha256 string `protobuf:"bytes,160,opt,name=optional_images_sha256,json=optionalImagesSha256,proto3" json:"optional_images_sha256,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -1984,7 +1965,7 @@ var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xda\x03\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xcb\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -1993,8 +1974,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x06server\x18\x05 \x01(\bR\x06server\x12\x18\n" +
 	"\aaddress\x18\x06 \x01(\tR\aaddress\x12\x1b\n" +
 	"\tetcd_name\x18\a \x01(\tR\betcdName\x12\x1a\n" +
-	"\bcordoned\x18\b \x01(\bR\bcordoned\x12!\n" +
-	"\flocal_claims\x18\t \x03(\tR\vlocalClaims\x12\x16\n" +
+	"\bcordoned\x18\b \x01(\bR\bcordoned\x12\x16\n" +
 	"\x06labels\x18\n" +
 	" \x03(\tR\x06labels\x12\x16\n" +
 	"\x06taints\x18\v \x03(\tR\x06taints\x12\x1d\n" +
@@ -2004,19 +1984,19 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"machine_id\x182 \x01(\tR\tmachineId\x12%\n" +
 	"\x0elabels_by_hand\x18\xc0\x02 \x03(\tR\flabelsByHand\x12!\n" +
 	"\vannotations\x18\xc1\x02 \x03(\tR\vannotations\x12$\n" +
-	"\rsettings_yaml\x18\xf4\x03 \x01(\tR\fsettingsYaml\"8\n" +
+	"\rsettings_yaml\x18\xf4\x03 \x01(\tR\fsettingsYamlJ\x04\b\t\x10\n" +
+	"R\flocal_claims\"8\n" +
 	"\bManifest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aobjects\x18\x02 \x03(\tR\aobjects\"c\n" +
 	"\rManifestsView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12*\n" +
-	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\xa3\x05\n" +
+	"\x05files\x18\x02 \x03(\v2\x14.homelab.v1.ManifestR\x05files\"\x8e\x05\n" +
 	"\tNodesView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12&\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x10.homelab.v1.NodeR\x05nodes\x125\n" +
 	"\rvolumes_known\x18\x03 \x01(\v2\x10.homelab.v1.FactR\fvolumesKnown\x12<\n" +
-	"\rlocal_volumes\x18\x04 \x03(\v2\x17.homelab.v1.LocalVolumeR\flocalVolumes\x12.\n" +
-	"\x13lists_local_volumes\x18\x05 \x01(\bR\x11listsLocalVolumes\x12:\n" +
+	"\rlocal_volumes\x18\x04 \x03(\v2\x17.homelab.v1.LocalVolumeR\flocalVolumes\x12:\n" +
 	"\x06claims\x18\xac\x02 \x03(\v2!.homelab.v1.NodesView.ClaimsEntryR\x06claims\x12A\n" +
 	"\tkube_vips\x18\x88\x04 \x03(\v2#.homelab.v1.NodesView.KubeVipsEntryR\bkubeVips\x12A\n" +
 	"\x0funbound_volumes\x18\x8c\x06 \x03(\v2\x17.homelab.v1.LocalVolumeR\x0eunboundVolumes\x12/\n" +
@@ -2027,7 +2007,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rKubeVipsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"r\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x05\x10\x06R\x13lists_local_volumes\"r\n" +
 	"\x0fClusterIdentity\x12\x17\n" +
 	"\aca_hash\x18\x01 \x01(\tR\x06caHash\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x124\n" +

@@ -237,9 +237,9 @@ type Event struct {
 	OnlyWaits bool `protobuf:"varint,14,opt,name=only_waits,json=onlyWaits,proto3" json:"only_waits,omitempty"`
 	// How long such a step took in an earlier run; set with EVENT_KIND_STEP_STARTED if there was one.
 	Expected *durationpb.Duration `protobuf:"bytes,15,opt,name=expected,proto3" json:"expected,omitempty"`
-	// The fixes that the text describes. Empty from older programs.
+	// The fixes that the text describes.
 	WaysOut []*WayOut `protobuf:"bytes,360,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
-	// How many steps the run has; for EVENT_KIND_RUN_STARTED. 0 from older controllers.
+	// How many steps the run has; for EVENT_KIND_RUN_STARTED. 0 in the events that an early release has stored.
 	Steps int32 `protobuf:"varint,620,opt,name=steps,proto3" json:"steps,omitempty"`
 	// What explains a failure. A driver sets it with a failed call, and an agent with EVENT_KIND_STEP_FAILED. A controller
 	// sends it only in FollowRun, and only to admins.

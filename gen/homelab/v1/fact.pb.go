@@ -84,7 +84,7 @@ func (Truth) EnumDescriptor() ([]byte, []int) {
 type Cause int32
 
 const (
-	// Not set: the sender is older than this field.
+	// No cause is named.
 	Cause_CAUSE_UNSPECIFIED Cause = 0
 	// Any other cause.
 	Cause_CAUSE_OTHER Cause = 1

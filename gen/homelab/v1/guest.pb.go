@@ -82,7 +82,7 @@ func (Firmware) EnumDescriptor() ([]byte, []int) {
 type Backup int32
 
 const (
-	// As Hardware.exclude_from_backup says. Older agents report nothing else.
+	// As Hardware.exclude_from_backup says.
 	Backup_BACKUP_UNSPECIFIED Backup = 0
 	// Backups include the disk.
 	Backup_BACKUP_INCLUDE Backup = 1
@@ -141,7 +141,7 @@ const (
 	ImageType_IMAGE_TYPE_DISK ImageType = 1
 	// An ISO file for a guest's CD drive.
 	ImageType_IMAGE_TYPE_ISO ImageType = 2
-	// A file of a k3s release. Only an agent that reports Observation.k3s_cache is sent this type.
+	// A file of a k3s release.
 	ImageType_IMAGE_TYPE_K3S ImageType = 3
 )
 
@@ -367,7 +367,7 @@ func (Power) EnumDescriptor() ([]byte, []int) {
 type CloudInitDrive int32
 
 const (
-	// The host agent or its driver does not report the state. Older ones also report this for a VM without such a drive.
+	// The driver does not report the state.
 	CloudInitDrive_CLOUD_INIT_DRIVE_UNSPECIFIED CloudInitDrive = 0
 	// Proxmox generates the drive at each start, and needs the VM's snippets for that.
 	CloudInitDrive_CLOUD_INIT_DRIVE_INSERTED CloudInitDrive = 1
@@ -1188,8 +1188,6 @@ type GuestWant struct {
 	HostKeys []string `protobuf:"bytes,13,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
 	// The guest's machine-id; empty before its first boot.
 	MachineId string `protobuf:"bytes,14,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
-	// Memory that is reserved for the host itself, in bytes.
-	ReserveMemoryBytes int64 `protobuf:"varint,15,opt,name=reserve_memory_bytes,json=reserveMemoryBytes,proto3" json:"reserve_memory_bytes,omitempty"`
 	// The last known addresses of the guest, without prefix length; for guests with DHCP.
 	KnownAddresses []string `protobuf:"bytes,16,rep,name=known_addresses,json=knownAddresses,proto3" json:"known_addresses,omitempty"`
 	// Whether the guest will run k3s. Its kernel is then prepared for k3s.
@@ -1209,21 +1207,20 @@ type GuestWant struct {
 	DiskUuid string `protobuf:"bytes,23,opt,name=disk_uuid,json=diskUuid,proto3" json:"disk_uuid,omitempty"`
 	// See disk_uuid.
 	DiskGeneration int32 `protobuf:"varint,24,opt,name=disk_generation,json=diskGeneration,proto3" json:"disk_generation,omitempty"`
-	// Whether people install the cluster's CNI themselves. A Node that lacks only its CNI then counts as Ready. An older
-	// agent waits for Ready.
+	// Whether people install the cluster's CNI themselves. A Node that lacks only its CNI then counts as Ready.
 	OwnCni bool `protobuf:"varint,60,opt,name=own_cni,json=ownCni,proto3" json:"own_cni,omitempty"`
-	// The proxy variables for downloads in the guest, as NAME=value, sorted. An older agent ignores them.
+	// The proxy variables for downloads in the guest, as NAME=value, sorted.
 	Proxy []string `protobuf:"bytes,61,rep,name=proxy,proto3" json:"proxy,omitempty"`
 	// Whether the VM is reclaimed, or its system disk may have booted before for another reason. The host agent may then ask the
-	// QEMU guest agent for the host keys, the machine-id and the hostname, if they differ from those here. Unset from older controllers.
+	// QEMU guest agent for the host keys, the machine-id and the hostname, if they differ from those here.
 	TakesBack bool `protobuf:"varint,62,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
 	// Whether a new VM gets network data from the agent, which does not rename its interfaces. Otherwise it gets that of
-	// Proxmox. Only in the step that creates the VM; unset from older controllers.
+	// Proxmox. Only in the step that creates the VM.
 	OwnNetworkData bool `protobuf:"varint,160,opt,name=own_network_data,json=ownNetworkData,proto3" json:"own_network_data,omitempty"`
 	// How long a verify command that fails is tried again. Unset is one attempt.
 	VerifyTimeout *durationpb.Duration `protobuf:"bytes,220,opt,name=verify_timeout,json=verifyTimeout,proto3" json:"verify_timeout,omitempty"`
 	// The folders of the data disks, by slot, which the first boot mounts before cloud_init takes effect. Only in the step that creates
-	// the VM. An older agent ignores them, and mounts the disks after that boot.
+	// the VM.
 	Mounts        map[string]string `protobuf:"bytes,221,rep,name=mounts,proto3" json:"mounts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1355,13 +1352,6 @@ func (x *GuestWant) GetMachineId() string {
 		return x.MachineId
 	}
 	return ""
-}
-
-func (x *GuestWant) GetReserveMemoryBytes() int64 {
-	if x != nil {
-		return x.ReserveMemoryBytes
-	}
-	return 0
 }
 
 func (x *GuestWant) GetKnownAddresses() []string {
@@ -1944,7 +1934,7 @@ type VirtualMachine struct {
 	Protection bool `protobuf:"varint,10,opt,name=protection,proto3" json:"protection,omitempty"`
 	// Whether the Proxmox HA manager manages it.
 	HaManaged bool `protobuf:"varint,11,opt,name=ha_managed,json=haManaged,proto3" json:"ha_managed,omitempty"`
-	// Whether its HA resource is in the state ignored. ha_managed is set then too. False from older agents.
+	// Whether its HA resource is in the state ignored. ha_managed is set then too.
 	HaIgnored bool `protobuf:"varint,390,opt,name=ha_ignored,json=haIgnored,proto3" json:"ha_ignored,omitempty"`
 	// Configured memory in bytes.
 	MemoryBytes int64 `protobuf:"varint,12,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
@@ -1995,19 +1985,18 @@ type VirtualMachine struct {
 	// Why Proxmox would not let us recreate it (a replication job), with the command that helps; empty when nothing
 	// prevents it.
 	Bound string `protobuf:"bytes,33,opt,name=bound,proto3" json:"bound,omitempty"`
-	// The hardware after the next start, including pending settings. Unset from older agents, and when the
+	// The hardware after the next start, including pending settings. Unset if the driver does not report it, or the
 	// configuration could not be read.
 	Hardware *Hardware `protobuf:"bytes,34,opt,name=hardware,proto3" json:"hardware,omitempty"`
 	// Names of the Proxmox settings that take effect at the next start (memory, net0).
 	Pending []string `protobuf:"bytes,35,rep,name=pending,proto3" json:"pending,omitempty"`
-	// All drives that a migration moves, or that prevent a migration; empty from older agents.
+	// All drives that a migration moves, or that prevent a migration.
 	Drives []*Drive `protobuf:"bytes,100,rep,name=drives,proto3" json:"drives,omitempty"`
 	// Its replication jobs.
 	Replications []*Replication `protobuf:"bytes,101,rep,name=replications,proto3" json:"replications,omitempty"`
-	// The snippets that Proxmox reads for cloud-init when the VM starts (local:snippets/x.yaml); empty from older agents.
+	// The snippets that Proxmox reads for cloud-init when the VM starts (local:snippets/x.yaml).
 	Snippets []string `protobuf:"bytes,102,rep,name=snippets,proto3" json:"snippets,omitempty"`
 	// The settings that hardware does not express, as in the file of Proxmox (sata0: /dev/sdb,size=4T), without secrets.
-	// Empty from older agents.
 	OtherSettings []string `protobuf:"bytes,45,rep,name=other_settings,json=otherSettings,proto3" json:"other_settings,omitempty"`
 	// The login user that it was created with; empty when not known.
 	User string `protobuf:"bytes,140,opt,name=user,proto3" json:"user,omitempty"`
@@ -2015,15 +2004,15 @@ type VirtualMachine struct {
 	TemplateDisk *TemplateDisk `protobuf:"bytes,470,opt,name=template_disk,json=templateDisk,proto3" json:"template_disk,omitempty"`
 	// The settings without the pending changes. It is set only if there are such changes.
 	RunningHardware *Hardware `protobuf:"bytes,600,opt,name=running_hardware,json=runningHardware,proto3" json:"running_hardware,omitempty"`
-	// Whether it has a lock that no task on its host will release. False for a hibernated VM, and from older agents.
+	// Whether it has a lock that no task on its host will release. False for a hibernated VM.
 	StaleLock bool `protobuf:"varint,900,opt,name=stale_lock,json=staleLock,proto3" json:"stale_lock,omitempty"`
-	// Whether it is suspended to disk, and the driver's Start resumes it despite its lock. False from older agents.
+	// Whether it is suspended to disk, and the driver's Start resumes it despite its lock.
 	Hibernated bool `protobuf:"varint,901,opt,name=hibernated,proto3" json:"hibernated,omitempty"`
 	// The state of its cloud-init drive.
 	CloudInitDrive CloudInitDrive `protobuf:"varint,940,opt,name=cloud_init_drive,json=cloudInitDrive,proto3,enum=homelab.v1.CloudInitDrive" json:"cloud_init_drive,omitempty"`
-	// When Proxmox last restored it from a backup, as far as the host's task index goes back. Unset from older agents.
+	// When Proxmox last restored it from a backup, as far as the host's task index goes back.
 	LastRestore *timestamppb.Timestamp `protobuf:"bytes,941,opt,name=last_restore,json=lastRestore,proto3" json:"last_restore,omitempty"`
-	// Its failed backups on this host, newest first. Empty from older agents.
+	// Its failed backups on this host, newest first.
 	FailedBackups []*FailedBackup `protobuf:"bytes,1030,rep,name=failed_backups,json=failedBackups,proto3" json:"failed_backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2507,23 +2496,23 @@ type GuestLook struct {
 	// earlier boot was slow. Unset is no extra time.
 	ExtraBootTime *durationpb.Duration `protobuf:"bytes,12,opt,name=extra_boot_time,json=extraBootTime,proto3" json:"extra_boot_time,omitempty"`
 	// What the guest agent reports differently from the GuestWant (SSH host key, machine-id, hostname). It is asked only
-	// if SSH shows another machine, or no host key is known. Empty from older agents.
+	// if SSH shows another machine, or no host key is known.
 	Differs []string `protobuf:"bytes,13,rep,name=differs,proto3" json:"differs,omitempty"`
 	// The data disks that an agent has written into the guest's /etc/fstab; valid only when mounts_known is set.
 	Mounts []*Mount `protobuf:"bytes,140,rep,name=mounts,proto3" json:"mounts,omitempty"`
-	// Whether /etc/fstab was read. Unset from older agents.
+	// Whether /etc/fstab was read.
 	MountsKnown bool `protobuf:"varint,141,opt,name=mounts_known,json=mountsKnown,proto3" json:"mounts_known,omitempty"`
-	// Whether the guest has yet to install its guest agent, and goes on trying. Unset from older agents.
+	// Whether the guest has yet to install its guest agent, and goes on trying.
 	InstallsGuestAgent bool `protobuf:"varint,160,opt,name=installs_guest_agent,json=installsGuestAgent,proto3" json:"installs_guest_agent,omitempty"`
 	// The end of the output of its last attempt; empty when none has failed.
 	GuestAgentFailure string `protobuf:"bytes,161,opt,name=guest_agent_failure,json=guestAgentFailure,proto3" json:"guest_agent_failure,omitempty"`
-	// The folders of LookRequest.folders that have files, and are not mounted. Empty from older agents.
+	// The folders of LookRequest.folders that have files, and are not mounted.
 	FoldersWithFiles []string `protobuf:"bytes,210,rep,name=folders_with_files,json=foldersWithFiles,proto3" json:"folders_with_files,omitempty"`
-	// The folders whose files have begun to move onto a disk, by its slot, until that has ended. Empty from older agents.
+	// The folders whose files have begun to move onto a disk, by its slot, until that has ended.
 	MovingFolders map[string]string `protobuf:"bytes,211,rep,name=moving_folders,json=movingFolders,proto3" json:"moving_folders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The guest's pending updates, by the lists that it has; unset until they were read, and from older agents.
+	// The guest's pending updates, by the lists that it has; unset until they were read.
 	Packages *Packages `protobuf:"bytes,220,opt,name=packages,proto3" json:"packages,omitempty"`
-	// The folders of pods' volumes; unset when they were not read, and from older agents.
+	// The folders of pods' volumes; unset when they were not read.
 	VolumeFolders *VolumeFolders `protobuf:"bytes,300,opt,name=volume_folders,json=volumeFolders,proto3" json:"volume_folders,omitempty"`
 	// What restores of files have left in it, oldest first on each disk.
 	SetAside      []*SetAsideFiles `protobuf:"bytes,1040,rep,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
@@ -2805,7 +2794,7 @@ type K3SLook struct {
 	// Whether k3s has what it needs of the guest: room on its disk, the right time, valid certificates. If not, the cause
 	// says what is missing. A yes can have a reason too: what will soon be missing.
 	Provided *Fact `protobuf:"bytes,11,opt,name=provided,proto3" json:"provided,omitempty"`
-	// The manifests on this server; unset when it was not asked, or when the agent is older than this field.
+	// The manifests on this server; unset when it was not asked.
 	Manifests *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	// Identifies the token with which k3s starts here, as EtcdView.token_id does; empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
@@ -2817,25 +2806,23 @@ type K3SLook struct {
 	// Whether k3s last exited because etcd's log on this disk is shorter than the cluster knows it to be.
 	EtcdLogLost bool `protobuf:"varint,83,opt,name=etcd_log_lost,json=etcdLogLost,proto3" json:"etcd_log_lost,omitempty"`
 	// The disk of this server's etcd member, as last measured, so also while k3s is down. Unset if that was over an hour
-	// ago or never, and from older agents.
+	// ago or never.
 	EtcdDisk *EtcdDisk `protobuf:"bytes,240,opt,name=etcd_disk,json=etcdDisk,proto3" json:"etcd_disk,omitempty"`
-	// The k3s that another tool has installed. Unset if homelab installed it, if the guest has none, if looked is not yes,
-	// and from older agents.
+	// The k3s that another tool has installed. Unset if homelab installed it, if the guest has none, or if looked is not yes.
 	Installation *K3SInstallation `protobuf:"bytes,500,opt,name=installation,proto3" json:"installation,omitempty"`
-	// The database of this server. Unspecified from older agents.
+	// The database of this server.
 	Datastore Datastore `protobuf:"varint,501,opt,name=datastore,proto3,enum=homelab.v1.Datastore" json:"datastore,omitempty"`
 	// The static pods, manifests and configuration files in k3s's folders that neither k3s nor homelab wrote, sorted.
-	// Empty from older agents.
 	UserFiles []string `protobuf:"bytes,750,rep,name=user_files,json=userFiles,proto3" json:"user_files,omitempty"`
-	// Whether containers outlive a restart of k3s, because its running unit has KillMode=process. False from older agents.
+	// Whether containers outlive a restart of k3s, because its running unit has KillMode=process.
 	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
-	// The system around k3s. Unset if it was not read, and from older agents.
+	// The system around k3s. Unset if it was not read.
 	System *GuestSystem `protobuf:"bytes,800,opt,name=system,proto3" json:"system,omitempty"`
 	// Whether the server has an SQLite database, even if it does not use it. A conversion to etcd renames that file when it finishes.
 	HasSqliteFile bool `protobuf:"varint,801,opt,name=has_sqlite_file,json=hasSqliteFile,proto3" json:"has_sqlite_file,omitempty"`
-	// Whether k3s does not start because etcd cannot read its own files. False from older agents.
+	// Whether k3s does not start because etcd cannot read its own files.
 	EtcdDamaged bool `protobuf:"varint,900,opt,name=etcd_damaged,json=etcdDamaged,proto3" json:"etcd_damaged,omitempty"`
-	// How registries.yaml compares with LookRequest.registries_file. Unset if it was not asked, and from older agents.
+	// How registries.yaml compares with LookRequest.registries_file. Unset if it was not asked.
 	Registries    *FileComparison `protobuf:"bytes,1070,opt,name=registries,proto3" json:"registries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3166,7 +3153,7 @@ type VolumeFolders struct {
 	Empty []string `protobuf:"bytes,2,rep,name=empty,proto3" json:"empty,omitempty"`
 	// The requested paths that do not exist.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
-	// The disk of each folder for which that is proven. Empty from older agents.
+	// The disk of each folder for which that is proven.
 	Disks         map[string]*FolderDisk `protobuf:"bytes,780,rep,name=disks,proto3" json:"disks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3747,7 +3734,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amirrors\x18\x06 \x03(\tR\amirrors\x12)\n" +
 	"\x04type\x18\a \x01(\x0e2\x15.homelab.v1.ImageTypeR\x04type\x12<\n" +
 	"\fverification\x18\b \x01(\x0e2\x18.homelab.v1.VerificationR\fverification\x12\x14\n" +
-	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\x97\n" +
+	"\x05bytes\x18\t \x01(\x03R\x05bytes\"\x81\n" +
 	"\n" +
 	"\tGuestWant\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
@@ -3765,8 +3752,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\fjoin_timeout\x18\f \x01(\v2\x19.google.protobuf.DurationR\vjoinTimeout\x12\x1b\n" +
 	"\thost_keys\x18\r \x03(\tR\bhostKeys\x12\x1d\n" +
 	"\n" +
-	"machine_id\x18\x0e \x01(\tR\tmachineId\x120\n" +
-	"\x14reserve_memory_bytes\x18\x0f \x01(\x03R\x12reserveMemoryBytes\x12'\n" +
+	"machine_id\x18\x0e \x01(\tR\tmachineId\x12'\n" +
 	"\x0fknown_addresses\x18\x10 \x03(\tR\x0eknownAddresses\x12\x10\n" +
 	"\x03k3s\x18\x11 \x01(\bR\x03k3s\x12+\n" +
 	"\x05clone\x18\x12 \x01(\x0e2\x15.homelab.v1.CloneKindR\x05clone\x120\n" +
@@ -3787,7 +3773,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x06mounts\x18\xdd\x01 \x03(\v2!.homelab.v1.GuestWant.MountsEntryR\x06mounts\x1a9\n" +
 	"\vMountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x0f\x10\x10R\x14reserve_memory_bytes\"\x8c\x01\n" +
 	"\x04Task\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x16\n" +

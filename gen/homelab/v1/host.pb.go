@@ -28,7 +28,7 @@ const (
 type BridgeKind int32
 
 const (
-	// A Linux bridge or an SDN VNet: the agent is older than this field.
+	// Not set: a bug.
 	BridgeKind_BRIDGE_KIND_UNSPECIFIED BridgeKind = 0
 	// A Linux bridge.
 	BridgeKind_BRIDGE_KIND_LINUX BridgeKind = 1
@@ -85,7 +85,7 @@ func (BridgeKind) EnumDescriptor() ([]byte, []int) {
 type Provisioning int32
 
 const (
-	// Not known: the agent is older than this field.
+	// Not known.
 	Provisioning_PROVISIONING_UNSPECIFIED Provisioning = 0
 	// All of it when the disk is created.
 	Provisioning_PROVISIONING_THICK Provisioning = 1
@@ -138,7 +138,7 @@ func (Provisioning) EnumDescriptor() ([]byte, []int) {
 type Assignment int32
 
 const (
-	// Not known: the agent is older than this field.
+	// Not known.
 	Assignment_ASSIGNMENT_UNSPECIFIED Assignment = 0
 	// It is disabled, or restricted to other nodes.
 	Assignment_ASSIGNMENT_NONE Assignment = 1
@@ -260,79 +260,6 @@ func (HostState) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_host_proto_rawDescGZIP(), []int{3}
 }
 
-// Capability is an ability of a host agent.
-type Capability int32
-
-const (
-	// Not set: a bug.
-	Capability_CAPABILITY_UNSPECIFIED Capability = 0
-	// The agent knows Step.keeps_installation and CREDENTIALS_KIND_SAVED_AGENT_TOKEN.
-	Capability_CAPABILITY_KEEPS_INSTALLATION Capability = 1
-	// Before a start, the agent moves our cloud-init drive to the system disk's storage.
-	Capability_CAPABILITY_MOVES_CLOUD_INIT Capability = 2
-	// The agent reports all backup jobs, and knows ACTION_SCHEDULE, ACTION_UNSCHEDULE and BackupPlace.storage.
-	Capability_CAPABILITY_BACKUP_JOBS Capability = 3
-	// The agent restores files from the backups of VMs.
-	Capability_CAPABILITY_RESTORES_FILES Capability = 4
-	// The agent knows ACTION_RESTORE_VM, ProtectArchive, and ListArchivesRequest.newest_of_all.
-	Capability_CAPABILITY_RESTORES_VMS Capability = 5
-	// The agent knows CopyFilesRequest.tests and FileRestore.bandwidth.
-	Capability_CAPABILITY_TESTS_BACKUPS Capability = 6
-	// The agent reports K3sLook.registries, and the keys of config.yaml that only name a secret, such as vpn-auth-file.
-	Capability_CAPABILITY_COMPARES_CREDENTIALS Capability = 1070
-)
-
-// Enum value maps for Capability.
-var (
-	Capability_name = map[int32]string{
-		0:    "CAPABILITY_UNSPECIFIED",
-		1:    "CAPABILITY_KEEPS_INSTALLATION",
-		2:    "CAPABILITY_MOVES_CLOUD_INIT",
-		3:    "CAPABILITY_BACKUP_JOBS",
-		4:    "CAPABILITY_RESTORES_FILES",
-		5:    "CAPABILITY_RESTORES_VMS",
-		6:    "CAPABILITY_TESTS_BACKUPS",
-		1070: "CAPABILITY_COMPARES_CREDENTIALS",
-	}
-	Capability_value = map[string]int32{
-		"CAPABILITY_UNSPECIFIED":          0,
-		"CAPABILITY_KEEPS_INSTALLATION":   1,
-		"CAPABILITY_MOVES_CLOUD_INIT":     2,
-		"CAPABILITY_BACKUP_JOBS":          3,
-		"CAPABILITY_RESTORES_FILES":       4,
-		"CAPABILITY_RESTORES_VMS":         5,
-		"CAPABILITY_TESTS_BACKUPS":        6,
-		"CAPABILITY_COMPARES_CREDENTIALS": 1070,
-	}
-)
-
-func (x Capability) Enum() *Capability {
-	p := new(Capability)
-	*p = x
-	return p
-}
-
-func (x Capability) String() string {
-	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
-}
-
-func (Capability) Descriptor() protoreflect.EnumDescriptor {
-	return file_homelab_v1_host_proto_enumTypes[4].Descriptor()
-}
-
-func (Capability) Type() protoreflect.EnumType {
-	return &file_homelab_v1_host_proto_enumTypes[4]
-}
-
-func (x Capability) Number() protoreflect.EnumNumber {
-	return protoreflect.EnumNumber(x)
-}
-
-// Deprecated: Use Capability.Descriptor instead.
-func (Capability) EnumDescriptor() ([]byte, []int) {
-	return file_homelab_v1_host_proto_rawDescGZIP(), []int{4}
-}
-
 // Bridge is one bridge of a host, to which Proxmox can connect a VM.
 type Bridge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -348,11 +275,11 @@ type Bridge struct {
 	Mtu int32 `protobuf:"varint,5,opt,name=mtu,proto3" json:"mtu,omitempty"`
 	// What provides it.
 	Kind BridgeKind `protobuf:"varint,6,opt,name=kind,proto3,enum=homelab.v1.BridgeKind" json:"kind,omitempty"`
-	// Its ports, without those of guests. Empty for Open vSwitch, and from older agents.
+	// Its ports, without those of guests. Empty for Open vSwitch.
 	Ports []string `protobuf:"bytes,7,rep,name=ports,proto3" json:"ports,omitempty"`
-	// Whether the host has an IPv4 route through it, as it has with an address on it. Unset from older agents.
+	// Whether the host has an IPv4 route through it, as it has with an address on it.
 	Routed *Fact `protobuf:"bytes,8,opt,name=routed,proto3" json:"routed,omitempty"`
-	// The host's addresses on it and on its VLAN interfaces, such as vmbr0.20. Empty from older agents.
+	// The host's addresses on it and on its VLAN interfaces, such as vmbr0.20.
 	Networks      []*HostNetwork `protobuf:"bytes,9,rep,name=networks,proto3" json:"networks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -536,7 +463,7 @@ type Storage struct {
 	Shared bool `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
 	// Whether it is meant for this host, active or not.
 	Assignment Assignment `protobuf:"varint,170,opt,name=assignment,proto3,enum=homelab.v1.Assignment" json:"assignment,omitempty"`
-	// The IP addresses of the machines that serve it, such as a NAS; empty from older agents.
+	// The IP addresses of the machines that serve it, such as a NAS.
 	Servers []string `protobuf:"bytes,171,rep,name=servers,proto3" json:"servers,omitempty"`
 	// The folder of a directory storage, as a path on the host; empty for other types.
 	Path string `protobuf:"bytes,9,opt,name=path,proto3" json:"path,omitempty"`
@@ -545,7 +472,7 @@ type Storage struct {
 	Folders map[string]string `protobuf:"bytes,10,rep,name=folders,proto3" json:"folders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Executable files among its snippets, by file name; complete only when hook_scripts_known is yes.
 	HookScripts []string `protobuf:"bytes,11,rep,name=hook_scripts,json=hookScripts,proto3" json:"hook_scripts,omitempty"`
-	// Whether its snippets could be listed; unset for storages in the network, which may hang, and by older agents.
+	// Whether its snippets could be listed; unset for storages in the network, which may hang.
 	HookScriptsKnown *Fact `protobuf:"bytes,12,opt,name=hook_scripts_known,json=hookScriptsKnown,proto3" json:"hook_scripts_known,omitempty"`
 	// When a disk takes its space.
 	Provisioning Provisioning `protobuf:"varint,13,opt,name=provisioning,proto3,enum=homelab.v1.Provisioning" json:"provisioning,omitempty"`
@@ -556,13 +483,13 @@ type Storage struct {
 	VolumeChain bool `protobuf:"varint,101,opt,name=volume_chain,json=volumeChain,proto3" json:"volume_chain,omitempty"`
 	// Whether it is not active because its folder does not answer, like a share whose server is off.
 	Hangs bool `protobuf:"varint,150,opt,name=hangs,proto3" json:"hangs,omitempty"`
-	// Its LVM thin pool; unset for other types, when LVM does not answer, and from older agents.
+	// Its LVM thin pool; unset for other types, when LVM does not answer.
 	ThinPool *ThinPool `protobuf:"bytes,151,opt,name=thin_pool,json=thinPool,proto3" json:"thin_pool,omitempty"`
 	// Whether storage.cfg disables it.
 	Disabled bool `protobuf:"varint,780,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// Its retention of backups (prune-backups); empty if it has none, and from older agents.
+	// Its retention of backups (prune-backups); empty if it has none.
 	Retention string `protobuf:"bytes,1030,opt,name=retention,proto3" json:"retention,omitempty"`
-	// Whether its folder belongs to the host's system disk, and storage.cfg expects no mount there. False from older agents.
+	// Whether its folder belongs to the host's system disk, and storage.cfg expects no mount there.
 	OnRoot        bool `protobuf:"varint,1031,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -858,9 +785,9 @@ type ClusterVmid struct {
 	Mark string `protobuf:"bytes,5,opt,name=mark,proto3" json:"mark,omitempty"`
 	// The VM's uuid; empty when its configuration could not be read through /etc/pve.
 	Uuid string `protobuf:"bytes,6,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	// The fixed IP addresses in its configuration, without prefix length; empty for a template, and from older agents.
+	// The fixed IP addresses in its configuration, without prefix length; empty for a template.
 	Addresses []string `protobuf:"bytes,170,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// What only a container has; unset for a VM, and from older agents.
+	// What only a container has; unset for a VM.
 	Container     *ContainerConfig `protobuf:"bytes,171,opt,name=container,proto3" json:"container,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1536,7 +1463,7 @@ type Processor struct {
 	Features string `protobuf:"bytes,2,opt,name=features,proto3" json:"features,omitempty"`
 	// The N of the highest x86-64-vN that it supports, up to 3; 0 when not known.
 	Level int32 `protobuf:"varint,170,opt,name=level,proto3" json:"level,omitempty"`
-	// Whether it offers neither VT-x nor AMD-V. False from older agents.
+	// Whether it offers neither VT-x nor AMD-V.
 	LacksVirtualization bool `protobuf:"varint,171,opt,name=lacks_virtualization,json=lacksVirtualization,proto3" json:"lacks_virtualization,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -1728,10 +1655,9 @@ type Observation struct {
 	LeftoverVmids []int32 `protobuf:"varint,25,rep,packed,name=leftover_vmids,json=leftoverVmids,proto3" json:"leftover_vmids,omitempty"`
 	// Configured memory of all VMs and containers that run or that start with the host, in bytes.
 	GuestsMemoryBytes int64 `protobuf:"varint,26,opt,name=guests_memory_bytes,json=guestsMemoryBytes,proto3" json:"guests_memory_bytes,omitempty"`
-	// Unset from older agents. Those keep their own account: they count each guest's limit as used, and a linked clone as
-	// thick as its storage.
+	// How the memory is used.
 	MemoryUse *MemoryUse `protobuf:"bytes,170,opt,name=memory_use,json=memoryUse,proto3" json:"memory_use,omitempty"`
-	// Whether the agent and its driver know ACTION_ALLOW.
+	// Whether the driver can carry out ACTION_ALLOW.
 	AllowsContent bool `protobuf:"varint,171,opt,name=allows_content,json=allowsContent,proto3" json:"allows_content,omitempty"`
 	// Creations and destructions that have not ended.
 	Intents []*Intent `protobuf:"bytes,27,rep,name=intents,proto3" json:"intents,omitempty"`
@@ -1757,75 +1683,37 @@ type Observation struct {
 	ImageParts []*ImagePart `protobuf:"bytes,36,rep,name=image_parts,json=imageParts,proto3" json:"image_parts,omitempty"`
 	// Whether the Proxmox firewall on this host allows the agent's ports. If not, the reason ends with the rule to add.
 	PortsOpen *Fact `protobuf:"bytes,37,opt,name=ports_open,json=portsOpen,proto3" json:"ports_open,omitempty"`
-	// Folders that file: images can be in; empty from older agents.
+	// Folders that file: images can be in.
 	FileRoots []string `protobuf:"bytes,38,rep,name=file_roots,json=fileRoots,proto3" json:"file_roots,omitempty"`
-	// Why the agent cannot read a file of ObserveRequest.files, by path; empty from older agents.
+	// Why the agent cannot read a file of ObserveRequest.files, by path.
 	UnreadableFiles map[string]string `protobuf:"bytes,1070,rep,name=unreadable_files,json=unreadableFiles,proto3" json:"unreadable_files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Whether the agent adds GuestWant.cloud_init to the user-data of new guests. Older agents ignore that field.
-	TakesCloudInit bool `protobuf:"varint,39,opt,name=takes_cloud_init,json=takesCloudInit,proto3" json:"takes_cloud_init,omitempty"`
-	// Whether the agent accepts a cloud_init with harmless files of SSH, settings of the login user, and passwords of
-	// other users that expire. Older agents refuse them.
-	TakesSshSettings bool `protobuf:"varint,50,opt,name=takes_ssh_settings,json=takesSshSettings,proto3" json:"takes_ssh_settings,omitempty"`
-	// Whether the agent can write and read manifests of several MiB. Older agents take 1 MiB each, and read 4 MiB in all.
-	TakesLargeManifests bool `protobuf:"varint,90,opt,name=takes_large_manifests,json=takesLargeManifests,proto3" json:"takes_large_manifests,omitempty"`
-	// Whether the agent can retain the system disk of a guest that is destroyed. Older agents destroy the disk.
-	KeepsDisks bool `protobuf:"varint,40,opt,name=keeps_disks,json=keepsDisks,proto3" json:"keeps_disks,omitempty"`
-	// Whether the agent can move a detached disk (unused0) to a placeholder VM.
-	MovesUnusedDisks bool `protobuf:"varint,41,opt,name=moves_unused_disks,json=movesUnusedDisks,proto3" json:"moves_unused_disks,omitempty"`
 	// The host's processor; unset when not known.
 	Processor *Processor `protobuf:"bytes,42,opt,name=processor,proto3" json:"processor,omitempty"`
-	// Whether the agent creates what qm starts: a VLAN tag on a bridge that is not VLAN-aware, a USB device that is
-	// unplugged, and memory that is free only through ballooning. Older agents refuse these.
-	FollowsQmStart bool `protobuf:"varint,120,opt,name=follows_qm_start,json=followsQmStart,proto3" json:"follows_qm_start,omitempty"`
-	// Whether the agent lists snippets and mappings, and knows ACTION_SNIPPET.
-	PlacesSnippets bool `protobuf:"varint,100,opt,name=places_snippets,json=placesSnippets,proto3" json:"places_snippets,omitempty"`
-	// Whether the agent writes and updates the snippet with a VM's network data.
-	WritesNetworkData bool `protobuf:"varint,160,opt,name=writes_network_data,json=writesNetworkData,proto3" json:"writes_network_data,omitempty"`
-	// Whether that network data can make the MAC a guest's DHCP client id.
-	DhcpByMac bool `protobuf:"varint,490,opt,name=dhcp_by_mac,json=dhcpByMac,proto3" json:"dhcp_by_mac,omitempty"`
 	// The resource mappings of the PVE cluster that have a device or folder on this node: pci:NAME, usb:NAME and dir:NAME.
 	Mappings []string `protobuf:"bytes,101,rep,name=mappings,proto3" json:"mappings,omitempty"`
 	// The resource pools of the PVE cluster.
 	Pools []string `protobuf:"bytes,380,rep,name=pools,proto3" json:"pools,omitempty"`
-	// Whether they could be read; missing from agents that cannot change the pool of a VM.
+	// Whether they could be read.
 	PoolsKnown *Fact `protobuf:"bytes,381,opt,name=pools_known,json=poolsKnown,proto3" json:"pools_known,omitempty"`
 	// The guests for which the agent has written user-data, and still has the private host key: FLEET_GUEST_GENERATION.
 	HostKeys []string `protobuf:"bytes,102,rep,name=host_keys,json=hostKeys,proto3" json:"host_keys,omitempty"`
-	// The public key with which the agent logs in to guests. An agent that reports it knows RunRequest.authorizes_key.
+	// The public key with which the agent logs in to guests.
 	AgentKey string `protobuf:"bytes,1080,opt,name=agent_key,json=agentKey,proto3" json:"agent_key,omitempty"`
-	// Whether the agent knows ACTION_SWEEP, and frees a retained disk before it expires when a person asks for that.
-	Sweeps bool `protobuf:"varint,103,opt,name=sweeps,proto3" json:"sweeps,omitempty"`
-	// Whether the agent reclaims older copies of guests, and renames placeholder VMs.
-	TakesBack bool `protobuf:"varint,104,opt,name=takes_back,json=takesBack,proto3" json:"takes_back,omitempty"`
-	// The k3s releases that the agent keeps for its guests. Unset from an older agent, which fetches none.
+	// The k3s releases that the agent keeps for its guests.
 	K3SCache *K3SCache `protobuf:"bytes,130,opt,name=k3s_cache,json=k3sCache,proto3" json:"k3s_cache,omitempty"`
-	// Whether the agent clones templates that another node of its PVE cluster has on shared storage.
-	SharesTemplates bool `protobuf:"varint,131,opt,name=shares_templates,json=sharesTemplates,proto3" json:"shares_templates,omitempty"`
 	// The host's DNS servers that a guest can use too: none on loopback, link-local or only reached through Tailscale.
 	DnsServers []string `protobuf:"bytes,132,rep,name=dns_servers,json=dnsServers,proto3" json:"dns_servers,omitempty"`
-	// Whether the agent reports Bridge.networks and dns_servers, and knows ProbeAddresses. False from older agents.
-	ReportsNetworks bool `protobuf:"varint,133,opt,name=reports_networks,json=reportsNetworks,proto3" json:"reports_networks,omitempty"`
-	// Whether the agent knows ACTION_MOUNT, and reports GuestLook.mounts.
-	MountsDisks bool `protobuf:"varint,140,opt,name=mounts_disks,json=mountsDisks,proto3" json:"mounts_disks,omitempty"`
-	// Whether the agent knows Step.trial_storages.
-	TriesStorages bool `protobuf:"varint,150,opt,name=tries_storages,json=triesStorages,proto3" json:"tries_storages,omitempty"`
-	// Whether the agent knows Step.ejects_cloud_init, and gives a VM that has arrived a new cloud-init drive.
-	ReplacesCloudInit bool `protobuf:"varint,151,opt,name=replaces_cloud_init,json=replacesCloudInit,proto3" json:"replaces_cloud_init,omitempty"`
-	// The kernel's id of this boot; empty from older agents.
+	// The kernel's id of this boot.
 	BootId string `protobuf:"bytes,220,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// The host's pending updates, by the lists that it has; unset until they were read, and from older agents.
+	// The host's pending updates, by the lists that it has; unset until they were read.
 	Packages *Packages `protobuf:"bytes,221,opt,name=packages,proto3" json:"packages,omitempty"`
-	// What runs in its PVE cluster; unset from older agents.
+	// What runs in its PVE cluster.
 	Uptimes *Uptimes `protobuf:"bytes,390,opt,name=uptimes,proto3" json:"uptimes,omitempty"`
-	// Whether the agent installs packages in a running guest.
-	InstallsPackages bool `protobuf:"varint,600,opt,name=installs_packages,json=installsPackages,proto3" json:"installs_packages,omitempty"`
 	// Whether the installed QEMU and qemu-server can corrupt VXLAN traffic between guests (Proxmox bug 7627).
 	CorruptsVxlan bool `protobuf:"varint,601,opt,name=corrupts_vxlan,json=corruptsVxlan,proto3" json:"corrupts_vxlan,omitempty"`
-	// What the agent can do, and older agents cannot.
-	Capabilities []Capability `protobuf:"varint,750,rep,packed,name=capabilities,proto3,enum=homelab.v1.Capability" json:"capabilities,omitempty"`
-	// The backup jobs of the PVE cluster. They are complete only with CAPABILITY_BACKUP_JOBS.
+	// The backup jobs of the PVE cluster.
 	BackupJobs []*BackupJob `protobuf:"bytes,780,rep,name=backup_jobs,json=backupJobs,proto3" json:"backup_jobs,omitempty"`
-	// Whether the configuration of its PVE cluster was read, and names no QDevice. False from older agents.
+	// Whether the configuration of its PVE cluster was read, and names no QDevice.
 	LacksQdevice bool `protobuf:"varint,900,opt,name=lacks_qdevice,json=lacksQdevice,proto3" json:"lacks_qdevice,omitempty"`
 	// Why the spare VM or the copy of a restore of files could not be removed; empty if there is none.
 	RestoreLeftover string `protobuf:"bytes,1040,opt,name=restore_leftover,json=restoreLeftover,proto3" json:"restore_leftover,omitempty"`
@@ -2157,74 +2045,11 @@ func (x *Observation) GetUnreadableFiles() map[string]string {
 	return nil
 }
 
-func (x *Observation) GetTakesCloudInit() bool {
-	if x != nil {
-		return x.TakesCloudInit
-	}
-	return false
-}
-
-func (x *Observation) GetTakesSshSettings() bool {
-	if x != nil {
-		return x.TakesSshSettings
-	}
-	return false
-}
-
-func (x *Observation) GetTakesLargeManifests() bool {
-	if x != nil {
-		return x.TakesLargeManifests
-	}
-	return false
-}
-
-func (x *Observation) GetKeepsDisks() bool {
-	if x != nil {
-		return x.KeepsDisks
-	}
-	return false
-}
-
-func (x *Observation) GetMovesUnusedDisks() bool {
-	if x != nil {
-		return x.MovesUnusedDisks
-	}
-	return false
-}
-
 func (x *Observation) GetProcessor() *Processor {
 	if x != nil {
 		return x.Processor
 	}
 	return nil
-}
-
-func (x *Observation) GetFollowsQmStart() bool {
-	if x != nil {
-		return x.FollowsQmStart
-	}
-	return false
-}
-
-func (x *Observation) GetPlacesSnippets() bool {
-	if x != nil {
-		return x.PlacesSnippets
-	}
-	return false
-}
-
-func (x *Observation) GetWritesNetworkData() bool {
-	if x != nil {
-		return x.WritesNetworkData
-	}
-	return false
-}
-
-func (x *Observation) GetDhcpByMac() bool {
-	if x != nil {
-		return x.DhcpByMac
-	}
-	return false
 }
 
 func (x *Observation) GetMappings() []string {
@@ -2262,20 +2087,6 @@ func (x *Observation) GetAgentKey() string {
 	return ""
 }
 
-func (x *Observation) GetSweeps() bool {
-	if x != nil {
-		return x.Sweeps
-	}
-	return false
-}
-
-func (x *Observation) GetTakesBack() bool {
-	if x != nil {
-		return x.TakesBack
-	}
-	return false
-}
-
 func (x *Observation) GetK3SCache() *K3SCache {
 	if x != nil {
 		return x.K3SCache
@@ -2283,46 +2094,11 @@ func (x *Observation) GetK3SCache() *K3SCache {
 	return nil
 }
 
-func (x *Observation) GetSharesTemplates() bool {
-	if x != nil {
-		return x.SharesTemplates
-	}
-	return false
-}
-
 func (x *Observation) GetDnsServers() []string {
 	if x != nil {
 		return x.DnsServers
 	}
 	return nil
-}
-
-func (x *Observation) GetReportsNetworks() bool {
-	if x != nil {
-		return x.ReportsNetworks
-	}
-	return false
-}
-
-func (x *Observation) GetMountsDisks() bool {
-	if x != nil {
-		return x.MountsDisks
-	}
-	return false
-}
-
-func (x *Observation) GetTriesStorages() bool {
-	if x != nil {
-		return x.TriesStorages
-	}
-	return false
-}
-
-func (x *Observation) GetReplacesCloudInit() bool {
-	if x != nil {
-		return x.ReplacesCloudInit
-	}
-	return false
 }
 
 func (x *Observation) GetBootId() string {
@@ -2346,25 +2122,11 @@ func (x *Observation) GetUptimes() *Uptimes {
 	return nil
 }
 
-func (x *Observation) GetInstallsPackages() bool {
-	if x != nil {
-		return x.InstallsPackages
-	}
-	return false
-}
-
 func (x *Observation) GetCorruptsVxlan() bool {
 	if x != nil {
 		return x.CorruptsVxlan
 	}
 	return false
-}
-
-func (x *Observation) GetCapabilities() []Capability {
-	if x != nil {
-		return x.Capabilities
-	}
-	return nil
 }
 
 func (x *Observation) GetBackupJobs() []*BackupJob {
@@ -2549,13 +2311,13 @@ type HostStatus struct {
 	Removed bool `protobuf:"varint,13,opt,name=removed,proto3" json:"removed,omitempty"`
 	// Whether its agent was found, but the Spec does not name the host.
 	Spare bool `protobuf:"varint,14,opt,name=spare,proto3" json:"spare,omitempty"`
-	// Whether its agent answers, but it and the controller do not trust the same root. Older controllers leave it unset.
+	// Whether its agent answers, but it and the controller do not trust the same root.
 	OtherRoot bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
 	// Whether its agent answers, but has another version than the controller. The state is then agent-gone.
 	OtherVersion bool `protobuf:"varint,16,opt,name=other_version,json=otherVersion,proto3" json:"other_version,omitempty"`
 	// When the certificate that the agent shows has expired, by the controller's clock; unset if it has not.
 	CertificateExpired *timestamppb.Timestamp `protobuf:"bytes,450,opt,name=certificate_expired,json=certificateExpired,proto3" json:"certificate_expired,omitempty"`
-	// The outcome of its last update or reboot; unset if it had none, and from older controllers.
+	// The outcome of its last update or reboot; unset if it had none.
 	Maintenance   *Maintenance `protobuf:"bytes,340,opt,name=maintenance,proto3" json:"maintenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3028,7 +2790,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xdf\x19\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x95\x17\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -3080,48 +2842,29 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"ports_open\x18% \x01(\v2\x10.homelab.v1.FactR\tportsOpen\x12\x1d\n" +
 	"\n" +
 	"file_roots\x18& \x03(\tR\tfileRoots\x12X\n" +
-	"\x10unreadable_files\x18\xae\b \x03(\v2,.homelab.v1.Observation.UnreadableFilesEntryR\x0funreadableFiles\x12(\n" +
-	"\x10takes_cloud_init\x18' \x01(\bR\x0etakesCloudInit\x12,\n" +
-	"\x12takes_ssh_settings\x182 \x01(\bR\x10takesSshSettings\x122\n" +
-	"\x15takes_large_manifests\x18Z \x01(\bR\x13takesLargeManifests\x12\x1f\n" +
-	"\vkeeps_disks\x18( \x01(\bR\n" +
-	"keepsDisks\x12,\n" +
-	"\x12moves_unused_disks\x18) \x01(\bR\x10movesUnusedDisks\x123\n" +
-	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12(\n" +
-	"\x10follows_qm_start\x18x \x01(\bR\x0efollowsQmStart\x12'\n" +
-	"\x0fplaces_snippets\x18d \x01(\bR\x0eplacesSnippets\x12/\n" +
-	"\x13writes_network_data\x18\xa0\x01 \x01(\bR\x11writesNetworkData\x12\x1f\n" +
-	"\vdhcp_by_mac\x18\xea\x03 \x01(\bR\tdhcpByMac\x12\x1a\n" +
+	"\x10unreadable_files\x18\xae\b \x03(\v2,.homelab.v1.Observation.UnreadableFilesEntryR\x0funreadableFiles\x123\n" +
+	"\tprocessor\x18* \x01(\v2\x15.homelab.v1.ProcessorR\tprocessor\x12\x1a\n" +
 	"\bmappings\x18e \x03(\tR\bmappings\x12\x15\n" +
 	"\x05pools\x18\xfc\x02 \x03(\tR\x05pools\x122\n" +
 	"\vpools_known\x18\xfd\x02 \x01(\v2\x10.homelab.v1.FactR\n" +
 	"poolsKnown\x12\x1b\n" +
 	"\thost_keys\x18f \x03(\tR\bhostKeys\x12\x1c\n" +
-	"\tagent_key\x18\xb8\b \x01(\tR\bagentKey\x12\x16\n" +
-	"\x06sweeps\x18g \x01(\bR\x06sweeps\x12\x1d\n" +
-	"\n" +
-	"takes_back\x18h \x01(\bR\ttakesBack\x122\n" +
-	"\tk3s_cache\x18\x82\x01 \x01(\v2\x14.homelab.v1.K3sCacheR\bk3sCache\x12*\n" +
-	"\x10shares_templates\x18\x83\x01 \x01(\bR\x0fsharesTemplates\x12 \n" +
+	"\tagent_key\x18\xb8\b \x01(\tR\bagentKey\x122\n" +
+	"\tk3s_cache\x18\x82\x01 \x01(\v2\x14.homelab.v1.K3sCacheR\bk3sCache\x12 \n" +
 	"\vdns_servers\x18\x84\x01 \x03(\tR\n" +
-	"dnsServers\x12*\n" +
-	"\x10reports_networks\x18\x85\x01 \x01(\bR\x0freportsNetworks\x12\"\n" +
-	"\fmounts_disks\x18\x8c\x01 \x01(\bR\vmountsDisks\x12&\n" +
-	"\x0etries_storages\x18\x96\x01 \x01(\bR\rtriesStorages\x12/\n" +
-	"\x13replaces_cloud_init\x18\x97\x01 \x01(\bR\x11replacesCloudInit\x12\x18\n" +
+	"dnsServers\x12\x18\n" +
 	"\aboot_id\x18\xdc\x01 \x01(\tR\x06bootId\x121\n" +
 	"\bpackages\x18\xdd\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12.\n" +
-	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\x12,\n" +
-	"\x11installs_packages\x18\xd8\x04 \x01(\bR\x10installsPackages\x12&\n" +
-	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\x12;\n" +
-	"\fcapabilities\x18\xee\x05 \x03(\x0e2\x16.homelab.v1.CapabilityR\fcapabilities\x127\n" +
+	"\auptimes\x18\x86\x03 \x01(\v2\x13.homelab.v1.UptimesR\auptimes\x12&\n" +
+	"\x0ecorrupts_vxlan\x18\xd9\x04 \x01(\bR\rcorruptsVxlan\x127\n" +
 	"\vbackup_jobs\x18\x8c\x06 \x03(\v2\x15.homelab.v1.BackupJobR\n" +
 	"backupJobs\x12$\n" +
 	"\rlacks_qdevice\x18\x84\a \x01(\bR\flacksQdevice\x12*\n" +
 	"\x10restore_leftover\x18\x90\b \x01(\tR\x0frestoreLeftover\x1aB\n" +
 	"\x14UnreadableFilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"x\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b'\x10(J\x04\b(\x10)J\x04\b)\x10*J\x04\b2\x103J\x04\bZ\x10[J\x04\bd\x10eJ\x04\bg\x10hJ\x04\bh\x10iJ\x04\bx\x10yJ\x06\b\x83\x01\x10\x84\x01J\x06\b\x85\x01\x10\x86\x01J\x06\b\x8c\x01\x10\x8d\x01J\x06\b\x96\x01\x10\x97\x01J\x06\b\x97\x01\x10\x98\x01J\x06\b\xa0\x01\x10\xa1\x01J\x06\b\xea\x03\x10\xeb\x03J\x06\b\xd8\x04\x10\xd9\x04J\x06\b\xee\x05\x10\xef\x05R\x10takes_cloud_initR\x12takes_ssh_settingsR\x15takes_large_manifestsR\vkeeps_disksR\x12moves_unused_disksR\x10follows_qm_startR\x0fplaces_snippetsR\x13writes_network_dataR\vdhcp_by_macR\x06sweepsR\n" +
+	"takes_backR\x10shares_templatesR\x10reports_networksR\fmounts_disksR\x0etries_storagesR\x13replaces_cloud_initR\x11installs_packagesR\fcapabilities\"x\n" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
@@ -3194,17 +2937,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x15HOST_STATE_AGENT_GONE\x10\x03\x12\x17\n" +
 	"\x13HOST_STATE_DEGRADED\x10\x04\x12\x17\n" +
 	"\x13HOST_STATE_DISABLED\x10\x05\x12\x16\n" +
-	"\x12HOST_STATE_UNKNOWN\x10\x06*\x88\x02\n" +
-	"\n" +
-	"Capability\x12\x1a\n" +
-	"\x16CAPABILITY_UNSPECIFIED\x10\x00\x12!\n" +
-	"\x1dCAPABILITY_KEEPS_INSTALLATION\x10\x01\x12\x1f\n" +
-	"\x1bCAPABILITY_MOVES_CLOUD_INIT\x10\x02\x12\x1a\n" +
-	"\x16CAPABILITY_BACKUP_JOBS\x10\x03\x12\x1d\n" +
-	"\x19CAPABILITY_RESTORES_FILES\x10\x04\x12\x1b\n" +
-	"\x17CAPABILITY_RESTORES_VMS\x10\x05\x12\x1c\n" +
-	"\x18CAPABILITY_TESTS_BACKUPS\x10\x06\x12$\n" +
-	"\x1fCAPABILITY_COMPARES_CREDENTIALS\x10\xae\bB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x12HOST_STATE_UNKNOWN\x10\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_host_proto_rawDescOnce sync.Once
@@ -3218,119 +2951,117 @@ func file_homelab_v1_host_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_host_proto_rawDescData
 }
 
-var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_homelab_v1_host_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_homelab_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_homelab_v1_host_proto_goTypes = []any{
 	(BridgeKind)(0),               // 0: homelab.v1.BridgeKind
 	(Provisioning)(0),             // 1: homelab.v1.Provisioning
 	(Assignment)(0),               // 2: homelab.v1.Assignment
 	(HostState)(0),                // 3: homelab.v1.HostState
-	(Capability)(0),               // 4: homelab.v1.Capability
-	(*Bridge)(nil),                // 5: homelab.v1.Bridge
-	(*HostNetwork)(nil),           // 6: homelab.v1.HostNetwork
-	(*Storage)(nil),               // 7: homelab.v1.Storage
-	(*ThinPool)(nil),              // 8: homelab.v1.ThinPool
-	(*ClusterVmid)(nil),           // 9: homelab.v1.ClusterVmid
-	(*ContainerConfig)(nil),       // 10: homelab.v1.ContainerConfig
-	(*PveNode)(nil),               // 11: homelab.v1.PveNode
-	(*Intent)(nil),                // 12: homelab.v1.Intent
-	(*StepInFlight)(nil),          // 13: homelab.v1.StepInFlight
-	(*ImageCopy)(nil),             // 14: homelab.v1.ImageCopy
-	(*ImagePart)(nil),             // 15: homelab.v1.ImagePart
-	(*Processor)(nil),             // 16: homelab.v1.Processor
-	(*MemoryUse)(nil),             // 17: homelab.v1.MemoryUse
-	(*Observation)(nil),           // 18: homelab.v1.Observation
-	(*K3SCache)(nil),              // 19: homelab.v1.K3sCache
-	(*Fence)(nil),                 // 20: homelab.v1.Fence
-	(*HostStatus)(nil),            // 21: homelab.v1.HostStatus
-	(*HostDrain)(nil),             // 22: homelab.v1.HostDrain
-	(*Orphan)(nil),                // 23: homelab.v1.Orphan
-	nil,                           // 24: homelab.v1.Storage.FoldersEntry
-	nil,                           // 25: homelab.v1.Observation.UnreadableFilesEntry
-	nil,                           // 26: homelab.v1.HostStatus.StorageGrowthEntry
-	(*Fact)(nil),                  // 27: homelab.v1.Fact
-	(*Identity)(nil),              // 28: homelab.v1.Identity
-	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
-	(Verification)(0),             // 30: homelab.v1.Verification
-	(ImageType)(0),                // 31: homelab.v1.ImageType
-	(*VirtualMachine)(nil),        // 32: homelab.v1.VirtualMachine
-	(*GuestLook)(nil),             // 33: homelab.v1.GuestLook
-	(*Packages)(nil),              // 34: homelab.v1.Packages
-	(*Uptimes)(nil),               // 35: homelab.v1.Uptimes
-	(*BackupJob)(nil),             // 36: homelab.v1.BackupJob
-	(*Maintenance)(nil),           // 37: homelab.v1.Maintenance
+	(*Bridge)(nil),                // 4: homelab.v1.Bridge
+	(*HostNetwork)(nil),           // 5: homelab.v1.HostNetwork
+	(*Storage)(nil),               // 6: homelab.v1.Storage
+	(*ThinPool)(nil),              // 7: homelab.v1.ThinPool
+	(*ClusterVmid)(nil),           // 8: homelab.v1.ClusterVmid
+	(*ContainerConfig)(nil),       // 9: homelab.v1.ContainerConfig
+	(*PveNode)(nil),               // 10: homelab.v1.PveNode
+	(*Intent)(nil),                // 11: homelab.v1.Intent
+	(*StepInFlight)(nil),          // 12: homelab.v1.StepInFlight
+	(*ImageCopy)(nil),             // 13: homelab.v1.ImageCopy
+	(*ImagePart)(nil),             // 14: homelab.v1.ImagePart
+	(*Processor)(nil),             // 15: homelab.v1.Processor
+	(*MemoryUse)(nil),             // 16: homelab.v1.MemoryUse
+	(*Observation)(nil),           // 17: homelab.v1.Observation
+	(*K3SCache)(nil),              // 18: homelab.v1.K3sCache
+	(*Fence)(nil),                 // 19: homelab.v1.Fence
+	(*HostStatus)(nil),            // 20: homelab.v1.HostStatus
+	(*HostDrain)(nil),             // 21: homelab.v1.HostDrain
+	(*Orphan)(nil),                // 22: homelab.v1.Orphan
+	nil,                           // 23: homelab.v1.Storage.FoldersEntry
+	nil,                           // 24: homelab.v1.Observation.UnreadableFilesEntry
+	nil,                           // 25: homelab.v1.HostStatus.StorageGrowthEntry
+	(*Fact)(nil),                  // 26: homelab.v1.Fact
+	(*Identity)(nil),              // 27: homelab.v1.Identity
+	(*timestamppb.Timestamp)(nil), // 28: google.protobuf.Timestamp
+	(Verification)(0),             // 29: homelab.v1.Verification
+	(ImageType)(0),                // 30: homelab.v1.ImageType
+	(*VirtualMachine)(nil),        // 31: homelab.v1.VirtualMachine
+	(*GuestLook)(nil),             // 32: homelab.v1.GuestLook
+	(*Packages)(nil),              // 33: homelab.v1.Packages
+	(*Uptimes)(nil),               // 34: homelab.v1.Uptimes
+	(*BackupJob)(nil),             // 35: homelab.v1.BackupJob
+	(*Maintenance)(nil),           // 36: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
-	27, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
-	27, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
-	27, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
+	26, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
+	26, // 1: homelab.v1.Bridge.carrier:type_name -> homelab.v1.Fact
+	26, // 2: homelab.v1.Bridge.vlan_aware:type_name -> homelab.v1.Fact
 	0,  // 3: homelab.v1.Bridge.kind:type_name -> homelab.v1.BridgeKind
-	27, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
-	6,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
-	27, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
-	27, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
+	26, // 4: homelab.v1.Bridge.routed:type_name -> homelab.v1.Fact
+	5,  // 5: homelab.v1.Bridge.networks:type_name -> homelab.v1.HostNetwork
+	26, // 6: homelab.v1.Storage.active:type_name -> homelab.v1.Fact
+	26, // 7: homelab.v1.Storage.space_known:type_name -> homelab.v1.Fact
 	2,  // 8: homelab.v1.Storage.assignment:type_name -> homelab.v1.Assignment
-	24, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
-	27, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
+	23, // 9: homelab.v1.Storage.folders:type_name -> homelab.v1.Storage.FoldersEntry
+	26, // 10: homelab.v1.Storage.hook_scripts_known:type_name -> homelab.v1.Fact
 	1,  // 11: homelab.v1.Storage.provisioning:type_name -> homelab.v1.Provisioning
-	8,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
-	10, // 13: homelab.v1.ClusterVmid.container:type_name -> homelab.v1.ContainerConfig
-	28, // 14: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
-	27, // 15: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
-	29, // 16: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
-	28, // 17: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
-	29, // 18: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
-	30, // 19: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
-	31, // 20: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
-	31, // 21: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
-	29, // 22: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
-	27, // 23: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
-	27, // 24: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
-	11, // 25: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
-	27, // 26: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
-	5,  // 27: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
-	27, // 28: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
-	7,  // 29: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
-	27, // 30: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
-	32, // 31: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
-	27, // 32: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
-	9,  // 33: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	27, // 34: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
-	17, // 35: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
-	12, // 36: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
-	13, // 37: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
-	14, // 38: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
-	33, // 39: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
-	27, // 40: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
-	20, // 41: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
-	27, // 42: homelab.v1.Observation.iommu:type_name -> homelab.v1.Fact
-	15, // 43: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
-	27, // 44: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
-	25, // 45: homelab.v1.Observation.unreadable_files:type_name -> homelab.v1.Observation.UnreadableFilesEntry
-	16, // 46: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
-	27, // 47: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
-	19, // 48: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
-	34, // 49: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
-	35, // 50: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
-	4,  // 51: homelab.v1.Observation.capabilities:type_name -> homelab.v1.Capability
-	36, // 52: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
-	14, // 53: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	15, // 54: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 55: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	29, // 56: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	18, // 57: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	29, // 58: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	22, // 59: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	26, // 60: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	29, // 61: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
-	37, // 62: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	29, // 63: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	27, // 64: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	7,  // 12: homelab.v1.Storage.thin_pool:type_name -> homelab.v1.ThinPool
+	9,  // 13: homelab.v1.ClusterVmid.container:type_name -> homelab.v1.ContainerConfig
+	27, // 14: homelab.v1.Intent.identity:type_name -> homelab.v1.Identity
+	26, // 15: homelab.v1.Intent.worker:type_name -> homelab.v1.Fact
+	28, // 16: homelab.v1.Intent.at:type_name -> google.protobuf.Timestamp
+	27, // 17: homelab.v1.Intent.template:type_name -> homelab.v1.Identity
+	28, // 18: homelab.v1.StepInFlight.since:type_name -> google.protobuf.Timestamp
+	29, // 19: homelab.v1.ImageCopy.verification:type_name -> homelab.v1.Verification
+	30, // 20: homelab.v1.ImageCopy.type:type_name -> homelab.v1.ImageType
+	30, // 21: homelab.v1.ImagePart.type:type_name -> homelab.v1.ImageType
+	28, // 22: homelab.v1.Observation.at:type_name -> google.protobuf.Timestamp
+	26, // 23: homelab.v1.Observation.pve_cluster:type_name -> homelab.v1.Fact
+	26, // 24: homelab.v1.Observation.quorate:type_name -> homelab.v1.Fact
+	10, // 25: homelab.v1.Observation.pve_nodes:type_name -> homelab.v1.PveNode
+	26, // 26: homelab.v1.Observation.shutting_down:type_name -> homelab.v1.Fact
+	4,  // 27: homelab.v1.Observation.bridges:type_name -> homelab.v1.Bridge
+	26, // 28: homelab.v1.Observation.bridges_known:type_name -> homelab.v1.Fact
+	6,  // 29: homelab.v1.Observation.storages:type_name -> homelab.v1.Storage
+	26, // 30: homelab.v1.Observation.storages_known:type_name -> homelab.v1.Fact
+	31, // 31: homelab.v1.Observation.vms:type_name -> homelab.v1.VirtualMachine
+	26, // 32: homelab.v1.Observation.vms_known:type_name -> homelab.v1.Fact
+	8,  // 33: homelab.v1.Observation.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	26, // 34: homelab.v1.Observation.cluster_vmids_known:type_name -> homelab.v1.Fact
+	16, // 35: homelab.v1.Observation.memory_use:type_name -> homelab.v1.MemoryUse
+	11, // 36: homelab.v1.Observation.intents:type_name -> homelab.v1.Intent
+	12, // 37: homelab.v1.Observation.steps:type_name -> homelab.v1.StepInFlight
+	13, // 38: homelab.v1.Observation.images:type_name -> homelab.v1.ImageCopy
+	32, // 39: homelab.v1.Observation.looks:type_name -> homelab.v1.GuestLook
+	26, // 40: homelab.v1.Observation.driver:type_name -> homelab.v1.Fact
+	19, // 41: homelab.v1.Observation.fence:type_name -> homelab.v1.Fence
+	26, // 42: homelab.v1.Observation.iommu:type_name -> homelab.v1.Fact
+	14, // 43: homelab.v1.Observation.image_parts:type_name -> homelab.v1.ImagePart
+	26, // 44: homelab.v1.Observation.ports_open:type_name -> homelab.v1.Fact
+	24, // 45: homelab.v1.Observation.unreadable_files:type_name -> homelab.v1.Observation.UnreadableFilesEntry
+	15, // 46: homelab.v1.Observation.processor:type_name -> homelab.v1.Processor
+	26, // 47: homelab.v1.Observation.pools_known:type_name -> homelab.v1.Fact
+	18, // 48: homelab.v1.Observation.k3s_cache:type_name -> homelab.v1.K3sCache
+	33, // 49: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
+	34, // 50: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
+	35, // 51: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
+	13, // 52: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	14, // 53: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 54: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	28, // 55: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	17, // 56: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	28, // 57: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	21, // 58: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	25, // 59: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	28, // 60: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	36, // 61: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	28, // 62: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	26, // 63: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -3347,7 +3078,7 @@ func file_homelab_v1_host_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_host_proto_rawDesc), len(file_homelab_v1_host_proto_rawDesc)),
-			NumEnums:      5,
+			NumEnums:      4,
 			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,

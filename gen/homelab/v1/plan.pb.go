@@ -114,7 +114,7 @@ const (
 	// change is SLOT.mount, from one folder to another; either can be empty.
 	Action_ACTION_MOUNT Action = 140
 	// Move the files of folders onto empty data disks, and mount those there. k3s and the folder's other users stop
-	// meanwhile. Only an agent that reports the folders in its GuestLook is sent this.
+	// meanwhile.
 	Action_ACTION_MOVE Action = 210
 	// Run the commands of k3s.verify on a server. They are the verify commands of the request's through.
 	Action_ACTION_VERIFY_CLUSTER Action = 220
@@ -139,7 +139,6 @@ const (
 	// The same for the host.
 	Action_ACTION_HOST_REMOVE_KERNELS Action = 411
 	// Move a k3s that another tool has installed to homelab's layout, at its version and with its settings, and restart it.
-	// Only an agent that reports a K3sInstallation is sent this.
 	Action_ACTION_TAKEOVER Action = 500
 	// Finish what drains have left in the cluster: remove released pods, and the taints of a rolling change. No plan has this step.
 	Action_ACTION_SETTLE Action = 580
@@ -617,9 +616,9 @@ type KeptDisk struct {
 	SizeBytes int64 `protobuf:"varint,6,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
 	// When it may be freed.
 	Until *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
-	// Whether the guest lacks the disk, so that the VM must stay. Unset in a step, and from older controllers.
+	// Whether the guest lacks the disk, so that the VM must stay. Unset in a step.
 	Needed bool `protobuf:"varint,8,opt,name=needed,proto3" json:"needed,omitempty"`
-	// The next steps that restore the disk or its files, the best first. Only in a status, and empty from older controllers.
+	// The next steps that restore the disk or its files, the best first. Only in a status.
 	WaysOut []*WayOut `protobuf:"bytes,300,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	// The claims of the existing persistent volumes that have files on the disk, by the volume's name.
 	Claims map[string]string `protobuf:"bytes,780,rep,name=claims,proto3" json:"claims,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -817,7 +816,7 @@ type Step struct {
 	// The guest's earlier name; for adopt of a guest that is renamed. With holder_vmid, that placeholder VM is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
 	// What the step destroys; for destroy, free and prune of a template. For save: what the destroy after it destroys.
-	// Unset from older controllers.
+	// Unset allows no loss.
 	Loss *Loss `protobuf:"bytes,31,opt,name=loss,proto3" json:"loss,omitempty"`
 	// Whether the server removes its own etcd member right before its k3s stops; for halt. Of two servers, the other one
 	// would have no quorum to do that.
@@ -882,15 +881,15 @@ type Step struct {
 	// Whether only the cluster's state is removed, and the node keeps its settings and files; for clean, and for
 	// the check before it. It requires CAPABILITY_KEEPS_INSTALLATION.
 	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
-	// For a start: whether the k3s server must not start with the VM, because its data is from a backup. Older agents ignore it.
+	// For a start: whether the k3s server must not start with the VM, because its data is from a backup.
 	HoldsK3S bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
-	// For a drain: whether only k3s restarts, so that the pods keep running. Older agents evict them.
+	// For a drain: whether only k3s restarts, so that the pods keep running.
 	KeepsContainers bool `protobuf:"varint,790,opt,name=keeps_containers,json=keepsContainers,proto3" json:"keeps_containers,omitempty"`
 	// For an adoption with takes_back: the VMID that the VM had when it was backed up; 0 if the VM still has that VMID.
 	FormerVmid int32 `protobuf:"varint,800,opt,name=former_vmid,json=formerVmid,proto3" json:"former_vmid,omitempty"`
 	// For a drain; see Outage.only_server. The digest does not cover it.
 	OnlyServer *OnlyServer `protobuf:"bytes,910,opt,name=only_server,json=onlyServer,proto3" json:"only_server,omitempty"`
-	// For a drain; see Outage.retained_mounts. Pods whose data is all there do not refuse it, except with older agents.
+	// For a drain; see Outage.retained_mounts. Pods whose data is all there do not refuse it.
 	RetainedMounts []string `protobuf:"bytes,1020,rep,name=retained_mounts,json=retainedMounts,proto3" json:"retained_mounts,omitempty"`
 	// For schedule, the job with the settings that homelab manages. For unschedule, only its id.
 	BackupJob *BackupJob `protobuf:"bytes,1030,opt,name=backup_job,json=backupJob,proto3" json:"backup_job,omitempty"`
@@ -1498,7 +1497,7 @@ type Note struct {
 	Until *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=until,proto3" json:"until,omitempty"`
 	// The reason as a value.
 	Cause Cause `protobuf:"varint,6,opt,name=cause,proto3,enum=homelab.v1.Cause" json:"cause,omitempty"`
-	// The fixes that the text names, in its order. Empty from older controllers.
+	// The fixes that the text names, in its order.
 	WaysOut       []*WayOut `protobuf:"bytes,7,rep,name=ways_out,json=waysOut,proto3" json:"ways_out,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1594,10 +1593,9 @@ type Decision struct {
 	Action Action `protobuf:"varint,3,opt,name=action,proto3,enum=homelab.v1.Action" json:"action,omitempty"`
 	// Commands that may help too, and keep the disk that this decision replaces.
 	Instead []*WayOut `protobuf:"bytes,4,rep,name=instead,proto3" json:"instead,omitempty"`
-	// The guest that gets a VM, and had none. Unset if the steps have more to say, such as an older image, and from
-	// older controllers.
+	// The guest that gets a VM, and had none. Unset if the steps have more to say, such as an older image.
 	NewGuest *NewGuest `protobuf:"bytes,5,opt,name=new_guest,json=newGuest,proto3" json:"new_guest,omitempty"`
-	// Whether the guest is in the cluster already, so that its join step only waits for its Node. False from older controllers.
+	// Whether the guest is in the cluster already, so that its join step only waits for its Node.
 	AwaitsNode    bool `protobuf:"varint,6,opt,name=awaits_node,json=awaitsNode,proto3" json:"awaits_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1801,7 +1799,7 @@ type Plan struct {
 	Choices []*Choice `protobuf:"bytes,140,rep,name=choices,proto3" json:"choices,omitempty"`
 	// The name of the plan's Spec, if the fleet has others; otherwise empty.
 	Spec string `protobuf:"bytes,180,opt,name=spec,proto3" json:"spec,omitempty"`
-	// One for each guest that has steps, in the order of the steps. Empty from older controllers.
+	// One for each guest that has steps, in the order of the steps.
 	Decisions []*Decision `protobuf:"bytes,8,rep,name=decisions,proto3" json:"decisions,omitempty"`
 	// What this phase of an update or a reboot is about; empty for other plans, and if it is the only phase.
 	Title string `protobuf:"bytes,220,opt,name=title,proto3" json:"title,omitempty"`
@@ -2122,11 +2120,11 @@ type SpecChange struct {
 	// The name of the Spec whose guests and cluster this one takes over; empty when there is none. If the Spec says so
 	// with its key was, replaces is empty.
 	Renames string `protobuf:"bytes,170,opt,name=renames,proto3" json:"renames,omitempty"`
-	// Whether the Spec in replaces stays managed beside this one. Older controllers set it aside.
+	// Whether the Spec in replaces stays managed beside this one.
 	Beside bool `protobuf:"varint,171,opt,name=beside,proto3" json:"beside,omitempty"`
 	// What changes although it needs no step.
 	Settings []*SettingChange `protobuf:"bytes,172,rep,name=settings,proto3" json:"settings,omitempty"`
-	// Whether the plan refuses the change, so that an apply does not store this Spec. False from older controllers.
+	// Whether the plan refuses the change, so that an apply does not store this Spec.
 	Refused       bool `protobuf:"varint,960,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

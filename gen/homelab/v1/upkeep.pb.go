@@ -53,11 +53,11 @@ type Packages struct {
 	KernelPinned bool `protobuf:"varint,11,opt,name=kernel_pinned,json=kernelPinned,proto3" json:"kernel_pinned,omitempty"`
 	// When it was read.
 	At *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=at,proto3" json:"at,omitempty"`
-	// The packages of names as NAME=VERSION, sorted. Empty in an observation, and from older agents.
+	// The packages of names as NAME=VERSION, sorted. Empty in an observation.
 	Versions []string `protobuf:"bytes,340,rep,name=versions,proto3" json:"versions,omitempty"`
-	// The kernel that runs; empty from older agents.
+	// The kernel that runs.
 	RunningKernel string `protobuf:"bytes,341,opt,name=running_kernel,json=runningKernel,proto3" json:"running_kernel,omitempty"`
-	// The kernel that boots next; empty if that is the running one, and from older agents.
+	// The kernel that boots next; empty if that is the running one.
 	NextKernel string `protobuf:"bytes,342,opt,name=next_kernel,json=nextKernel,proto3" json:"next_kernel,omitempty"`
 	// Why the machine must not boot its next kernel, with the fix, in one line; empty if no obstacle is known.
 	BootObstacle string `protobuf:"bytes,410,opt,name=boot_obstacle,json=bootObstacle,proto3" json:"boot_obstacle,omitempty"`
@@ -66,7 +66,7 @@ type Packages struct {
 	// The versions of the kernels that can go once the update runs. The running one, a pinned one and a fallback are not among them.
 	UnneededKernels []string `protobuf:"bytes,412,rep,name=unneeded_kernels,json=unneededKernels,proto3" json:"unneeded_kernels,omitempty"`
 	// The program that holds dpkg's lock, such as "apt-get (process 812)". Meanwhile unfinished is false, and the other
-	// fields may change at any moment. Empty if the lock is free, while an update of ours installs, and from older agents.
+	// fields may change at any moment. Empty if the lock is free, and while an update of ours installs.
 	LockedBy      string `protobuf:"bytes,770,opt,name=locked_by,json=lockedBy,proto3" json:"locked_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,15 +435,15 @@ type HostInspection struct {
 	// What a reboot would interrupt now, with the fix: a backup, an unfinished installation of packages, or a program
 	// that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
 	Busy string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
-	// Whether busy is about a program that holds dpkg's lock. A run waits for that program. False from older agents.
+	// Whether busy is about a program that holds dpkg's lock. A run waits for that program.
 	PackagesLocked bool `protobuf:"varint,770,opt,name=packages_locked,json=packagesLocked,proto3" json:"packages_locked,omitempty"`
-	// The VMs and containers of its PVE cluster, without templates. Empty from older agents.
+	// The VMs and containers of its PVE cluster, without templates.
 	Residents []*Resident `protobuf:"bytes,390,rep,name=residents,proto3" json:"residents,omitempty"`
-	// The servers of its PVE cluster's storages, and the QDevice. Empty from older agents.
+	// The servers of its PVE cluster's storages, and the QDevice.
 	Providers []*Provider `protobuf:"bytes,391,rep,name=providers,proto3" json:"providers,omitempty"`
-	// Its own IP addresses. Empty from older agents.
+	// Its own IP addresses.
 	Addresses []string `protobuf:"bytes,392,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// HA's watchdogs on the other nodes that are online. Unset if no other node is known, and from older agents.
+	// HA's watchdogs on the other nodes that are online. Unset if no other node is known.
 	Watchdogs *Watchdogs `protobuf:"bytes,393,opt,name=watchdogs,proto3" json:"watchdogs,omitempty"`
 	// How long it waits after a boot before it starts the first VM (startall-onboot-delay).
 	OnbootDelaySeconds int32 `protobuf:"varint,394,opt,name=onboot_delay_seconds,json=onbootDelaySeconds,proto3" json:"onboot_delay_seconds,omitempty"`
@@ -583,7 +583,7 @@ type Votes struct {
 	Total int32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
 	// The votes that a quorum needs.
 	Needed int32 `protobuf:"varint,4,opt,name=needed,proto3" json:"needed,omitempty"`
-	// The part of total that a QDevice gives; 0 from older agents.
+	// The part of total that a QDevice gives.
 	Qdevice       int32 `protobuf:"varint,390,opt,name=qdevice,proto3" json:"qdevice,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -391,7 +391,7 @@ type Outage struct {
 	Nodes []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Whether they are drained. Otherwise their pods stop with the VMs.
 	Drained bool `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
-	// Whether the drain starts replacement pods first, where that is safe. An older controller does not set it.
+	// Whether the drain starts replacement pods first, where that is safe.
 	Surges bool `protobuf:"varint,3,opt,name=surges,proto3" json:"surges,omitempty"`
 	// The claims (namespace/name) whose volumes are on disks that these Nodes lose.
 	LostClaims []string `protobuf:"bytes,4,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
@@ -623,7 +623,7 @@ type ClosedBudget struct {
 	MayOpen bool `protobuf:"varint,3,opt,name=may_open,json=mayOpen,proto3" json:"may_open,omitempty"`
 	// The Node.
 	Node string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
-	// Whether all data of those pods is below the outage's retained_mounts. False from older agents.
+	// Whether all data of those pods is below the outage's retained_mounts.
 	DataRetained  bool `protobuf:"varint,5,opt,name=data_retained,json=dataRetained,proto3" json:"data_retained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -926,7 +926,7 @@ type Override struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The guest.
 	Guest string `protobuf:"bytes,1,opt,name=guest,proto3" json:"guest,omitempty"`
-	// The pods, as namespace/name. Empty if an older agent has not named them.
+	// The pods, as namespace/name. Empty in a run that an early release has stored.
 	Pods []string `protobuf:"bytes,2,rep,name=pods,proto3" json:"pods,omitempty"`
 	// The budgets that kept some of them; empty if they stayed for other reasons.
 	Budgets       []string `protobuf:"bytes,3,rep,name=budgets,proto3" json:"budgets,omitempty"`

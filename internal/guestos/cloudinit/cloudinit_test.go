@@ -15,7 +15,7 @@ import (
 func formatFaults(found []cloudinit.Fault) string {
 	var b strings.Builder
 	for _, f := range found {
-		fmt.Fprintf(&b, "%s%d %s: %s\n", []string{"", "warning ", "newer agent "}[f.Severity], f.Node.Line, f.Path, f.Message)
+		fmt.Fprintf(&b, "%s%d %s: %s\n", []string{"", "warning "}[f.Severity], f.Node.Line, f.Path, f.Message)
 	}
 	return b.String()
 }
@@ -98,12 +98,11 @@ func TestValidCloudConfigKeepsItsMeaning(t *testing.T) {
 		{"package_update: 'true'\n", same, "warning 1 package_update: must be true or false, not text\n"},
 		{"packages: [a]\npackages: [b]\n", "packages: [b]\n", "warning 2 packages: duplicate key; cloud-init uses only this value\n"},
 
-		{"users: [{name: ubuntu, sudo: 'ALL=(ALL:ALL) NOPASSWD:ALL'}]\n", same, "newer agent 1 users[0].sudo: \n"},
-		{"chpasswd: {users: [{name: me, password: b}]}\n", same, "newer agent 1 chpasswd: \n"},
-		{"write_files: [{path: /root/.ssh/config}]\n", same, "newer agent 1 write_files[0]: \n"},
-		{sshd("PermitRootLogin no\\nPort 2222\\nPort 22\\nAllowUsers me ubuntu"), same, "newer agent 1 write_files[0]: \n"},
-		{sshd("AllowGroups admins"), same, "newer agent 1 write_files[0]: \n" +
-			"warning 1 write_files[0]: /etc/ssh/sshd_config.d/a.conf could lock the host agent out: it logs in as ubuntu with an SSH key on port 22\n"},
+		{"users: [{name: ubuntu, sudo: 'ALL=(ALL:ALL) NOPASSWD:ALL'}]\n", same, ""},
+		{"chpasswd: {users: [{name: me, password: b}]}\n", same, ""},
+		{"write_files: [{path: /root/.ssh/config}]\n", same, ""},
+		{sshd("PermitRootLogin no\\nPort 2222\\nPort 22\\nAllowUsers me ubuntu"), same, ""},
+		{sshd("AllowGroups admins"), same, "warning 1 write_files[0]: /etc/ssh/sshd_config.d/a.conf could lock the host agent out: it logs in as ubuntu with an SSH key on port 22\n"},
 	} {
 		if c.sent == same {
 			c.sent = c.text

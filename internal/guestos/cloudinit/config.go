@@ -56,9 +56,8 @@ type Severity int
 
 // The severities.
 const (
-	Error           Severity = iota // the configuration is refused
-	Warning                         // cloud-init accepts it, but may not do what was meant
-	NeedsNewerAgent                 // the configuration is valid, but older agents refuse it
+	Error   Severity = iota // the configuration is refused
+	Warning                 // cloud-init accepts it, but may not do what was meant
 )
 
 // A Fault is one finding in a configuration.
@@ -81,10 +80,6 @@ func (f *Faults) Add(n *yaml.Node, path, format string, args ...any) {
 // Warn adds a warning at a node.
 func (f *Faults) Warn(n *yaml.Node, path, format string, args ...any) {
 	*f = append(*f, Fault{Severity: Warning, Node: n, Path: path, Message: fmt.Sprintf(format, args...)})
-}
-
-func (f *Faults) needNewerAgent(n *yaml.Node, path string) {
-	*f = append(*f, Fault{Severity: NeedsNewerAgent, Node: n, Path: path})
 }
 
 // WithSeverity returns the faults of one severity.

@@ -130,8 +130,6 @@ func (f *Faults) checkExpiry(root *yaml.Node, login string) {
 		f.Add(passwordOfLogin(root), "password", expired)
 	case slices.Contains(chpasswdNames(root), login):
 		f.Add(chpasswd, "chpasswd", expired)
-	case chpasswd != nil && !yamlnode.IsNull(chpasswd):
-		f.needNewerAgent(chpasswd, "chpasswd")
 	}
 }
 
@@ -145,11 +143,9 @@ func (f *Faults) userEntry(user *yaml.Node, at, login string) *yaml.Node {
 		switch effectOnLogin(withUnderscores(key.Value), v, login) {
 		case redundant:
 			return true
-		case harmless:
-			f.needNewerAgent(key, yamlnode.Join(at, key.Value))
 		case locksOut:
 			f.Add(key, yamlnode.Join(at, key.Value), "could lock out the host agent, which logs in as %s; remove this key", login)
-		case unrelated:
+		case harmless:
 		}
 		return false
 	})
@@ -159,9 +155,8 @@ func (f *Faults) userEntry(user *yaml.Node, at, login string) *yaml.Node {
 type loginEffect int
 
 const (
-	unrelated loginEffect = iota // every agent takes it as it is
+	harmless  loginEffect = iota // the agent still logs in
 	redundant                    // it is what homelab sets
-	harmless                     // it differs from what homelab sets, and the agent still logs in
 	locksOut
 )
 
@@ -194,12 +189,10 @@ func effectOnLogin(key string, v *yaml.Node, login string) loginEffect {
 		return unless(v.Value == "/usr"+LoginShell, strings.TrimPrefix(v.Value, "/usr") == "/bin/sh")
 	case key == "homedir":
 		return unless(path.Clean(v.Value) == "/home/"+login, false)
-	case key == "doas":
-		return harmless
 	case slices.Contains([]string{"expiredate", "inactive", "no_create_home", "snapuser", "ssh_redirect_user", "system"}, key):
 		return unless(yamlnode.IsNull(v) || yamlnode.Value(v) == false, false)
 	}
-	return unrelated
+	return harmless
 }
 
 var (
@@ -216,7 +209,7 @@ func (f *Faults) checkSSHFile(file *yaml.Node, at, login string) {
 	if !sshFile.MatchString(path.Clean(yamlnode.Text(file, "path"))) {
 		return
 	}
-	f.needNewerAgent(file, at)
+
 	appends := yamlnode.Get(file, "append")
 	switch home := "/home/" + login + "/.ssh"; {
 	case name == home, name == home+"/authorized_keys" && (appends == nil || yamlnode.Value(appends) != true):

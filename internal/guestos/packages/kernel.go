@@ -94,10 +94,10 @@ func NewKernel(p *homelabv1.Packages) string {
 	return p.GetKernel()
 }
 
-// KernelNeedsReboot reports whether a machine needs a reboot for an installed kernel. An older agent does not report the reason.
+// KernelNeedsReboot reports whether a machine needs a reboot for an installed kernel.
 func KernelNeedsReboot(p *homelabv1.Packages) bool {
 	forKernel := p.GetNextKernel() != "" && p.GetOldKernel() == ""
-	return p.GetRebootNeeded() != "" && (forKernel || p.GetRunningKernel() == "")
+	return p.GetRebootNeeded() != "" && forKernel
 }
 
 var seriesPart = regexp.MustCompile(`^\d+\.\d+`)

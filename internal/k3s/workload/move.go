@@ -36,7 +36,7 @@ type move struct {
 }
 
 func (p *Pod) moveRecord() (m move) {
-	_ = json.Unmarshal([]byte(p.Metadata.Annotations[moveAnnotation]), &m) // an older agent writes none
+	_ = json.Unmarshal([]byte(p.Metadata.Annotations[moveAnnotation]), &m) // a pod that an earlier release has moved has none
 	return m
 }
 

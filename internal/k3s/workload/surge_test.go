@@ -16,7 +16,7 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 		policy             string
 		services           []string
 		budgets            budgets
-		olderController    bool
+		noSurge            bool
 		want               bool
 	}{
 		"the defaults": {want: true},
@@ -49,7 +49,7 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 		"a policy selects its hash":           {policy: "spec: {podSelector: {matchLabels: {pod-template-hash: v1}}}"},
 		"a policy selects its name":           {policy: "spec: {podSelector: {matchLabels: {app: shop}}}", want: true},
 		"no other Node":                       {b: wt.Cordoned},
-		"an older controller":                 {olderController: true},
+		"a drain without a surge":             {noSurge: true},
 	} {
 		c := twoNodes(wt.Cordoned, tc.b, pods{wt.Pod("shop-1", "a", wt.Probed, tc.pod)})
 		c.Budgets = tc.budgets
@@ -62,7 +62,7 @@ func TestSurgeAppliesOnlyWhereTwoPodsAreSafeAndUseful(t *testing.T) {
 			c.Services = append(c.Services, wt.Object[workload.Service]("metadata: {namespace: home}", s))
 		}
 		drain := drainOfA()
-		drain.Surges = !tc.olderController
+		drain.Surges = !tc.noSurge
 
 		impact := c.Impact(drain)
 		if got := len(impact.GetSurging()) == 1; got != tc.want {

@@ -37,10 +37,6 @@ func TestRefusalsMatchProxmox(t *testing.T) {
 		},
 		{name: "a tag on a VNet", bridge: plain(vnet, "vmbr0.10"), nic: tagged, first: true, want: "SDN VNet"},
 		{name: "a tag on a VLAN-aware VNet", bridge: aware, nic: tagged, first: true, want: ""},
-		{
-			name: "a tag with an older agent", bridge: plain(homelabv1.BridgeKind_BRIDGE_KIND_UNSPECIFIED),
-			nic: tagged, first: true, want: "hlctl hosts upgrade",
-		},
 		{name: "trunks", bridge: plain(linux, "eno1"), nic: trunks, first: true, want: "trunks"},
 		{name: "trunks on a VLAN-aware bridge", bridge: aware, nic: trunks, first: true, want: ""},
 		{name: "the bridge's MTU", bridge: aware, nic: &homelabv1.Nic{Mtu: 1}, first: true, want: ""},

@@ -27,12 +27,8 @@ func Of(vm *homelabv1.VirtualMachine, moved ...string) *homelabv1.Loss {
 }
 
 // Unlisted describes the losses in now that listed lacks, or returns "" if there are none. A nil
-// listed comes from an older controller, and allows any loss.
+// listed allows no loss.
 func Unlisted(listed, now *homelabv1.Loss) string {
-	if listed == nil {
-		return ""
-	}
-
 	more := &homelabv1.Loss{}
 	for _, v := range now.GetVolumes() {
 		named := slices.ContainsFunc(listed.GetVolumes(), func(l *homelabv1.Volume) bool { return l.GetVolid() == v.GetVolid() })

@@ -27,7 +27,7 @@ func TestUnlistedNamesLossesThatThePlanOmits(t *testing.T) {
 		{name: "less than was listed", listed: only(system, data), now: loss.Of(vm, "scsi1"), want: ""},
 		{name: "a disk that was to move", listed: only(system), now: loss.Of(vm), want: dataDisk},
 		{name: "an empty list", listed: only(), now: loss.Of(vm, "scsi0"), want: dataDisk},
-		{name: "an older controller sends no list", listed: nil, now: loss.Of(vm), want: ""},
+		{name: "no list allows no loss", listed: nil, now: loss.Of(vm, "scsi0"), want: dataDisk},
 		{name: "a disk that got its name after the plan", listed: expecting(1 << 30), now: loss.Of(vm), want: ""},
 		{name: "another disk in its place", listed: expecting(2 << 30), now: loss.Of(vm), want: dataDisk},
 		{

@@ -55,7 +55,7 @@ func bytesNeeded(p homelabv1.Provisioning, size, content int64) int64 {
 // clone frees only what was written, and on most storages Proxmox does not report that amount.
 // FreedByDisk returns 0 for those.
 func FreedByDisk(st *homelabv1.Storage, vm *homelabv1.VirtualMachine, d *homelabv1.Disk) int64 {
-	thick := st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK || st.GetType() == "lvm"
+	thick := st.GetProvisioning() == homelabv1.Provisioning_PROVISIONING_THICK
 	if !thick || vm.GetLinkedClone() {
 		return 0
 	}

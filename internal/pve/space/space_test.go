@@ -25,11 +25,6 @@ func TestDiskSpaceNeededAndFreed(t *testing.T) {
 			storage: &homelabv1.Storage{Provisioning: space.Provisioning(false)}, linked: true, needs: 5 * gib,
 			frees: 0,
 		},
-		{
-			name:    "an older agent does not say, and its driver demands the size",
-			storage: &homelabv1.Storage{Type: "lvmthin"}, linked: false, needs: 100 * gib, frees: 0,
-		},
-		{name: "LVM of an older agent", storage: &homelabv1.Storage{Type: "lvm"}, linked: false, needs: 100 * gib, frees: 100 * gib},
 	} {
 		needs := space.NeededBySystemDisk(c.storage.GetProvisioning(), c.linked, 100*gib, 3*gib)
 		frees := space.FreedByDisk(c.storage, &homelabv1.VirtualMachine{LinkedClone: c.linked}, &homelabv1.Disk{SizeBytes: 100 * gib})

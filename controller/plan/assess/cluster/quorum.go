@@ -74,7 +74,7 @@ func (r Removal) Votes() bool { return r.Member != nil && !r.Member.GetLearner()
 // as alive, unless the kubelet is known to be unreachable.
 func (r Removal) IsDead() bool {
 	// A server can have an etcd member without a Node, after an interrupted join or removal.
-	unreachable := r.Node == nil || r.noKubelet || fact.IsNo(r.Node.GetReady()) || blocker.CauseOf(r.Node.GetReady()) == homelabv1.Cause_CAUSE_KUBELET_SILENT
+	unreachable := r.Node == nil || r.noKubelet || fact.IsNo(r.Node.GetReady()) || r.Node.GetReady().GetCause() == homelabv1.Cause_CAUSE_KUBELET_SILENT
 	return unreachable && (r.Member == nil || fact.IsNo(r.Member.GetHealthy()))
 }
 

@@ -30,7 +30,6 @@ commands:
     asked: {operation: {kind: undo, guest: cp-1}}
     remembered: {guests: {cp-1: {generation: 2}}}
     seen/pve1:
-      observation: {keeps_disks: true}
       vms:
         cp-1: {generation: 2, disks: &disk [{slot: scsi0, storage: local, size_bytes: 20GiB}]}
         kept: {vmid: 200, guest: "kept@cp-1@1795615200@11111111-0000-4000-8000-000000000201", power: stopped, disks: *disk}

@@ -37,10 +37,9 @@ const (
 	CredentialsKind_CREDENTIALS_KIND_TOKEN CredentialsKind = 1
 	// The admin kubeconfig.
 	CredentialsKind_CREDENTIALS_KIND_KUBECONFIG CredentialsKind = 2
-	// The Node password of any guest; empty if it has none. An older agent returns Invalid.
+	// The Node password of any guest; empty if it has none.
 	CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD CredentialsKind = 320
-	// The agent token in the data that a restore has moved aside in a server; empty if there is none. An older agent
-	// returns Invalid.
+	// The agent token in the data that a restore has moved aside in a server; empty if there is none.
 	CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN CredentialsKind = 750
 )
 
@@ -407,7 +406,7 @@ type InspectResponse struct {
 	Guests map[string]*v1.Packages `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The host; unset when it was not asked for.
 	Host *v1.HostInspection `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// The k3s of each VM in k3s_vmids. Empty from older agents.
+	// The k3s of each VM in k3s_vmids.
 	K3S           map[int32]*v1.K3SLook `protobuf:"bytes,500,rep,name=k3s,proto3" json:"k3s,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -561,7 +560,7 @@ type RunRequest struct {
 	// can read.
 	Token []byte `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
 	// CredentialsResponse.agent_token of the server that token is from; for join and update. For restore, the token to use
-	// if the snapshot has no record of one. Secret. An older agent ignores it.
+	// if the snapshot has no record of one. Secret.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
@@ -602,7 +601,7 @@ type RunRequest struct {
 	// new snapshot gets. For restore and the check before it: the snapshot;
 	// image_peers are the hosts that have it.
 	Snapshot *v1.Snapshot `protobuf:"bytes,40,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	// How many snapshots of that cluster this host keeps; 0 is 10. For snapshot. See ListSnapshotsResponse.by_cluster.
+	// How many snapshots of that cluster this host keeps; 0 is 10. For snapshot.
 	KeepSnapshots int32 `protobuf:"varint,41,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	// The id of the restoration; for restore. A second attempt with the same id continues the first.
 	Restoration string `protobuf:"bytes,42,opt,name=restoration,proto3" json:"restoration,omitempty"`
@@ -610,8 +609,7 @@ type RunRequest struct {
 	DrainTimeout *durationpb.Duration `protobuf:"bytes,80,opt,name=drain_timeout,json=drainTimeout,proto3" json:"drain_timeout,omitempty"`
 	// Whether a cordon stays unless the Node says that homelab set it; for uncordon.
 	OwnCordonOnly bool `protobuf:"varint,81,opt,name=own_cordon_only,json=ownCordonOnly,proto3" json:"own_cordon_only,omitempty"`
-	// Whether the Nodes' password Secrets stay, because an admit precedes each join; for leave and restore. An older
-	// controller does not set it.
+	// Whether the Nodes' password Secrets stay, because an admit precedes each join; for leave.
 	KeepsPasswords bool `protobuf:"varint,320,opt,name=keeps_passwords,json=keepsPasswords,proto3" json:"keeps_passwords,omitempty"`
 	// The Node password on the guest's disk, which is secret; for admit. Empty if it has none.
 	NodePassword []byte `protobuf:"bytes,321,opt,name=node_password,json=nodePassword,proto3" json:"node_password,omitempty"`
@@ -621,15 +619,12 @@ type RunRequest struct {
 	NodeAnnotations []string `protobuf:"bytes,323,rep,name=node_annotations,json=nodeAnnotations,proto3" json:"node_annotations,omitempty"`
 	// Whether the Node gets a cordon that does not count as homelab's; for label.
 	OthersCordon bool `protobuf:"varint,324,opt,name=others_cordon,json=othersCordon,proto3" json:"others_cordon,omitempty"`
-	// Whether Step.deletes is complete, so that the step is refused if any other object would be deleted; for update. An
-	// older controller does not set it.
-	ListsDeletes bool `protobuf:"varint,82,opt,name=lists_deletes,json=listsDeletes,proto3" json:"lists_deletes,omitempty"`
 	// Whether k3s is removed and installed again afterwards, and not upgraded; for check.
 	Reinstalls bool `protobuf:"varint,50,opt,name=reinstalls,proto3" json:"reinstalls,omitempty"`
 	// For a template: the size of its disk, as in the driver's CreateTemplateRequest.
 	TemplateBytes int64 `protobuf:"varint,130,opt,name=template_bytes,json=templateBytes,proto3" json:"template_bytes,omitempty"`
 	// How much longer a wait may last for what is under way: a replacement pod that starts, a PodDisruptionBudget that may
-	// still allow a disruption, a pod within its grace period; for drain. An older controller gives none.
+	// still allow a disruption, a pod within its grace period; for drain.
 	ExtraTime *durationpb.Duration `protobuf:"bytes,260,opt,name=extra_time,json=extraTime,proto3" json:"extra_time,omitempty"`
 	// The workloads whose replicas leave one after the other; for drain.
 	Workloads []*v1.Workload `protobuf:"bytes,261,rep,name=workloads,proto3" json:"workloads,omitempty"`
@@ -924,13 +919,6 @@ func (x *RunRequest) GetOthersCordon() bool {
 	return false
 }
 
-func (x *RunRequest) GetListsDeletes() bool {
-	if x != nil {
-		return x.ListsDeletes
-	}
-	return false
-}
-
 func (x *RunRequest) GetReinstalls() bool {
 	if x != nil {
 		return x.Reinstalls
@@ -1170,11 +1158,9 @@ type Learned struct {
 	Image *v1.ImageCopy `protobuf:"bytes,12,opt,name=image,proto3" json:"image,omitempty"`
 	// SHA-256 of the ISO file in the guest's CD drive; set by create.
 	CdromSha256 string `protobuf:"bytes,13,opt,name=cdrom_sha256,json=cdromSha256,proto3" json:"cdrom_sha256,omitempty"`
-	// Whether this agent refuses a blocked drain, and marks its own cordons on the Node; set by drain.
-	DrainJudged bool `protobuf:"varint,80,opt,name=drain_judged,json=drainJudged,proto3" json:"drain_judged,omitempty"`
 	// Whether the guest has stayed healthy for the request's soak time; set by update.
 	Soaked bool `protobuf:"varint,50,opt,name=soaked,proto3" json:"soaked,omitempty"`
-	// The name of the server's etcd member; set by init, restore and join. Empty from an older agent.
+	// The name of the server's etcd member; set by init, restore and join.
 	EtcdMember string `protobuf:"bytes,90,opt,name=etcd_member,json=etcdMember,proto3" json:"etcd_member,omitempty"`
 	// The hostname and Node name that the guest agent reports; empty when not known.
 	NodeName string `protobuf:"bytes,14,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
@@ -1187,7 +1173,7 @@ type Learned struct {
 	RebootNeeded string `protobuf:"bytes,220,opt,name=reboot_needed,json=rebootNeeded,proto3" json:"reboot_needed,omitempty"`
 	// The pods that have stayed on a working Node; set by drain if there are any.
 	Stayed *v1.Override `protobuf:"bytes,260,opt,name=stayed,proto3" json:"stayed,omitempty"`
-	// Why pods have stayed on the Node after a drain; empty if none did, and from older agents.
+	// Why pods have stayed on the Node after a drain; empty if none did.
 	WhyPodsStayed string `protobuf:"bytes,620,opt,name=why_pods_stayed,json=whyPodsStayed,proto3" json:"why_pods_stayed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1312,13 +1298,6 @@ func (x *Learned) GetCdromSha256() string {
 		return x.CdromSha256
 	}
 	return ""
-}
-
-func (x *Learned) GetDrainJudged() bool {
-	if x != nil {
-		return x.DrainJudged
-	}
-	return false
 }
 
 func (x *Learned) GetSoaked() bool {
@@ -1788,9 +1767,9 @@ type CredentialsResponse struct {
 	// The Nodes from the API of an external server.
 	Nodes *v1.NodesView `protobuf:"bytes,3,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	// With the join token: the token that this server wants from workers, which is the same by default. Secret. Empty from
-	// an older host agent or k3s.
+	// an old k3s.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
-	// The version, the datastore and the installation of an external server. Unset from older agents.
+	// The version, the datastore and the installation of an external server.
 	K3S           *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2252,7 +2231,7 @@ type ListSnapshotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of a snapshot to read back and compare with its checksum and its token; empty for none.
 	Verify string `protobuf:"bytes,50,opt,name=verify,proto3" json:"verify,omitempty"`
-	// As verify, but the agent repeats its last result while the files are unchanged. An older agent ignores it.
+	// As verify, but the agent repeats its last result while the files are unchanged.
 	VerifyCached  string `protobuf:"bytes,750,opt,name=verify_cached,json=verifyCached,proto3" json:"verify_cached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2308,9 +2287,7 @@ type ListSnapshotsResponse struct {
 	// The snapshots, newest first.
 	Snapshots []*v1.Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
 	// Why this host's copy of the snapshot to verify cannot be restored; empty when it can, or was not verified.
-	Unusable string `protobuf:"bytes,50,opt,name=unusable,proto3" json:"unusable,omitempty"`
-	// Whether the agent counts RunRequest.keep_snapshots for each cluster. An older one counts all snapshots together.
-	ByCluster     bool `protobuf:"varint,51,opt,name=by_cluster,json=byCluster,proto3" json:"by_cluster,omitempty"`
+	Unusable      string `protobuf:"bytes,50,opt,name=unusable,proto3" json:"unusable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2357,13 +2334,6 @@ func (x *ListSnapshotsResponse) GetUnusable() string {
 		return x.Unusable
 	}
 	return ""
-}
-
-func (x *ListSnapshotsResponse) GetByCluster() bool {
-	if x != nil {
-		return x.ByCluster
-	}
-	return false
 }
 
 // DeleteSnapshotRequest names an etcd snapshot.
@@ -3549,7 +3519,7 @@ type ReadWorkloadsResponse struct {
 	Impacts []*v1.Impact `protobuf:"bytes,1,rep,name=impacts,proto3" json:"impacts,omitempty"`
 	// One for each moved workload.
 	States []*v1.WorkloadState `protobuf:"bytes,2,rep,name=states,proto3" json:"states,omitempty"`
-	// The pods that need attention; unset from an older agent.
+	// The pods that need attention.
 	Findings      *v1.PodFindings `protobuf:"bytes,3,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3677,9 +3647,9 @@ type ListArchivesResponse struct {
 	Archives []*v1.Archive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
 	// Why the storage could not be listed; empty if it was.
 	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The servers of the storages, and the VMs and containers that may be those servers. Unset from older agents.
+	// The servers of the storages, and the VMs and containers that may be those servers.
 	Neighbours *v1.HostInspection `protobuf:"bytes,3,opt,name=neighbours,proto3" json:"neighbours,omitempty"`
-	// The VMIDs of all VMs with a backup there, also of those that were not asked for. Empty from older agents.
+	// The VMIDs of all VMs with a backup there, also of those that were not asked for.
 	ArchivedVmids []int32 `protobuf:"varint,4,rep,packed,name=archived_vmids,json=archivedVmids,proto3" json:"archived_vmids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3834,9 +3804,9 @@ type CheckClusterResponse struct {
 	PendingManifests []string `protobuf:"bytes,2,rep,name=pending_manifests,json=pendingManifests,proto3" json:"pending_manifests,omitempty"`
 	// The hostPaths with data that pods use. Entries without a Node come from the templates of workloads.
 	HostPaths []*v1.HostPathData `protobuf:"bytes,3,rep,name=host_paths,json=hostPaths,proto3" json:"host_paths,omitempty"`
-	// The workloads (namespace/name) of operators that have several pods with claims. Empty from older agents.
+	// The workloads (namespace/name) of operators that have several pods with claims.
 	Replicated []string `protobuf:"bytes,4,rep,name=replicated,proto3" json:"replicated,omitempty"`
-	// The applications, by name. Empty from older agents.
+	// The applications, by name.
 	Applications  []*v1.Application `protobuf:"bytes,1101,rep,name=applications,proto3" json:"applications,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4433,7 +4403,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xf7\x0f\n" +
+	"\x0fPrepareResponse\"\xe7\x0f\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -4474,8 +4444,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\rnode_password\x18\xc1\x02 \x01(\fR\fnodePassword\x12*\n" +
 	"\x10returning_taints\x18\xc2\x02 \x03(\tR\x0freturningTaints\x12*\n" +
 	"\x10node_annotations\x18\xc3\x02 \x03(\tR\x0fnodeAnnotations\x12$\n" +
-	"\rothers_cordon\x18\xc4\x02 \x01(\bR\fothersCordon\x12#\n" +
-	"\rlists_deletes\x18R \x01(\bR\flistsDeletes\x12\x1e\n" +
+	"\rothers_cordon\x18\xc4\x02 \x01(\bR\fothersCordon\x12\x1e\n" +
 	"\n" +
 	"reinstalls\x182 \x01(\bR\n" +
 	"reinstalls\x12&\n" +
@@ -4491,14 +4460,14 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x11collects_evidence\x18\xa2\a \x01(\bR\x10collectsEvidence\x12(\n" +
 	"\x0frecords_console\x18\xa3\a \x01(\bR\x0erecordsConsole\x12&\n" +
 	"\x0eauthorizes_key\x18\xb8\b \x01(\tR\rauthorizesKey\x122\n" +
-	"\x14awaits_authorization\x18\xb9\b \x01(\bR\x13awaitsAuthorization\"9\n" +
+	"\x14awaits_authorization\x18\xb9\b \x01(\bR\x13awaitsAuthorizationJ\x04\bR\x10SR\rlists_deletes\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
 	"\vStorageNeed\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12\x12\n" +
-	"\x04what\x18\x03 \x01(\tR\x04what\"\xf2\x05\n" +
+	"\x04what\x18\x03 \x01(\tR\x04what\"\xe3\x05\n" +
 	"\aLearned\x12\x12\n" +
 	"\x04macs\x18\x01 \x03(\tR\x04macs\x12\x1b\n" +
 	"\thost_keys\x18\x02 \x03(\tR\bhostKeys\x12\x1d\n" +
@@ -4514,8 +4483,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	" \x03(\v2\x10.homelab.v1.DiskR\x04held\x12\x12\n" +
 	"\x04user\x18\v \x01(\tR\x04user\x12+\n" +
 	"\x05image\x18\f \x01(\v2\x15.homelab.v1.ImageCopyR\x05image\x12!\n" +
-	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12!\n" +
-	"\fdrain_judged\x18P \x01(\bR\vdrainJudged\x12\x16\n" +
+	"\fcdrom_sha256\x18\r \x01(\tR\vcdromSha256\x12\x16\n" +
 	"\x06soaked\x182 \x01(\bR\x06soaked\x12\x1f\n" +
 	"\vetcd_member\x18Z \x01(\tR\n" +
 	"etcdMember\x12\x1b\n" +
@@ -4524,7 +4492,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x0fdisk_generation\x18\x10 \x01(\x05R\x0ediskGeneration\x12$\n" +
 	"\rreboot_needed\x18\xdc\x01 \x01(\tR\frebootNeeded\x12-\n" +
 	"\x06stayed\x18\x84\x02 \x01(\v2\x14.homelab.v1.OverrideR\x06stayed\x12'\n" +
-	"\x0fwhy_pods_stayed\x18\xec\x04 \x01(\tR\rwhyPodsStayed\"o\n" +
+	"\x0fwhy_pods_stayed\x18\xec\x04 \x01(\tR\rwhyPodsStayedJ\x04\bP\x10QR\fdrain_judged\"o\n" +
 	"\n" +
 	"StepResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x12\n" +
@@ -4576,12 +4544,11 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\tR\aversion\"T\n" +
 	"\x14ListSnapshotsRequest\x12\x16\n" +
 	"\x06verify\x182 \x01(\tR\x06verify\x12$\n" +
-	"\rverify_cached\x18\xee\x05 \x01(\tR\fverifyCached\"\x86\x01\n" +
+	"\rverify_cached\x18\xee\x05 \x01(\tR\fverifyCached\"y\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12\x1a\n" +
-	"\bunusable\x182 \x01(\tR\bunusable\x12\x1d\n" +
-	"\n" +
-	"by_cluster\x183 \x01(\bR\tbyCluster\"C\n" +
+	"\bunusable\x182 \x01(\tR\bunusableJ\x04\b3\x104R\n" +
+	"by_cluster\"C\n" +
 	"\x15DeleteSnapshotRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\tR\x06sha256\"\x18\n" +

@@ -79,7 +79,7 @@ const (
 	OperationKind_OPERATION_KIND_DEFRAG OperationKind = 90
 	// Like DESTROY with data_disks, but retain no system disk, and remove retained disks, templates, images and snippets too.
 	OperationKind_OPERATION_KIND_DESTROY_ALL OperationKind = 100
-	// Destroy the placeholder VM with the given vmid, which has a retained system disk or data disks.
+	// Destroy the placeholder VMs with the given vmids, which have a retained system disk or data disks.
 	OperationKind_OPERATION_KIND_FREE OperationKind = 101
 	// Install the updates of guests and hosts, and reboot those that need it.
 	OperationKind_OPERATION_KIND_UPDATE OperationKind = 220

@@ -244,7 +244,7 @@ type InspectResponse struct {
 	Volumes []*v1.Volume `protobuf:"bytes,2,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	// Whether all storages could be listed.
 	VolumesKnown *v1.Fact `protobuf:"bytes,3,opt,name=volumes_known,json=volumesKnown,proto3" json:"volumes_known,omitempty"`
-	// The storages that could not be listed, with the reason; empty when volumes_known is yes, and from older drivers.
+	// The storages that could not be listed, with the reason; empty when volumes_known is yes.
 	Unlisted      map[string]string `protobuf:"bytes,4,rep,name=unlisted,proto3" json:"unlisted,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1034,8 +1034,8 @@ type DestroyRequest struct {
 	// With half_built: the storages on which volumes are freed. Other storages need not be available. Empty is all
 	// storages.
 	Storages []string `protobuf:"bytes,11,rep,name=storages,proto3" json:"storages,omitempty"`
-	// All that may be destroyed with a complete VM. If it holds anything else, the call returns Refused. Unset is no
-	// such limit.
+	// All that may be destroyed with a complete VM. If it holds anything else, the call returns Refused. Unset allows
+	// no loss.
 	Loss          *v1.Loss `protobuf:"bytes,12,opt,name=loss,proto3" json:"loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3622,7 +3622,7 @@ type ListArchivesResponse struct {
 	Archives []*v1.Archive `protobuf:"bytes,1,rep,name=archives,proto3" json:"archives,omitempty"`
 	// Why the storage could not be listed; empty if it was.
 	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The VMIDs of all VMs with a backup there, also of those that were not asked for. Empty from older agents.
+	// The VMIDs of all VMs with a backup there, also of those that were not asked for.
 	ArchivedVmids []int32 `protobuf:"varint,4,rep,packed,name=archived_vmids,json=archivedVmids,proto3" json:"archived_vmids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
