@@ -6,7 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/store"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/link/healthtext"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -32,7 +32,7 @@ type reportedState struct {
 
 // stateOf returns a guest's health as a key for comparisons, and as the text of an entry.
 func stateOf(c assess.Condition) (state, text string) {
-	seen := oldtext.Observation{Health: string(c.Health), Reason: c.Reason}
+	seen := healthtext.Observation{Health: string(c.Health), Reason: c.Reason}
 	if c.Health == assess.Unhealthy {
 		seen.Signal = string(c.Signal)
 	}

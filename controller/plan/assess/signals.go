@@ -10,7 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/link/healthtext"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -266,7 +266,7 @@ func (g *Guest) stoppedSymptom() Symptom {
 	case g.VM.GetHibernated():
 		return newSymptom(SignalStopped, "hibernated", "")
 	case rec.IsStoppedOnRequest():
-		return newSymptom(SignalStopped, oldtext.StoppedOnPurpose, "")
+		return newSymptom(SignalStopped, healthtext.StoppedOnPurpose, "")
 	case rec.Lifecycle().Stop.IsRecorded():
 		return newSymptom(SignalStopped, "stopped", "a run stopped the VM, and has not started it again")
 	}

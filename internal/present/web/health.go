@@ -5,7 +5,7 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/link/healthtext"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -24,7 +24,7 @@ type healthPart struct {
 
 // healthClass returns the CSS class of a history entry, whose text starts with the health.
 func healthClass(text string) string {
-	seen := oldtext.ParseObservation(text)
+	seen := healthtext.ParseObservation(text)
 	if seen.IsPlannedStop() {
 		return idle
 	}

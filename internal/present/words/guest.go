@@ -5,7 +5,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/link/oldtext"
+	"github.com/homeiac/homelab/internal/link/healthtext"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -69,7 +69,7 @@ func Node(g *controllerv1.GuestStatus) string {
 
 // History returns the text of an entry in a guest's history.
 func History(e *controllerv1.WhyEntry) string {
-	seen := oldtext.ParseObservation(e.GetText())
+	seen := healthtext.ParseObservation(e.GetText())
 	if seen.Health == "unwell" {
 		seen.Health = "unhealthy"
 	}

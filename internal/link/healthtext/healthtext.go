@@ -1,4 +1,6 @@
-package oldtext
+// Package healthtext writes and reads the entries of a guest's history that describe its health. Their text is stored, and
+// scripts read it in JSON, so its form must not change.
+package healthtext
 
 import (
 	"regexp"
@@ -8,7 +10,7 @@ import (
 )
 
 // Observation is an entry of the kind "seen" in a guest's history. It is stored and sent as one text, such as
-// "unwell (stopped): stopped: qmstop by root@pam", because scripts and older dashboards read that form.
+// "unwell (stopped): stopped: qmstop by root@pam".
 type Observation struct {
 	Health string // as in JSON; empty if the entry is no observation
 	Signal string // only for an unhealthy guest
