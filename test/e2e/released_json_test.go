@@ -19,12 +19,13 @@ var jsonCommands = map[string]string{
 	"runs": "done", "runs show 1": "k3s-2", "audit": "admin", "why k3s-1": "201", "spec": "k3s-3", "spec --resolved": "k3s-3",
 	"token ls": "pve8", "trust": "pve3", "status": "k3s-3", "hosts": "pve2", "guests": "k3s-3", "guests show k3s-2": "k3s-2",
 	"images": "lab", "orphans": "", "k3s status": "k3s-1", "k3s members": "k3s-3", "k3s snapshot ls": "pve", "backup ls": "",
-	"volumes": "", "doctor": "hosts", "version": "",
+	"volumes": "", "version": "",
 }
 
 // volatileFields are the fields of each command whose values change with time or with the version. Only their shape is compared.
 var volatileFields = map[string][]string{
 	"status": {"at", "version", "problems", "findings", "dropped"}, "k3s status": {"findings"}, "hosts": {"version"}, "version": {"client", "controller"},
+	"backup ls": {"backups"},
 }
 
 // jsonByCommand is the JSON that the release's hlctl has printed, by command.

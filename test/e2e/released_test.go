@@ -51,7 +51,7 @@ func (s releasedSite) buildCluster() {
 	if s.release.isLast {
 		s.enableMetrics()
 	} else {
-		allowSnippets(s.t, s.dir)
+		s.machines[0].mustRunAsRoot("pvesm set local --content backup,images,import,iso,rootdir,vztmpl,snippets") // the release cannot do that
 	}
 
 	edited := s.writeEditedSpec(s.spec, func(d doc) { at(d, "defaults", "timeouts")["soak"] = "1s" })
@@ -73,7 +73,7 @@ func (s releasedSite) mustRefuseCurrentHlctl() {
 		s.mustSay(s.hlctl(command...), 1, refusal...)
 	}
 
-	for _, command := range []string{"hosts", "pause", "resume", "trust", "trust revoke agent@pve8"} {
+	for _, command := range []string{"hosts", "pause", "resume", "trust", "trust revoke " + strings.Repeat("7a", 16)} {
 		s.mustHlctl(strings.Fields(command)...)
 	}
 	if s.release.isLast {

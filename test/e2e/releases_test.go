@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -77,21 +76,4 @@ func (s releasedSite) releasedHlctl(args ...string) result {
 	program, err := filepath.Rel(bin, filepath.Join(s.release.bin, "hlctl"))
 	expect.NoError(s.t, "Rel", err)
 	return runIn(s.t, s.networkPrefix(), program, append([]string{"--config", s.config}, args...)...)
-}
-
-// allowSnippets prepares the hosts for a release that cannot enable snippets.
-func allowSnippets(t *testing.T, dir string) {
-	t.Helper()
-	links, _ := filepath.Glob(filepath.Join(dir, "hosts", "*", "root", "etc", "pve", "storage.cfg"))
-	for _, link := range links {
-		file, _ := filepath.EvalSymlinks(link)
-		text, err := os.ReadFile(file)
-		if err == nil && !strings.Contains(string(text), "snippets") {
-			text = []byte(strings.Replace(string(text), ",import", ",import,snippets", 1))
-			err = errors.Join(os.WriteFile(file+".new", text, 0o640), os.Rename(file+".new", file))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 }
