@@ -27,12 +27,12 @@ func TestRestoreIdentifiesClusterOfSnapshot(t *testing.T) {
 			specs: destroyed, snap: &homelabv1.Snapshot{Cluster: "h", Spec: "before-rename"}, other: false,
 			keepsID: true, otherSpec: "",
 		},
-		"with lost records":           {specs: nil, snap: &homelabv1.Snapshot{Cluster: "h", Spec: "home"}, other: false, keepsID: true, otherSpec: ""},
-		"a release took it":           {specs: nil, snap: &homelabv1.Snapshot{Cluster: "h", Guest: "server-1"}, other: false, keepsID: true, otherSpec: ""},
-		"of its earlier cluster":      {specs: running, snap: &homelabv1.Snapshot{Cluster: "x", Spec: "home"}, other: true, keepsID: true, otherSpec: ""},
-		"of another Spec's, ended":    {specs: destroyed, snap: &homelabv1.Snapshot{Cluster: "x", Spec: "trial"}, other: true, keepsID: false, otherSpec: ""},
-		"of another Spec's, running":  {specs: destroyed, snap: &homelabv1.Snapshot{Cluster: "t", Spec: "trial"}, other: true, keepsID: false, otherSpec: "trial"},
-		"the same, by an older agent": {specs: running, snap: &homelabv1.Snapshot{Guest: "try-1"}, other: true, keepsID: false, otherSpec: "trial"},
+		"with lost records":          {specs: nil, snap: &homelabv1.Snapshot{Cluster: "h", Spec: "home"}, other: false, keepsID: true, otherSpec: ""},
+		"a release took it":          {specs: nil, snap: &homelabv1.Snapshot{Cluster: "h", Guest: "server-1"}, other: false, keepsID: true, otherSpec: ""},
+		"of its earlier cluster":     {specs: running, snap: &homelabv1.Snapshot{Cluster: "x", Spec: "home"}, other: true, keepsID: true, otherSpec: ""},
+		"of another Spec's, ended":   {specs: destroyed, snap: &homelabv1.Snapshot{Cluster: "x", Spec: "trial"}, other: true, keepsID: false, otherSpec: ""},
+		"of another Spec's, running": {specs: destroyed, snap: &homelabv1.Snapshot{Cluster: "t", Spec: "trial"}, other: true, keepsID: false, otherSpec: "trial"},
+		"the same, from a release":   {specs: running, snap: &homelabv1.Snapshot{Guest: "try-1"}, other: true, keepsID: false, otherSpec: "trial"},
 	} {
 		op := &assess.Operation{Snapshot: tc.snap}
 		compareClusters(op, home, tc.specs)

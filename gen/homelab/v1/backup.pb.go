@@ -272,7 +272,7 @@ type BackupPlace struct {
 	S3Url string `protobuf:"bytes,2,opt,name=s3_url,json=s3Url,proto3" json:"s3_url,omitempty"`
 	// The absolute path of the file on the host that holds the bucket's credentials.
 	S3Credentials string `protobuf:"bytes,3,opt,name=s3_credentials,json=s3Credentials,proto3" json:"s3_credentials,omitempty"`
-	// A Proxmox storage, whose folder "homelab" is the destination. Only for agents with CAPABILITY_BACKUP_JOBS.
+	// A Proxmox storage, whose folder "homelab" is the destination.
 	Storage       string `protobuf:"bytes,4,opt,name=storage,proto3" json:"storage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -879,7 +879,7 @@ type Step struct {
 	// The claims (namespace/name) whose volumes are on the disk that the guest loses; set with node.
 	LostClaims []string `protobuf:"bytes,580,rep,name=lost_claims,json=lostClaims,proto3" json:"lost_claims,omitempty"`
 	// Whether only the cluster's state is removed, and the node keeps its settings and files; for clean, and for
-	// the check before it. It requires CAPABILITY_KEEPS_INSTALLATION.
+	// the check before it.
 	KeepsInstallation bool `protobuf:"varint,750,opt,name=keeps_installation,json=keepsInstallation,proto3" json:"keeps_installation,omitempty"`
 	// For a start: whether the k3s server must not start with the VM, because its data is from a backup.
 	HoldsK3S bool `protobuf:"varint,780,opt,name=holds_k3s,json=holdsK3s,proto3" json:"holds_k3s,omitempty"`
