@@ -74,13 +74,14 @@ func TestEveryTestHasASchedule(t *testing.T) {
 		"bench": "bench", "e2e && bench": "bench", "kubernetes && bench": "bench-kubernetes", "soak": "soak-random",
 	}
 	inCI := []string{"race", "!race", "unix"}
+	const recorder = "manual" // writes a fixture, and checks nothing
 	scheduled := scheduledTargets(t)
 	for _, f := range parseGoFiles(t, "..") {
 		if !f.test || len(f.ast.Comments) == 0 {
 			continue
 		}
 		tag, tagged := strings.CutPrefix(f.ast.Comments[0].List[0].Text, "//go:build ")
-		if tagged && !slices.Contains(inCI, tag) && !slices.Contains(scheduled, targetOfTag[tag]) {
+		if tagged && tag != recorder && !slices.Contains(inCI, tag) && !slices.Contains(scheduled, targetOfTag[tag]) {
 			t.Errorf("%s: no workflow with a schedule runs the tests tagged %s", f.name, tag)
 		}
 	}

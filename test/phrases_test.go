@@ -51,7 +51,6 @@ var assembledPhrases = map[string][]string{
 	"repository test fails":     {"repository %s fails"},
 	"server on embedded etcd":   {"on embedded etcd"},
 	"set cpus":                  {"for the default set"},
-	"step creating":             {"step", "creating"},
 	"unreachable since":         {"host unreachable", "since"},
 	"updates pending on":        {"%s pending on"},
 	"was renamed to files":      {"was renamed to"},

@@ -20,6 +20,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/ratelog"
 )
 
@@ -98,7 +99,8 @@ func (s *Service) readStatus(ctx context.Context, req *controllerv1.StatusReques
 	return resp, err
 }
 
-var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec; to store it again: hlctl apply -f FILE")
+var errUnreadable = errdefs.Errorf(errdefs.ErrUnsupported, "this controller cannot read the stored Spec; %v",
+	remediation.Apply.To("to store it again", "-f", "FILE"))
 
 // Version returns the controller's version. hlctl calls it before anything else.
 func (s *Service) Version(ctx context.Context, req *controllerv1.VersionRequest) (*controllerv1.VersionResponse, error) {

@@ -53,7 +53,7 @@ func CheckClientVersion(client, controller string) error {
 	}
 	upgrade, install := remediation.ForOtherVersion(controller)
 	return errdefs.Errorf(errdefs.ErrRefused, "nothing was done: the controller has version %s, and this hlctl has %s\n  %v\n  %v",
-		controller, cmp.Or(client, "an earlier one (see: hlctl version)"), upgrade, install)
+		controller, cmp.Or(client, "an earlier one"), upgrade, install)
 }
 
 // CheckCallerVersion is CheckClientVersion for a controller's handler. A frozen method uses it for the parts of its request that

@@ -212,7 +212,7 @@ func (s Server) CheckRejectsOtherVersions(t *testing.T) {
 			conn := s.dialAs(t, creds, userAgent)
 			end := send(t, conn, method, []byte{0xff, 0xff, 0xff})
 			_ = conn.Close()
-			if refused := strings.Contains(end.Message(), "hlctl hosts upgrade"); refused == rule.AnyVersion {
+			if refused := strings.Contains(end.Message(), " has version "); refused == rule.AnyVersion {
 				t.Errorf("%s, frozen: %t, called by %q, ended with %s: %s", method, rule.AnyVersion, userAgent, end.Code(), end.Message())
 			}
 		}
