@@ -24,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox"
 	"github.com/homeiac/homelab/cli"
 	"github.com/homeiac/homelab/controller"
+	"github.com/homeiac/homelab/internal/sys/version"
 	"github.com/homeiac/homelab/lab"
 	"github.com/homeiac/homelab/lab/labtest"
 )
@@ -67,7 +68,7 @@ var programs = map[string]func(ctx context.Context, args []string) int{
 		if err != nil {
 			return exitCode(err)
 		}
-		c, err := controller.New(cfg, "test", slog.New(slog.NewTextHandler(os.Stderr, nil)))
+		c, err := controller.New(cfg, version.String(), slog.New(slog.NewTextHandler(os.Stderr, nil)))
 		if err != nil {
 			return exitCode(err)
 		}

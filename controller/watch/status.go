@@ -136,14 +136,9 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 		if g := v.spec.Goal; runs.run != 0 && g != nil && g.State == goal.Running && g.IsMaintenance() {
 			facts.Maintained = g.Operation.Host
 		}
-		if v.spec.Complete == nil {
-			continue
+		if v.spec.Complete != nil {
+			facts.Specs = append(facts.Specs, w.factsOf(set, v, runs))
 		}
-		s, err := w.factsOf(ctx, set, v, runs)
-		if err != nil {
-			return nil, err
-		}
-		facts.Specs = append(facts.Specs, s)
 	}
 
 	resp := status.Of(facts)
@@ -154,7 +149,7 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 	return resp, w.hooks.AddFacts(ctx, resp)
 }
 
-func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs activity) (status.Spec, error) {
+func (w *Watcher) factsOf(set *specs.Set, v view, runs activity) status.Spec {
 	sp := v.spec.Complete
 	last := v.snapshots
 
@@ -180,7 +175,7 @@ func (w *Watcher) factsOf(ctx context.Context, set *specs.Set, v view, runs acti
 	if runs.run == 0 {
 		s.State.Goal = w.reconciler.GoalStatus(v.spec)
 	}
-	return s, nil
+	return s
 }
 
 // hostsOf returns the hosts of all views. A host counts as disabled only if no Spec uses it.

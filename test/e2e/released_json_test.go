@@ -25,7 +25,7 @@ var jsonCommands = map[string]string{
 // volatileFields are the fields of each command whose values change with time or with the version. Only their shape is compared.
 var volatileFields = map[string][]string{
 	"status": {"at", "version", "problems", "findings", "dropped"}, "k3s status": {"findings"}, "hosts": {"version"}, "version": {"client", "controller"},
-	"backup ls": {"backups"},
+	"backup ls": {"backups"}, "trust": {"revocations"},
 }
 
 // jsonByCommand is the JSON that the release's hlctl has printed, by command.

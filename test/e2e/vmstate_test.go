@@ -316,14 +316,6 @@ func (l *lab) mustHave(guest string, lines ...string) {
 	}
 }
 
-// generationOf returns the generation in the mark of a guest's VM.
-func (l *lab) generationOf(guest string) string {
-	l.t.Helper()
-	_, rest, _ := strings.Cut(l.confOf(guest).text, "%3A"+guest+"%3A")
-	generation, _, _ := strings.Cut(rest, "%3A")
-	return generation
-}
-
 // mustBeUnchanged wants the guest to have the same VM as before.
 func (p vmIdentity) mustBeUnchanged(l *lab, guest string) {
 	l.t.Helper()

@@ -28,8 +28,6 @@ const (
 	// command is the verify command of a guest. It has failed once, with password at its end.
 	command  = "test -e /"
 	password = "hunter2"
-	// removed replaces secrets, private keys and the data of etcd snapshots.
-	removed = "removed\n"
 )
 
 // The files and folders of a fixture.

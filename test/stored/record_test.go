@@ -34,6 +34,9 @@ import (
 
 var releaseFlag = flag.String("release", "", "the line of test/releases.txt whose fixture is recorded")
 
+// removed replaces secrets, private keys and the data of etcd snapshots.
+const removed = "removed\n"
+
 // The first release that has a feature.
 const (
 	sinceNewSpec        = "5e43cae"
