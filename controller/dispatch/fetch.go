@@ -295,5 +295,5 @@ func (f *Fetches) RecordEvent(e *homelabv1.Event) {
 // isProgressing reports whether a fetch received data recently, or waits for another host that downloads the image.
 func (f *Fetches) isProgressing(s *homelabv1.Step) bool {
 	t := f.transfers.lookup(imageKey(s))
-	return t != nil && (t.hasOtherReader(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.progressed.get(s.GetId())) < stallTimeout)
+	return t != nil && (t.expectsPeer(s.GetHost()) || f.run.fleet.Now().Sub(f.transfers.progressed.get(s.GetId())) < stallTimeout)
 }

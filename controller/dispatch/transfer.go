@@ -300,11 +300,12 @@ func (t *transfer) isSourceFaulty() bool {
 	return t.fault != nil
 }
 
-// hasOtherReader reports whether another host is the reader.
-func (t *transfer) hasOtherReader(host string) bool {
+// expectsPeer reports whether a host can count on another one: on the reader, or on a host that has just received the whole file.
+func (t *transfer) expectsPeer(host string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.reader != "" && t.reader != host
+	hasUntriedCopy := len(t.complete) > 0 && t.copyFailures[host] <= 1
+	return hasUntriedCopy || (t.reader != "" && t.reader != host)
 }
 
 // removeHost removes a host from the transfer.

@@ -348,3 +348,16 @@ func TestTransferPrefersAReaderThatHasNotFailed(t *testing.T) {
 		t.Errorf("pve3 %+v", r)
 	}
 }
+
+// The reader may finish between a host's failed attempt and the decision to repeat it.
+func TestHostTriesAgainAfterTheReaderHasFinished(t *testing.T) {
+	tr := newTransfer(&spec.Image{}, digestA, nil)
+	wantReader(t, mustJoin(t, tr, "pve1"))
+	mustJoin(t, tr, "pve2")
+	tr.markComplete("pve1", digestA)
+
+	tr.recordFailedAttempt("pve2")
+	expect.Equal(t, "another attempt after the first failure", tr.expectsPeer("pve2"), true)
+	tr.recordFailedAttempt("pve2")
+	expect.Equal(t, "another attempt after the second failure", tr.expectsPeer("pve2"), false)
+}
