@@ -42,7 +42,7 @@ var faults = map[string]fault{
 	"kvm-hang":         {"GUEST", "the kvm process hangs, its monitor too (off: it goes on)", switchable((*Lab).faultKVMHang)},
 	"guest-crash":      {"GUEST", "kill -9 the kvm process", (*Lab).faultGuestCrash},
 	"vzdump":           {"GUEST", "back its VM up to the storage local and into DIR/vzdump, as an administrator would; snippets are in no backup", (*Lab).faultVzdump},
-	"backup-job":       {"HOST", "run its enabled backup jobs now, or once for each of the last [DAYS] nights", (*Lab).faultBackupJob},
+	"backup-job":       {"HOST", "run its enabled backup jobs now, or once for each of [NIGHTS] nights, the last one [DAYS] ago", (*Lab).faultBackupJob},
 	"qmrestore":        {"GUEST", "stop the VM with the VMID of that backup, and restore the backup over it; it stays stopped", (*Lab).faultQMRestore},
 	"ssh-refuse":       {"GUEST", "its SSH port refuses, all else goes on (off: it listens again)", switchable((*Lab).faultSSHRefuse)},
 	"ssh-filter":       {"GUEST", "connecting to its SSH port times out (off: it answers again)", switchable((*Lab).faultSSHFilter)},

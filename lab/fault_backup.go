@@ -41,8 +41,13 @@ func (l *Lab) faultBackupJob(target string, values []string) error {
 	if len(values) > 0 {
 		nights, _ = strconv.Atoi(values[0])
 	}
-	if nights < 1 || len(values) > 1 {
-		return fmt.Errorf("takes a positive number of days, got %q", values)
+	lastAgo := 0
+	var err error
+	if len(values) > 1 {
+		lastAgo, err = strconv.Atoi(values[1])
+	}
+	if nights < 1 || err != nil || lastAgo < 0 || len(values) > 2 {
+		return fmt.Errorf("takes a positive number of nights, and how many days ago the last one was, got %q", values)
 	}
 	if err := l.checkHostRunning(target, nil); err != nil {
 		return err
@@ -52,7 +57,7 @@ func (l *Lab) faultBackupJob(target string, values []string) error {
 	if err != nil {
 		return err
 	}
-	return h.RunBackupJobs(nights)
+	return h.RunBackupJobs(nights, lastAgo)
 }
 
 // faultQMRestore restores a backup under its VMID: on the host that has that VMID now, or else on the one that had it.

@@ -29,7 +29,7 @@ func (w *world) createJob(options ...string) {
 
 func (w *world) runNights(nights int) {
 	w.Helper()
-	if err := w.reopenHost().RunBackupJobs(nights); err != nil {
+	if err := w.reopenHost().RunBackupJobs(nights, 0); err != nil {
 		w.Fatal(err)
 	}
 }

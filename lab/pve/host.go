@@ -2,7 +2,6 @@ package pve
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -102,14 +101,18 @@ func (h *Host) Storages() *storage.Storages { return storage.New(h.DaemonCall())
 // Dump writes a backup of a VM into a folder, as vzdump does.
 func (h *Host) Dump(vmid, dir string) error { return qm.New(h.DaemonCall()).Dump(vmid, dir) }
 
-// RunBackupJobs runs the enabled backup jobs once for each of some consecutive nights. The last run is now.
-func (h *Host) RunBackupJobs(nights int) error {
-	for ago := nights - 1; ago > 0; ago-- {
-		if err := qm.New(h.InThePast(time.Duration(ago) * 24 * time.Hour).DaemonCall()).RunBackupJobs(); err != nil {
+// RunBackupJobs runs the enabled backup jobs once for each of some consecutive nights. The last run is that many days ago.
+func (h *Host) RunBackupJobs(nights, lastAgo int) error {
+	for ago := lastAgo + nights - 1; ago >= lastAgo; ago-- {
+		then := h.Node
+		if ago > 0 {
+			then = h.InThePast(time.Duration(ago) * 24 * time.Hour)
+		}
+		if err := qm.New(then.DaemonCall()).RunBackupJobs(); err != nil {
 			return err
 		}
 	}
-	return errors.Join(qm.New(h.DaemonCall()).RunBackupJobs(), h.WriteStat(h.Now()))
+	return h.WriteStat(h.Now())
 }
 
 // Restore replaces or creates a VM from the backup in a folder, as qmrestore does.

@@ -269,6 +269,12 @@ func (d *dump) saveLocked() (err error) {
 	if err := d.addNotes(c); err != nil {
 		return err
 	}
+	if d.options.On("protected") {
+		d.infof("marking backup as protected")
+		if err := d.ProtectArchive(d.archive); err != nil {
+			return err
+		}
+	}
 	return d.prune()
 }
 
@@ -322,6 +328,9 @@ func (d *dump) writeArchive(c *conf, total int64) error {
 	d.infof("starting backup via QMP command")
 	d.infof("started backup task '%s'", randomUUID())
 	if d.StatusOf(d.target).Free() <= size {
+		if d.options["compress"] == "zstd" { // only the task's output has the cause
+			d.Printf("zstd: error 70 : Write error : cannot write block : No space left on device\n")
+		}
 		err := errors.New("vma_queue_write: write error - Broken pipe")
 		d.logf("ERROR", "%v", err)
 		d.infof("aborting backup job")
@@ -368,7 +377,7 @@ func (d *dump) addNotes(c *conf) error {
 		return nil
 	}
 	d.infof("adding notes to backup")
-	notes := strings.NewReplacer("{{guestname}}", cmp.Or(c.main["name"], "VM "+d.vmid), "{{vmid}}", d.vmid,
+	notes := strings.NewReplacer(`\\`, `\`, `\n`, "\n", "{{guestname}}", cmp.Or(c.main["name"], "VM "+d.vmid), "{{vmid}}", d.vmid,
 		"{{node}}", d.Config().NodeName, "{{cluster}}", cmp.Or(d.Config().Cluster, "standalone node")).Replace(template)
 	return os.WriteFile(d.Path(d.archive.Path())+storage.NotesSuffix, []byte(notes), 0o644)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/lab/disk"
+	"github.com/homeiac/homelab/lab/pve/fail"
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
@@ -23,6 +24,17 @@ const (
 
 // standardArchive matches the names that vzdump gives to archives of VMs. Pruning skips all others.
 var standardArchive = regexp.MustCompile(`^(vzdump-qemu-\d+-\d{4}_\d\d_\d\d-\d\d_\d\d_\d\d)\.vma`)
+
+// timeInName returns when an archive began. Proxmox reads that from a standard name, in its own time zone.
+func timeInName(name string) (time.Time, bool) {
+	const layout = "2006_01_02-15_04_05"
+	m := standardArchive.FindStringSubmatch(name)
+	if m == nil {
+		return time.Time{}, false
+	}
+	began, err := time.ParseInLocation(layout, m[1][len(m[1])-len(layout):], time.Local)
+	return began, err == nil
+}
 
 // Archive is the backup of a VM.
 type Archive struct {
@@ -54,6 +66,19 @@ func (r *Storages) ArchiveLog(v *Volume) string {
 // RemoveArchive deletes an archive with its notes and its log.
 func (r *Storages) RemoveArchive(v *Volume) error {
 	return errors.Join(disk.Remove(r.volumeFile(v)), os.RemoveAll(r.volumeFile(v)+NotesSuffix), os.RemoveAll(r.ArchiveLog(v)))
+}
+
+// ProtectArchive protects an archive from pruning and from deletion.
+func (r *Storages) ProtectArchive(v *Volume) error {
+	return os.WriteFile(r.volumeFile(v)+protectedSuffix, nil, 0o644)
+}
+
+// freeArchive deletes an archive as pvesm free does.
+func (r *Storages) freeArchive(v *Volume) error {
+	if r.isProtected(v) {
+		return fail.With(255, "cannot remove protected volume '%s' on '%s'", "backup/"+v.Name, v.Store.ID)
+	}
+	return r.RemoveArchive(v)
 }
 
 func (r *Storages) isProtected(v *Volume) bool {
@@ -98,7 +123,7 @@ func (r *Storages) protectBackup(p schema.Params) (any, error) {
 		return nil, err
 	}
 	if p.On("protected") {
-		return nil, os.WriteFile(r.volumeFile(v)+protectedSuffix, nil, 0o644)
+		return nil, r.ProtectArchive(v)
 	}
 	return nil, os.RemoveAll(r.volumeFile(v) + protectedSuffix)
 }

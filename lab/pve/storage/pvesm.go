@@ -129,6 +129,9 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 			return
 		}
 		c := content{Volume: v, size: info.Size(), ctime: info.ModTime().Unix(), used: allocatedBytes(info)}
+		if began, ok := timeInName(v.Name); ok {
+			c.ctime = began.Unix()
+		}
 		if v.Content == "images" {
 			_, c.size, _ = disk.Info(r.volumeFile(v))
 		}

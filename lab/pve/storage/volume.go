@@ -201,6 +201,9 @@ func (r *Storages) FreeVolume(volid string) error {
 }
 
 func (r *Storages) freeLocked(v *Volume) error {
+	if v.Content == "backup" {
+		return r.freeArchive(v)
+	}
 	if strings.HasPrefix(v.Name, "base-") {
 		if used, err := r.HasClones(v); err != nil {
 			return err
