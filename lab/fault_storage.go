@@ -70,6 +70,14 @@ func (l *Lab) faultMetadataFull(target string, values []string) error {
 	return h.Storages().FillMetadata(id, !off)
 }
 
+func (l *Lab) faultNoDelete(target string, values []string) error {
+	h, id, off, err := l.parseHostPart(target, values)
+	if err != nil {
+		return err
+	}
+	return h.Storages().ForbidDeletion(id, !off)
+}
+
 // faultStorageHang puts a named pipe in the place of a storage's folder. Opening that blocks a thread as a hard NFS mount
 // does, and needs no root.
 func (l *Lab) faultStorageHang(target string, values []string) error {

@@ -22,6 +22,8 @@ type Faults struct {
 	StorageOff []string `json:"storageOff,omitempty"`
 	// MetadataFull are storages whose thin pool has used up its metadata.
 	MetadataFull []string `json:"metadataFull,omitempty"`
+	// NoDelete are storages that do not permit the deletion of an archive.
+	NoDelete []string `json:"noDelete,omitempty"`
 	// Held are snapshots of ZFS that have a hold: tank/vm-200-disk-0@repl.
 	Held []string `json:"held,omitempty"`
 	// NoNodeSSH keeps the other nodes from reaching this one by SSH.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -77,6 +78,9 @@ func (r *Storages) ProtectArchive(v *Volume) error {
 func (r *Storages) freeArchive(v *Volume) error {
 	if r.isProtected(v) {
 		return fail.With(255, "cannot remove protected volume '%s' on '%s'", "backup/"+v.Name, v.Store.ID)
+	}
+	if slices.Contains(r.Config().Faults.NoDelete, v.Store.ID) {
+		return fail.With(255, "unlink '%s' failed - Permission denied", r.volumeFile(v))
 	}
 	return r.RemoveArchive(v)
 }

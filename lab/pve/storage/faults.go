@@ -30,6 +30,19 @@ func (r *Storages) FillMetadata(id string, full bool) error {
 	return errors.Join(err, r.NoteChange(s))
 }
 
+// ForbidDeletion makes a storage refuse the deletion of archives, as a NAS with too few permissions does.
+func (r *Storages) ForbidDeletion(id string, forbidden bool) error {
+	if _, err := r.EnabledStorage(id); err != nil {
+		return err
+	}
+	return r.Update(func(c *node.Config) {
+		c.Faults.NoDelete = schema.Without(c.Faults.NoDelete, id)
+		if forbidden {
+			c.Faults.NoDelete = append(c.Faults.NoDelete, id)
+		}
+	})
+}
+
 // NoteChange writes the file that LVM writes after each change of a volume group.
 func (r *Storages) NoteChange(s *Storage) error {
 	if !s.isLVM() {
