@@ -117,6 +117,7 @@ func startEtcd(ctx context.Context, dir string, noSync bool) (*embed.Etcd, error
 	c.BackendBatchInterval = 5 * time.Second // safe, because the raft log has every write that the database lacks
 	c.AutoCompactionMode = embed.CompactorModePeriodic
 	c.AutoCompactionRetention = "1h"
+	c.MaxRequestBytes = 10 << 20 // the list of a Proxmox Backup Server can have many thousand archives
 	c.UnsafeNoFsync = noSync
 	c.EnableGRPCGateway = false
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop().WithOptions(zap.WithFatalHook(zapcore.WriteThenPanic)))
