@@ -145,6 +145,16 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 
 	"homelab.v1.BackupJob.schedule":  schedule,
 	"homelab.v1.BackupJob.retention": retention,
+	// These are arguments of their own.
+	"homelab.v1.BackupJob.notes_template":                line,
+	"homelab.v1.BackupJob.comment":                       line,
+	"homelab.v1.BackupJob.fleecing":                      device,
+	"homelab.v1.BackupJob.mount_point":                   line,
+	"homelab.agent.v1.BackUpGuestRequest.notes_template": line,
+
+	"homelab.v1.JudgedArchive.volid": address,
+	"homelab.v1.JudgedArchive.mark":  line, // it is only compared
+	"homelab.v1.JudgedArchive.notes": text, // it is only compared
 
 	// openBackupDestination limits these paths.
 	"homelab.v1.BackupPlace.folder":         line,

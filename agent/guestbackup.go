@@ -17,6 +17,7 @@ func (s *Service) BackUpGuest(req *agentv1.BackUpGuestRequest, stream agentv1.Ag
 			_ = stream.Send(&agentv1.BackUpGuestResponse{Event: e}) // without a caller, the context ends
 		}
 	}
-	_, err := s.driver.BackUp(stream.Context(), &driverv1.BackUpRequest{Identity: req.GetIdentity(), Storage: req.GetStorage()}, report)
+	backUp := &driverv1.BackUpRequest{Identity: req.GetIdentity(), Storage: req.GetStorage(), Job: req.GetJob(), NotesTemplate: req.GetNotesTemplate()}
+	_, err := s.driver.BackUp(stream.Context(), backUp, report)
 	return err
 }

@@ -28,9 +28,9 @@ type guestBackupDoc struct {
 const unfinishedBackup = "the result is unknown"
 
 // backUpGuests has the guests backed up, and shows that like the steps of a run. It also returns the results so far with an error.
-func backUpGuests(ctx context.Context, env *command.Env, c *client.Controller) ([]guestBackupDoc, error) {
+func backUpGuests(ctx context.Context, env *command.Env, c *client.Controller, named []string) ([]guestBackupDoc, error) {
 	start := env.Now()
-	stream, err := c.BackUpGuests(ctx, &controllerv1.BackUpGuestsRequest{})
+	stream, err := c.BackUpGuests(ctx, &controllerv1.BackUpGuestsRequest{Guests: named})
 	if err != nil {
 		return nil, err
 	}

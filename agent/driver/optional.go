@@ -46,10 +46,13 @@ type Optional interface {
 	Migrate(ctx context.Context, req *driverv1.MigrateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// ListArchives lists the backups of some VMs on a storage. It answers before ctx ends, with as much as it has read.
 	ListArchives(ctx context.Context, req *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error)
-	// BackUp writes a backup of a VM to a storage, and deletes no archive. Each call writes another archive. It is Refused if
+	// DeleteArchive deletes a backup with its log and its notes. It is Refused for a protected backup.
+	DeleteArchive(ctx context.Context, req *driverv1.DeleteArchiveRequest, report Report) error
+	// BackUp writes a protected backup of a VM to a storage, and deletes no archive. Each call writes another archive. It is Refused if
 	// the VM does not have that identity. If ctx ends, the backup continues.
 	BackUp(ctx context.Context, req *driverv1.BackUpRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// SetBackupJob creates or changes a job, and keeps the job's other settings. It removes a job that has no existing VM.
+	// SetBackupJob creates or changes a job, and keeps the job's other settings. It adds no VMID that has no VM, and removes a
+	// job that has no VMID left.
 	SetBackupJob(ctx context.Context, req *driverv1.SetBackupJobRequest, report Report) error
 	// CopyTemplate writes the disk of anybody's template into a file, as qcow2 or raw, and leaves the template as it is.
 	// It is Refused if the VM is not that build of a template, before the copy or after it, and if the file would
@@ -195,6 +198,11 @@ func (Unimplemented) AllowContent(context.Context, *driverv1.AllowContentRequest
 // ListArchives implements Optional.
 func (Unimplemented) ListArchives(context.Context, *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
 	return nil, errUnsupported
+}
+
+// DeleteArchive implements Optional.
+func (Unimplemented) DeleteArchive(context.Context, *driverv1.DeleteArchiveRequest, Report) error {
+	return errUnsupported
 }
 
 // SetBackupJob implements Optional.

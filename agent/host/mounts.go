@@ -41,6 +41,19 @@ func (m mountPoints) isOnRoot(s parse.StorageConfig) bool {
 	return s.Path != "" && !expectsMount && !m.isMounted(s)
 }
 
+// findUnexpected returns the mount point of a directory storage that is on a mounted disk, unless storage.cfg expects a mount.
+func (m mountPoints) findUnexpected(s parse.StorageConfig) (innermost string) {
+	if s.Type != "dir" || s.MountPoint != "" || !m.isMounted(s) {
+		return ""
+	}
+	for _, point := range m {
+		if strings.HasPrefix(s.Path+"/", point+"/") && len(point) > len(innermost) {
+			innermost = point
+		}
+	}
+	return innermost
+}
+
 // MountedBackupStorage returns the folder of a storage for backups, as a path for this process. It returns ErrRefused unless
 // the storage is mounted, because files in an empty mount point would fill the system disk and be lost with it.
 func (h *Host) MountedBackupStorage(name string) (string, error) {

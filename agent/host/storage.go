@@ -78,6 +78,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		one.Active = h.storageActiveFact(s, folder, o.GetNodeName(), st, now)
 		one.Hangs = folder.hangs
 		one.OnRoot = mounts.isOnRoot(s)
+		one.UnexpectedMount = mounts.findUnexpected(s)
 		one.HookScripts = folder.hookScripts
 		one.Snippets = folder.snippets
 		one.HookScriptsKnown = folder.snippetsKnown

@@ -71,8 +71,9 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_SWEEP:    open.sweep,
 		homelabv1.Action_ACTION_FREE:     placeholders.free,
 
-		homelabv1.Action_ACTION_SCHEDULE:   open.setBackupJob,
-		homelabv1.Action_ACTION_UNSCHEDULE: open.setBackupJob,
+		homelabv1.Action_ACTION_SCHEDULE:       open.setBackupJob,
+		homelabv1.Action_ACTION_UNSCHEDULE:     open.setBackupJob,
+		homelabv1.Action_ACTION_PRUNE_ARCHIVES: open.pruneArchives,
 	}
 }
 

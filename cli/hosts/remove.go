@@ -47,9 +47,10 @@ type removal struct {
 	// controller is the name of the controller on the host, and address is its IP:PORT. They are empty if there is
 	// none, or if they are unknown.
 	controller, address string
-	dropped             string // the configuration file from which address was removed
-	last                bool   // no other host and no other controller is left
-	snapshots           string // a warning about the etcd snapshots on the host, or empty
+	dropped             string                   // the configuration file from which address was removed
+	last                bool                     // no other host and no other controller is left
+	snapshots           string                   // a warning about the etcd snapshots on the host, or empty
+	handovers           []*homelabv1.JobHandover // the backup jobs that have no other host
 	doc                 removalDoc
 	wait                readiness
 }
@@ -69,6 +70,8 @@ type removalDoc struct {
 	Replaced map[string]string `json:"replaced,omitempty"`
 	// Last means that no host and no controller is left.
 	Last bool `json:"last"`
+	// Unpruned has the command that gives a backup job its retention, for each job that now keeps all archives.
+	Unpruned []string `json:"unpruned,omitempty"`
 	// Needed is set if the controller's issuing CA stays valid, and names the subjects that need it.
 	Needed string `json:"needed"`
 }
@@ -146,6 +149,7 @@ func (r *removal) run(ctx context.Context) (err error) {
 	}
 	// Ctrl-C must not leave a host half removed.
 	uncancelled := context.WithoutCancel(ctx)
+	r.handOverJobs(uncancelled)
 	if r.last {
 		// End the pause first. It would stay in the controller's store, and return if the fleet is installed again.
 		if err = pause.end(ctx, nil); err == nil {
@@ -206,6 +210,9 @@ func (r *removal) inspectHostAndFleet(ctx context.Context) error {
 	}
 	r.doc = removalDoc{Name: r.name, Package: "kept", UnreachableReason: r.unreachableReason, Revoked: []string{}, Late: []string{}, Left: r.remainingVMs(), Kept: []string{}}
 	if r.controller, err = r.controllerOn(ctx, valid); err != nil {
+		return err
+	}
+	if r.handovers, err = r.findHandovers(ctx, c); err != nil {
 		return err
 	}
 	if !r.last && problem.IsReachable(r.was) {
@@ -421,6 +428,13 @@ func (r *removal) plan() (p command.ClientPlan) {
 	if r.snapshots != "" {
 		p.Warn(r.snapshots)
 	}
+	for _, h := range r.handovers {
+		if r.whyNoHandover(h) == "" {
+			p.Add(command.Step{Action: "schedule", Host: r.name, Object: h.GetJob().GetId(), Reason: r.describeHandover(h)})
+		} else {
+			p.Warn(r.describeHandover(h))
+		}
+	}
 	return p
 }
 
@@ -448,6 +462,9 @@ func (r *removal) showPlan() {
 	}
 	if r.snapshots != "" {
 		r.printLine("%s", r.env.WrapAfter("  ", r.snapshots))
+	}
+	for _, h := range r.handovers {
+		r.printLine("%s", r.env.WrapAfter("  ", r.describeHandover(h)))
 	}
 
 	if len(r.doc.Left) > 0 {
@@ -533,6 +550,9 @@ func (r *removal) uninstall(ctx context.Context) error {
 // showResult prints what was done, and what is left to do.
 func (r *removal) showResult() {
 	r.printLine("%s is removed.", r.name)
+	for _, line := range r.doc.Unpruned {
+		r.printLine("A backup job now keeps all archives. To let Proxmox prune them, on %s: %s", r.name, line)
+	}
 	if len(r.doc.Kept) > 0 {
 		r.printLine("This data cannot be recreated, so it was kept on the host:\n  %s", strings.Join(r.doc.Kept, "\n  "))
 	}

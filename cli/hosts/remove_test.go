@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/sys/version"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // newRemovalRig returns a fleet of two hosts with one valid certificate each, and a controller that is on neither host.
@@ -51,6 +52,30 @@ func (r *hostsRig) wantFleetUntouched(m *onhosttest.Host) {
 	}
 	r.wantLockedOut(0)
 	r.wantNoPause()
+}
+
+func TestRemovalOfAJobsLastHostHandsThePruningOver(t *testing.T) {
+	const command = "pvesh set /cluster/backup/homelab-home-abcdef --prune-backups keep-last=2"
+	for name, c := range map[string]struct {
+		hosts        []string
+		risk         string
+		runs, prints bool
+	}{
+		"the last host":      {hosts: []string{"pve2"}, runs: true},
+		"another host stays": {hosts: []string{"pve1", "pve2"}},
+		"a foreign archive":  {hosts: []string{"pve2"}, risk: "homelab has not made it", prints: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, hosts := newRemovalRig(t)
+			job := &homelabv1.BackupJob{Id: "homelab-home-abcdef", Retention: "keep-last=2", Comment: "handed over"}
+			r.Fleet.SpecState = &controllerv1.SpecState{Handovers: []*homelabv1.JobHandover{{Job: job, Hosts: c.hosts, Risk: c.risk}}}
+
+			result := r.remove(hosts[1], "--yes")
+			clitest.Wants(t, result, 0)
+			expect.Equal(t, "runs the command", strings.Contains(strings.Join(hosts[1].TakeMutatingCalls(), "\n"), command), c.runs)
+			expect.Equal(t, "prints the command", strings.Contains(result.Out, command), c.prints)
+		})
+	}
 }
 
 func TestRemovedHostHasNoPackageNoCertificateAndNoGossipKey(t *testing.T) {

@@ -61,7 +61,7 @@ func (s *Service) CreateBackup(ctx context.Context, _ *controllerv1.CreateBackup
 }
 
 // BackUpGuests has Proxmox back up the guests, and streams the progress.
-func (s *Service) BackUpGuests(_ *controllerv1.BackUpGuestsRequest, stream controllerv1.ControllerService_BackUpGuestsServer) error {
+func (s *Service) BackUpGuests(req *controllerv1.BackUpGuestsRequest, stream controllerv1.ControllerService_BackUpGuestsServer) error {
 	ctx, end := context.WithCancel(stream.Context())
 	defer end()
 	defer context.AfterFunc(s.Life, end)()
@@ -69,8 +69,8 @@ func (s *Service) BackUpGuests(_ *controllerv1.BackUpGuestsRequest, stream contr
 	if err := s.observeAndStore(ctx); err != nil {
 		return err
 	}
-	defer s.Go(s.Watcher.RefreshArchives) // the status would otherwise learn of the new archives hours later
-	return s.Backups.BackUpGuests(ctx, stream.Send)
+	defer s.Go(s.Watcher.RefreshArchives) // the next command must know the new archives
+	return s.Backups.BackUpGuests(ctx, req.GetGuests(), stream.Send)
 }
 
 // ListBackups lists the backups at all destinations.

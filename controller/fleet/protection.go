@@ -5,13 +5,15 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 )
 
 // homelab ends only the protection that it has begun. So it records an archive before it protects that archive, and forgets the
-// archive after the release.
+// archive after the release. A manual archive is the exception: its tag shows whose protection it has, and the pruning ends that.
 
 // ProtectArchive protects an archive from pruning through a host, unless a person has done that. addReason records why.
 func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReason func(*records.ProtectedArchive)) error {
@@ -27,7 +29,7 @@ func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReaso
 	}
 
 	p, isOurs := ours[volid]
-	if !isOurs && hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && a.GetProtected() }) {
+	if !isOurs && hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && a.GetProtected() && !f.isManual(a) }) {
 		return nil
 	}
 	p.Host = host
@@ -78,18 +80,52 @@ func (f *Fleet) ReleaseArchives(ctx context.Context) error {
 			return a.GetUuid() == p.RestoredUUID && a.GetAt().AsTime().After(p.Restored)
 		}
 		awaitsBackup := p.RestoredUUID != "" && (p.Restored.IsZero() || !hasArchive(lists, isNewer))
-		if !awaitsBackup && !p.Passed {
-			err = errors.Join(err, f.releaseArchive(ctx, p))
+		if !awaitsBackup && !p.Passed && p.LostBy == "" {
+			err = errors.Join(err, f.releaseArchive(ctx, p, lists))
 		}
 	}
 	return err
 }
 
-func (f *Fleet) releaseArchive(ctx context.Context, p records.ProtectedArchive) error {
-	if err := f.setProtection(ctx, p, false); err != nil {
-		return err
+func (f *Fleet) releaseArchive(ctx context.Context, p records.ProtectedArchive, lists map[string]records.ArchiveList) error {
+	if !hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == p.Volid && f.isManual(a) }) {
+		if err := f.setProtection(ctx, p, false); err != nil {
+			return err
+		}
 	}
 	return f.Store.Volumes.DeleteProtected(ctx, p.Volid)
+}
+
+func (f *Fleet) isManual(a *homelabv1.Archive) bool {
+	return backupjob.HasNotesOf(a, backupjob.ManualTag(f.JobSalt()).AddTo(""))
+}
+
+// ProtectLosses protects the newest archive with each volume that a guest of the Spec has lost, and gives up that reason for the other
+// archives of its guests.
+func (f *Fleet) ProtectLosses(ctx context.Context, st *assess.State) error {
+	ours, err := f.Store.Volumes.Protected(ctx)
+	if err != nil {
+		return err
+	}
+
+	needed := map[string]bool{}
+	for _, g := range st.Guests {
+		for _, volid := range st.ArchivesWithLosses(g) {
+			needed[volid] = true
+			if host := st.FindHostWithArchive(volid); host != "" && ours[volid].LostBy == "" {
+				err = errors.Join(err, f.ProtectArchive(ctx, host, volid, func(p *records.ProtectedArchive) { p.LostBy = g.Name }))
+			}
+		}
+	}
+
+	for volid, p := range ours {
+		g := st.Guest(p.LostBy)
+		isUnknown := g != nil && g.SpecEntry != nil && (g.Host == nil || g.Host.Obs == nil)
+		if p.LostBy != "" && !needed[volid] && !isUnknown && !st.Desired.GuestsOfOtherSpecs[p.LostBy] {
+			err = errors.Join(err, f.ChangeProtection(ctx, volid, func(p *records.ProtectedArchive) { p.LostBy = "" }))
+		}
+	}
+	return errors.Join(err, f.ReleaseArchives(ctx))
 }
 
 func (f *Fleet) setProtection(ctx context.Context, p records.ProtectedArchive, protected bool) error {

@@ -1,7 +1,6 @@
 package plan_test
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -92,101 +91,6 @@ func (w jobWorld) addArchive(age time.Duration) *homelabv1.Archive {
 	return a
 }
 
-func (w jobWorld) addForeignArchive() *homelabv1.Archive {
-	a := w.addArchive(90 * day)
-	a.Uuid = uuidOf(1)
-	a.Mark = ""
-	return a
-}
-
-func TestJobPrunesOnlyWhatIsItsOwn(t *testing.T) {
-	const suspended = "deletes no archives, because "
-	otherJob := func(job *homelabv1.BackupJob) func(jobWorld) {
-		return func(w jobWorld) { w.SetBackupJob(w.host, job) }
-	}
-	for name, c := range map[string]struct {
-		change          func(jobWorld)
-		retention, says string
-	}{
-		"an empty storage":           {func(jobWorld) {}, backupjob.DefaultRetention, "to nas at 02:00, and keep 3 daily and 2 weekly archives"},
-		"the dialog's default":       {func(w jobWorld) { w.nas().Retention = "keep-all=1" }, backupjob.DefaultRetention, "about 36 GiB in all"},
-		"a retention of the storage": {func(w jobWorld) { w.nas().Retention = "keep-last=4" }, "", "keep 4 last archives"},
-		"a Backup Server":            {func(w jobWorld) { w.nas().Type = "pbs" }, "", "and delete no archives"},
-		"another VM's archive":       {func(w jobWorld) { w.addForeignArchive() }, backupjob.KeepAll, "is a backup of another VM that had the VMID of worker-1"},
-		"that, and the storage prunes": {func(w jobWorld) {
-			w.addForeignArchive()
-			w.nas().Retention = "keep-last=4"
-		}, backupjob.KeepAll, suspended},
-		"a protected one":           {func(w jobWorld) { w.addForeignArchive().Protected = true }, backupjob.DefaultRetention, "keep 3 daily"},
-		"a renamed one":             {func(w jobWorld) { w.addForeignArchive().Volid = "nas:backup/vzdump-qemu-201-old.vma.zst" }, backupjob.DefaultRetention, "keep 3 daily"},
-		"an unreadable one":         {func(w jobWorld) { w.addForeignArchive().Unreadable = "no key" }, backupjob.KeepAll, "could not be read: no key"},
-		"a copy of the guest":       {func(w jobWorld) { w.addForeignArchive().Mark = w.Mark("worker-1", 201, uuidOf(1), 1) }, backupjob.KeepAll, suspended},
-		"an earlier VM of a guest":  {func(w jobWorld) { w.addForeignArchive().Mark = w.Mark("worker-1", 201, uuidOf(1), 0) }, backupjob.DefaultRetention, "later runs delete"},
-		"a NAS that sleeps":         {func(w jobWorld) { w.ListingFails = "timeout" }, backupjob.KeepAll, "storage nas could not be listed: timeout"},
-		"a job for all VMs":         {otherJob(&homelabv1.BackupJob{Id: "mine", All: true, Storage: "nas"}), backupjob.KeepAll, "the job mine also backs up server-1 to nas"},
-		"a job for another storage": {otherJob(&homelabv1.BackupJob{Id: "mine", All: true, Storage: "usb"}), backupjob.DefaultRetention, "keep 3 daily"},
-		"a job for other VMs":       {otherJob(&homelabv1.BackupJob{Id: "mine", Vmids: []int32{100}, Storage: "nas"}), backupjob.DefaultRetention, "keep 3 daily"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newJobWorld(t)
-			w.setKey()
-			c.change(w)
-			others := slices.Clone(w.host.BackupJobs)
-
-			expect.Contains(t, w.apply(t), c.says)
-			expect.Equal(t, "retention", w.job().GetRetention(), c.retention)
-			expect.Equal(t, "skips pruning", w.job().GetSkipsPruning(), c.retention == backupjob.KeepAll)
-			expect.Equal(t, "other jobs are unchanged", slices.Equal(w.host.BackupJobs[:len(others)], others), true)
-		})
-	}
-}
-
-func TestPlanThatStartsPruningNamesTheArchives(t *testing.T) {
-	w := newJobWorld(t)
-	w.setKey()
-	foreign := w.addForeignArchive()
-	var own []string
-	for _, days := range []time.Duration{0, 1, 2, 7, 14, 21} { // it is Sunday
-		own = append(own, w.addArchive(days*day).GetVolid())
-	}
-	expect.Absent(t, w.apply(t), "will delete")
-
-	foreign.Protected = true
-	text := w.apply(t)
-	expect.Contains(t, text, fmt.Sprintf("first run deletes: %s %s later runs delete: %s %s %s %s ", own[2], own[5], own[0], own[1], own[3], own[4]))
-	expect.Absent(t, text, foreign.GetVolid())
-
-	w.ListingFails = "timeout" // pruning does not end because the NAS sleeps
-	expect.None(t, "steps", w.Plan().GetSteps())
-	expect.Absent(t, w.apply(t), "will delete")
-}
-
-func TestPlanNamesTheArchivesOfALostVM(t *testing.T) {
-	w := newJobWorld(t)
-	w.setKey()
-	w.apply(t)
-	last := w.addArchive(day)
-	delete(w.host.VMs, 201)
-	w.Spec.Guests["worker-1"].DataDisks = nil
-	record := w.Records["worker-1"]
-	record.DataDisks = nil
-	w.Records["worker-1"] = record
-
-	p := w.PlanWith(func(want *assess.Desired) { want.Destroy = map[string]bool{"worker-1": true} })
-	expect.Contains(t, renderProse(p), "later runs delete:\n      "+last.GetVolid())
-}
-
-func TestJobKeepsTheArchiveWithLostFiles(t *testing.T) {
-	s := newBackupStory(t)
-	s.want.Spec.Backups = &spec.Backups{Storage: "nas"}
-	s.archive.Volid = "nas:backup/vzdump-qemu-202-2026_11_21-02_00_00.vma.zst"
-	s.host.ClusterVmids = []*homelabv1.ClusterVmid{{Vmid: 202, Node: "pve1", Type: "qemu", Uuid: uuidOf(202)}}
-	s.loseFolder()
-	s.observe()
-
-	expect.Contains(t, renderProse(s.plan()), "has the lost files of apps/photos")
-}
-
 func TestNewGuestAvoidsTheVMIDsOfArchives(t *testing.T) {
 	w := newQuickStart(t, 1)
 	w.AddBackupStorage()
@@ -196,7 +100,6 @@ func TestNewGuestAvoidsTheVMIDsOfArchives(t *testing.T) {
 
 	job := w.Hosts["pve1"].BackupJobs[0]
 	expect.DeepEqual(t, "VMIDs", job.GetVmids(), []int32{201, 202})
-	expect.Equal(t, "retention", job.GetRetention(), backupjob.DefaultRetention)
 }
 
 func TestApplyCorrectsTheJobAndKeepsItsRetention(t *testing.T) {
@@ -248,11 +151,14 @@ func TestJobGoesWithItsKeyOrItsSpec(t *testing.T) {
 
 	w.setKey()
 	w.apply(t)
+	w.job().Retention = "keep-monthly=12"
+	w.job().NotesTemplate = "nightly"
 	w.Spec.Was = w.Spec.Name
 	w.Spec.Name = "renamed"
 	expect.Contains(t, w.apply(t), "which has the Spec's former name")
 	expect.Equal(t, "jobs after a rename", len(w.host.BackupJobs), 1)
-	expect.Equal(t, "retention after a rename", w.job().GetRetention(), backupjob.DefaultRetention)
+	expect.Equal(t, "retention after a rename", w.job().GetRetention(), "keep-monthly=12")
+	expect.Contains(t, w.job().GetNotesTemplate(), "nightly")
 
 	destroy := func(want *assess.Desired) { want.Operation = &assess.Operation{Kind: assess.OpDestroy} }
 	w.host.VMs[201].Lock = "backup"
@@ -273,6 +179,57 @@ func TestFailedCreationLeavesTheOtherGuestsInTheJob(t *testing.T) {
 		return plantest.Succeeds
 	})
 	expect.DeepEqual(t, "guests in the job", w.GuestsInJobs(w.Hosts["pve1"]), []string{"server-1"})
+}
+
+func TestJobListsExactlyTheVMsOfItsGuests(t *testing.T) {
+	w := newJobWorld(t)
+	w.setKey()
+	w.apply(t)
+	selects := func(edit func(*homelabv1.Observation)) []int32 {
+		seen := w.Observed()
+		edit(seen.Hosts["pve1"].Observation)
+		return assess.Of(w.Desired(), seen, w.Now).BackupJobs(assess.Outlook{})[0].Want.GetVmids()
+	}
+	uuid := w.host.VMs[201].UUID
+	otherVM := func(uuid string) func(*homelabv1.Observation) {
+		return func(o *homelabv1.Observation) {
+			o.ClusterVmids = append(o.ClusterVmids[:1:1], &homelabv1.ClusterVmid{Vmid: 201, Type: "qemu", Uuid: uuid})
+		}
+	}
+
+	expect.DeepEqual(t, "beside a retired VM", selects(otherVM(uuid)), []int32{200})
+	delete(w.host.VMs, 201)
+	expect.DeepEqual(t, "with a lost guest", selects(func(*homelabv1.Observation) {}), []int32{200, 201})
+	expect.DeepEqual(t, "after another VM has taken its VMID", selects(otherVM(uuidOf(1))), []int32{200})
+}
+
+func TestFleecingIsTurnedOnOnceAndOffWhenUnfit(t *testing.T) {
+	w := newJobWorld(t)
+	w.setKey()
+	pool := &homelabv1.Storage{Name: "a-pool", Type: "lvmthin", Content: []string{"images"}, TotalBytes: 100, FreeBytes: 20, SpaceKnown: plantest.Yes(), Active: plantest.Yes()}
+	w.host.Storages = slices.Insert(w.host.Storages, 0, pool)
+
+	expect.Contains(t, w.apply(t), "fleecing on a-pool")
+	w.job().Fleecing = "1,storage=a-pool" // as Proxmox writes it
+	expect.None(t, "steps", w.Plan().GetSteps())
+
+	pool.FreeBytes = 19
+	expect.Contains(t, w.apply(t), "too full or unfit for fleecing")
+	pool.FreeBytes = 90
+	w.apply(t)
+	expect.Equal(t, "fleecing with room again", w.job().GetFleecing(), "")
+
+	w.job().Fleecing = backupjob.Fleecing("a-pool")
+	pool.FreeBytes = 1
+	expect.None(t, "steps for the owner's fleecing", w.Plan().GetSteps())
+}
+
+func TestStorageOnAMountedDiskGetsItsMountPoint(t *testing.T) {
+	w := newJobWorld(t)
+	w.setKey()
+	w.nas().UnexpectedMount = "/mnt/usb"
+
+	expect.Contains(t, w.apply(t), "storage nas needs is_mountpoint /mnt/usb")
 }
 
 // An undo detaches the system disk for a moment.

@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,10 +48,10 @@ func (w jobWorld) backupProblems(edit func(*homelabv1.Observation)) (ids, text s
 	facts.Specs = []status.Spec{{Assessed: assess.Of(w.Desired(), seen, w.Now), Seen: seen, Written: w.Spec, State: &controllerv1.SpecState{}}}
 	resp := status.Of(facts)
 
-	for _, p := range append(problem.Of(resp, w.Now), problem.OfCoverage(resp)...) {
+	for _, p := range slices.Concat(problem.Of(resp, w.Now), problem.OfCoverage(resp), problem.OfArchives(resp)) {
 		if p.Kind.Info().Check == problem.CheckVolumes {
 			ids += " " + string(p.ID())
-			text += p.Text() + "\n"
+			text += p.Text() + " " + p.Fix.String() + "\n"
 		}
 	}
 	return strings.TrimSpace(ids), text
@@ -121,6 +122,18 @@ func TestFailedBackupCountsUntilALaterArchive(t *testing.T) {
 		})
 		expect.Equal(t, name, ids, c.want)
 	}
+}
+
+func TestArchiveOfARetiredVMCountsForNothing(t *testing.T) {
+	w := newOwnJobWorld(t)
+	live := w.Archives[1]
+	retired := w.addArchive(0)
+	retired.Mark = ""
+	retired.Disks = live.GetDisks()
+
+	st := assess.Of(w.Desired(), w.Observed(), w.Now)
+	newest, _ := st.NewestBackupOf(st.Guest("worker-1"))
+	expect.Equal(t, "newest backup", newest.GetArchive().GetVolid(), live.GetVolid())
 }
 
 func TestOnlyServerIsBackedUpWithItsDataOnAnotherMachine(t *testing.T) {

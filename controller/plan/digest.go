@@ -53,7 +53,10 @@ func confirmedFields(s *homelabv1.Step) []string {
 	}
 
 	if job := s.GetBackupJob(); job != nil {
-		fields = append(fields, job.GetId(), fmt.Sprint(job.GetVmids()), job.GetRetention())
+		fields = append(fields, job.GetId(), fmt.Sprint(job.GetVmids()), job.GetRetention(), job.GetComment(), job.GetMountPoint())
+	}
+	for _, a := range s.GetPruning().GetDeletes() {
+		fields = append(fields, a.GetVolid())
 	}
 
 	if restore := s.GetVmRestore(); restore != nil {

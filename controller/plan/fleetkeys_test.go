@@ -42,7 +42,7 @@ var keysWithoutNodeChange = slices.Concat(
 	strings.Fields("apiVersion name was protect heal updates.window hosts.*.address hosts.*.reserve.memory hosts.*.reserve.cpus"),
 	strings.Fields("hosts.*.limits.cpus hosts.*.limits.images hosts.*.limits.newGuests k3s.checkUpdates k3s.overrideBudgets k3s.verify"),
 	strings.Fields("k3s.existing.server k3s.existing.hostKey k3s.snapshots.every k3s.snapshots.keep"),
-	strings.Fields("backups.storage backups.schedule backups.test backups.folder backups.s3.url backups.s3.credentials backups.keep"),
+	strings.Fields("backups.storage backups.schedule backups.retention backups.test backups.folder backups.s3.url backups.s3.credentials backups.keep"),
 	// These say where the next VM, disk or installation comes from, or goes.
 	strings.Fields("vmids templates networks.*.range hosts.*.storage k3s.source.script k3s.source.releases k3s.source.binary"),
 	strings.Fields("images.*.type images.*.url images.*.template images.*.host images.*.mirrors images.*.checksums images.*.sha256 images.*.sha512"),

@@ -101,5 +101,8 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		}
 	}
 	tracker.recordOutcome(ctx, first, err)
+	if !req.Unattended {
+		r.requestPruning()
+	}
 	return err
 }

@@ -97,7 +97,7 @@ func (r *Reconciler) whyTestMustEnd(ctx context.Context, t BackupTest) string {
 		return ""
 	}
 
-	if holder, held, _ := r.fleet.Store.RunLock.Holder(ctx); held && holder.By != BySnapshots {
+	if holder, held, _ := r.fleet.Store.RunLock.Holder(ctx); held && holder.By != BySnapshots && holder.By != ByPruning {
 		return "a run has begun"
 	}
 	for _, h := range r.fleet.Observer.All() {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -14,7 +15,7 @@ import (
 )
 
 // acquireLock takes the run lock. It waits for the lock of a dead controller, which expires within seconds, and for
-// the lock of a periodic snapshot or of snippets. For any other holder it returns ErrBusy at once.
+// the lock of a periodic snapshot, of snippets or of pruning. For any other holder it returns ErrBusy at once.
 func (r *Reconciler) acquireLock(ctx context.Context, by string) (lock *store.Lock, err error) {
 	f := r.fleet
 	until := f.Now().Add(r.engine.Timing.RunLock)
@@ -29,7 +30,7 @@ func (r *Reconciler) acquireLock(ctx context.Context, by string) (lock *store.Lo
 			err = heldErr
 			return true
 		}
-		brief := (holder.By == BySnapshots || holder.By == BySnippets) && by != holder.By
+		brief := slices.Contains([]string{BySnapshots, BySnippets, ByPruning}, holder.By) && by != holder.By
 		staysHeld := held && !brief && r.hooks.ControllerAlive(ctx, holder.Controller)
 		return staysHeld || f.Now().After(until)
 	})

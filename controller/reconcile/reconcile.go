@@ -1,6 +1,6 @@
 // Package reconcile decides which plan runs when. It takes the run lock, hands the stages of a request to package engine in turn,
 // and stores a goal so that it goes on after a restart. It also starts the runs that no person asks for: healing, placing
-// snippets, periodic etcd snapshots, updates in a window, and tests of backups.
+// snippets, periodic etcd snapshots, updates in a window, the pruning of archives, and tests of backups.
 package reconcile
 
 import (
@@ -58,6 +58,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State
 	r.Heal(ctx, sp, w)
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)
+	r.PruneArchives(ctx, sp, w)
 	r.testBackupIfDue(sp, w)
 	if w.Specs.Own.DiscardedFor == "" {
 		r.SnapshotIfDue(ctx, sp, w)
@@ -80,6 +81,7 @@ type backoff struct {
 type specTasks struct {
 	resuming, healing, placing, updating backoff
 	snapshotting                         atomic.Bool
+	pruning                              pruningTask
 	goalWaits                            atomic.Pointer[goalWait]
 }
 

@@ -48,8 +48,15 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 	case err != nil:
 		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
 		return err
+	case state != store.StateDone && failure != "":
+		return stepFailure(failure)
 	case state != store.StateDone:
-		return errors.New(cmp.Or(failure, "the run ended "+cmp.Or(state, "before its first step")))
+		return errors.New("the run ended " + cmp.Or(state, "before its first step"))
 	}
 	return nil
 }
+
+// stepFailure is the error of a run in which a step has failed.
+type stepFailure string
+
+func (f stepFailure) Error() string { return string(f) }

@@ -146,6 +146,10 @@ type ArchiveList struct {
 	NamesAll bool    `json:"namesAll,omitempty"`
 	// NewestOfAll is true if Archives also has the newest archive of each other VMID.
 	NewestOfAll bool `json:"newestOfAll,omitempty"`
+	// LastTask is the end of the last backup to the storage that was known at Asked, by the clock of its host.
+	LastTask time.Time `json:"lastTask,omitzero"`
+	// Templates are the templates of notes that homelab's jobs were seen to have. A person may change a job's template.
+	Templates []string `json:"templates,omitempty"`
 	// FreeBytes and TotalBytes are from the last listing at which Proxmox knew them.
 	FreeBytes  int64 `json:"freeBytes,omitempty"`
 	TotalBytes int64 `json:"totalBytes,omitempty"`
@@ -158,7 +162,7 @@ func (l ArchiveList) Covers(vmid int32) bool {
 	return slices.Contains(l.VMIDs, vmid) || (l.NamesAll && !slices.Contains(l.Archived, vmid))
 }
 
-// ProtectedArchive is an archive that homelab has protected from pruning. It is released once neither reason holds.
+// ProtectedArchive is an archive that homelab has protected from pruning. It is released once no reason holds.
 type ProtectedArchive struct {
 	Host  string `json:"host"`
 	Volid string `json:"volid"`
@@ -168,6 +172,8 @@ type ProtectedArchive struct {
 	Restored     time.Time `json:"restored,omitzero"`
 	// Passed is true while the archive is the newest of its guest that has passed a test.
 	Passed bool `json:"passed,omitempty"`
+	// LostBy is the guest of which the archive is the newest with a lost volume, or empty.
+	LostBy string `json:"lostBy,omitempty"`
 }
 
 // BackupStorages returns the storages that a host can write backups to, by the key of their ArchiveList. A job may enable a

@@ -70,7 +70,7 @@ func (pl *Planner) WithWorkloadData(ctx context.Context, req Request, w *fleet.S
 }
 
 // WithArchives returns p, or plans again after it has listed the backup storages that p depends on. The archives decide whether a
-// lost VM is restored. Those on the storage of the Spec's backup job decide the VMIDs of new guests, and whether the job may prune.
+// lost VM is restored. Those on the storage of the Spec's backup job decide the VMIDs of new guests, and what a new retention deletes.
 func (pl *Planner) WithArchives(ctx context.Context, req Request, w *fleet.State, p *homelabv1.Plan, maxAge time.Duration) *homelabv1.Plan {
 	isApply := w.Request.Op == nil && !w.Request.Heal
 	applyFollows := w.Request.Op.Is(assess.OpTakeBack, assess.OpRestore, assess.OpForgetCluster)

@@ -126,7 +126,7 @@ func TestPlanNamesEveryKeyThatChangesAndNoSecret(t *testing.T) {
 				needs = []string{"k3s.existing", "{server: me@192.0.2.9, hostKey: " + publicKey + "}"}
 			case strings.HasPrefix(k.Path, "k3s.endpoint."):
 				needs = []string{"k3s.endpoint.vip", "192.0.2.9"}
-			case k.Path == "backups.schedule":
+			case k.Path == "backups.schedule", k.Path == "backups.retention":
 				needs = []string{"backups.storage", "nas"}
 			case k.Path == "images.*.template", k.Path == "images.*.host":
 				needs = []string{"images.*", "{template: 9000}"}

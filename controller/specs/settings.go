@@ -52,6 +52,10 @@ func (s *settings) compareBackups(last, next *spec.Backups) {
 		s.add("backups.schedule", false, "%s -> %s", was, is)
 	}
 
+	if last.Retention != next.Retention && last.Storage != "" && next.Storage != "" {
+		s.add("backups.retention", false, "%s -> %s", cmp.Or(last.Retention, "default"), cmp.Or(next.Retention, "default"))
+	}
+
 	if was, is := cmp.Or(last.Test, spec.TestOff), cmp.Or(next.Test, spec.TestOff); was != is {
 		s.add("backups.test", false, "%s -> %s", was, is)
 	}

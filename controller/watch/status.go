@@ -160,6 +160,7 @@ func (w *Watcher) factsOf(set *specs.Set, v view, runs activity) status.Spec {
 			OneOfSeveral: set.HasSeveral() || v.spec.Temporary(), IsDefault: v.spec == set.Default, Later: v.spec != set.All[0], Destroyed: v.spec.Destroyed,
 			Recovered: v.spec.Recovered, HealWaits: sp.Heal == spec.HealAuto && !v.spec.MayHeal(), File: path.Base(v.spec.File),
 			MissingWorkloads: v.moved.Missing(), Pods: v.state.Pods, Heals: sp.Heal == spec.HealAuto,
+			BackupStorage: sp.BackupStorage(), PruningFailure: w.reconciler.PruningFailure(v.spec.ID),
 		},
 	}
 

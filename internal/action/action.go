@@ -352,6 +352,10 @@ var table = []struct {
 		Subject: Host, Mark: "~", Sentence: "remove the backup job%s", Phase: "removing the backup job", ShortPhase: "removing", PlanName: "remove", Done: "backup job removed",
 		Sum: "backup job to remove on %s", Timeout: 2 * TimeoutMargin,
 	}},
+	{homelabv1.Action_ACTION_PRUNE_ARCHIVES, Info{
+		Subject: Host, Mark: "!", Sentence: "prune the archives in storage %s", Phase: "pruning", PlanName: "prune", Done: "archives pruned",
+		Sum: "archives to prune on %s", AlwaysDestroys: true, Timeout: lockTimeout,
+	}},
 }
 
 // ByWeight ranks the actions by how well they summarize what happens to a guest. Destructive
@@ -370,6 +374,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_SETTLE, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, homelabv1.Action_ACTION_SCHEDULE, homelabv1.Action_ACTION_UNSCHEDULE,
+	homelabv1.Action_ACTION_PRUNE_ARCHIVES,
 	homelabv1.Action_ACTION_SWAP_FILES, homelabv1.Action_ACTION_REPLACE_PODS, homelabv1.Action_ACTION_COPY_FILES,
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/pve/calendar"
 )
 
@@ -15,6 +16,8 @@ type Backups struct {
 	// Storage is the Proxmox storage of the Spec's backup job, "" for none. Schedule is "" for DefaultBackupSchedule.
 	Storage  string `json:",omitzero"`
 	Schedule string `json:",omitzero"`
+	// Retention is the value of prune-backups for the job's archives, or "" to leave that to the storage or the default.
+	Retention string `json:",omitzero"`
 	// Test says how often the controller tests the backups of volumes; "" for never.
 	Test BackupTest `json:",omitzero"`
 
@@ -101,6 +104,17 @@ func readBackupJob(m *mapping, b *Backups) {
 		m.addFault("storage", "%s is not the name of a Proxmox storage (e.g. nas)", showValue(b.Storage))
 	}
 
+	retention, ok := m.readText("retention")
+	switch {
+	case !ok:
+	case !m.has("storage"):
+		m.addFault("retention", "needs backups.storage")
+	case !backupjob.RetentionPattern.MatchString(retention):
+		m.addFault("retention", "%q is not a retention in Proxmox's syntax (e.g. keep-daily=7,keep-monthly=6, or keep-all=1)", retention)
+	default:
+		b.Retention = backupjob.ParseRetention(retention).Option()
+	}
+
 	schedule, ok := m.readText("schedule")
 	switch {
 	case !ok:
@@ -108,6 +122,8 @@ func readBackupJob(m *mapping, b *Backups) {
 		m.addFault("schedule", "needs backups.storage")
 	case !calendar.IsEvent(schedule):
 		m.addFault("schedule", "%q is not a schedule in Proxmox's syntax (e.g. 03:30, or sun 01:00)", schedule)
+	case calendar.LacksHour(strings.TrimSpace(schedule)) && m.r.origin == newText:
+		m.addFault("schedule", "%q runs every hour, because Proxmox reads a number alone as a minute: write the hour too (e.g. 03:00, or sun 03:00)", schedule)
 	default:
 		b.Schedule = strings.TrimSpace(schedule) // as Proxmox stores it
 	}

@@ -24,7 +24,7 @@ type optionSet struct {
 
 var (
 	vmOptions = optionSet{owned: ownVM, known: strings.Fields(`acpi affinity allow-ksm amd-sev arch args audio0 autostart balloon
-		cdrom cpu cpulimit cpuunits freeze hotplug hugepages intel-tdx ivshmem keephugepages keyboard kvm localtime
+		cdrom cpu cpulimit cpuunits freeze freeze-fs-on-backup hotplug hugepages intel-tdx ivshmem keephugepages keyboard kvm localtime
 		migrate_downtime migrate_speed numa numa0 ostype parallel0 pool protection reboot rng0 serial0 shares smp spice_enhancements
 		startdate tablet tdf tpmstate0 vga virtiofs0 vmstatestorage watchdog`)}
 	diskOptions = optionSet{owned: ownDisk, part: true, known: strings.Fields(`aio cache detect_zeroes discard iothread product queues

@@ -1,17 +1,24 @@
 package proxmox
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/pve/vma"
 )
 
 // deadlineMargin is how long before the caller's deadline a listing gives up.
@@ -34,15 +41,18 @@ func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesReq
 		return &driverv1.ListArchivesResponse{Failure: "the storage is disabled"}, nil
 	}
 
-	resp := &driverv1.ListArchivesResponse{}
 	backups, err := d.listBackups(ctx, storages[i])
 	if err != nil {
-		resp.Failure = err.Error()
+		return &driverv1.ListArchivesResponse{Failure: err.Error()}, nil //nolint:nilerr // the failure is the answer
 	}
+
+	known := d.openArchiveCache(req.GetStorage(), backups)
+	defer known.save()
+	resp := &driverv1.ListArchivesResponse{}
 	for _, b := range backups {
 		isNewest := !slices.Contains(resp.ArchivedVmids, b.VMID)
 		if slices.Contains(req.GetVmids(), b.VMID) || (isNewest && req.GetNewestOfAll()) {
-			resp.Archives = append(resp.Archives, d.readArchive(ctx, storages[i], b))
+			resp.Archives = append(resp.Archives, d.describeArchive(ctx, storages[i], b, known))
 		}
 		if isNewest {
 			resp.ArchivedVmids = append(resp.ArchivedVmids, b.VMID)
@@ -67,33 +77,80 @@ func (d *Driver) listBackups(ctx context.Context, s parse.StorageConfig) ([]pars
 	return parse.VMBackups(out.Stdout)
 }
 
-// readArchive reads the saved configuration of a backup, unless an earlier call has.
-func (d *Driver) readArchive(ctx context.Context, s parse.StorageConfig, b parse.ListedBackup) *homelabv1.Archive {
-	cached, _ := d.archives.Load(b)
-	if a, ok := cached.(*homelabv1.Archive); ok {
+// describeArchive adds to the entry of a listing what the archive contains, and its notes.
+func (d *Driver) describeArchive(ctx context.Context, s parse.StorageConfig, b parse.ListedBackup, known *archiveCache) *homelabv1.Archive {
+	content := known.get(b)
+	if content == nil {
+		content = d.readArchive(ctx, s, b)
+		known.put(b, content)
+	}
+
+	a := proto.CloneOf(content)
+	a.Protected = b.Protected != 0
+	if !backupjob.HasAnyTag(b.Notes) {
 		return a
 	}
 
-	a := &homelabv1.Archive{Volid: b.Volid, Vmid: b.VMID, At: timestamppb.New(time.Unix(b.Began, 0)), Protected: b.Protected != 0, Encrypted: bool(b.Encrypted), Bytes: b.Size}
+	// A listing has only the first line, and a person may have added another.
+	a.Notes = strings.TrimSpace(b.Notes)
+	if s.Path != "" {
+		notes, _ := d.host.ReadStorageFile(s, "backup", parse.VolumeName(b.Volid)+".notes", maxNotesBytes) // without notes, the archive is not ours
+		a.Notes = strings.TrimSpace(strings.ToValidUTF8(string(notes), "?"))
+	}
+	return a
+}
+
+const maxNotesBytes = 4 << 10
+
+// readArchive reads the saved configuration of a backup.
+func (d *Driver) readArchive(ctx context.Context, s parse.StorageConfig, b parse.ListedBackup) *homelabv1.Archive {
+	a := &homelabv1.Archive{Volid: b.Volid, Vmid: b.VMID, At: timestamppb.New(time.Unix(b.Began, 0)), Encrypted: bool(b.Encrypted), Bytes: b.Size}
 	out, err := d.programs.Run(ctx, args.ExtractConfig(b.Volid), nil, discardEvent)
 	if err != nil {
 		a.Unreadable = err.Error()
 		return a
 	}
 
-	// The time in a file's name is too late if its writer was in a time zone further east.
-	if file, err := d.host.Stat(s, "backup", parse.VolumeName(b.Volid)); err == nil && file.ModTime().Unix() < b.Began {
-		a.At = timestamppb.New(file.ModTime())
-	}
-
 	config := parse.VM([]byte(out.Stdout))
+	a.At = timestamppb.New(d.correctTimeZone(s, b))
 	a.Uuid = config.UUID()
 	a.Mark = config.Mark()
+	a.Name = config.Name()
 	a.Disks = parse.SavedDisks(out.Stdout)
 	a.HostAccess = parse.HostAccess(out.Stdout, func(drive parse.Drive) bool {
 		_, isSaved := a.GetDisks()[drive.Slot]
 		return isSaved
 	})
-	d.archives.Store(b, a)
 	return a
+}
+
+// correctTimeZone returns when a backup began. A file's name has its writer's local time, which Proxmox reads in this host's zone.
+// The archive's header has the same moment in UTC. The file's own time comes from the clock of a NAS, and proves nothing.
+func (d *Driver) correctTimeZone(s parse.StorageConfig, b parse.ListedBackup) time.Time {
+	const headBytes, zoneStep = 256 << 10, 15 * time.Minute
+
+	named := time.Unix(b.Began, 0)
+	head, err := d.host.ReadStorageFile(s, "backup", parse.VolumeName(b.Volid), headBytes)
+	if err != nil {
+		return named
+	}
+	written, err := vma.ReadTime(bytes.NewReader(head), b.Volid)
+	if err != nil {
+		return named
+	}
+	return named.Add(written.Sub(named).Round(zoneStep))
+}
+
+// DeleteArchive implements driver.Optional.
+func (d *Driver) DeleteArchive(ctx context.Context, req *driverv1.DeleteArchiveRequest, report driver.Report) error {
+	call, err := args.DeleteBackup(req.GetArchive())
+	if err != nil {
+		return err
+	}
+
+	out, err := d.programs.Run(ctx, call, nil, report)
+	if err == nil && !strings.Contains(out.Stdout, "Removed volume") {
+		return errdefs.Errorf(errdefs.ErrRefused, "%s: %s", call.Command(), out.Reason())
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/homeiac/homelab/agent/driver"
@@ -8,6 +9,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // BackUp implements driver.Optional with vzdump. It does not take the driver's lock on the VMID, for which a repair would have to wait.
@@ -16,7 +18,11 @@ func (d *Driver) BackUp(ctx context.Context, req *driverv1.BackUpRequest, report
 	if err := checkIdentity(id); err != nil {
 		return nil, err
 	}
-	call, err := args.BackUp(id.GetVmid(), req.GetStorage())
+	jobs, err := d.readBackupJobs()
+	if err != nil {
+		return nil, err
+	}
+	call, err := args.BackUp(id.GetVmid(), req.GetStorage(), req.GetNotesTemplate(), parse.JobOptions(jobs, req.GetJob()))
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +39,8 @@ func (d *Driver) BackUp(ctx context.Context, req *driverv1.BackUpRequest, report
 
 	switch out, err := d.programs.Run(ctx, call, nil, report); {
 	case out.Exit > 0: // the result is known, even if the cause is a timeout
-		return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", err)
+		cause := parse.VzdumpLog([]byte(out.Stderr + out.Stdout)).Errors[id.GetVmid()]
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s", cmp.Or(cause, err.Error()))
 	case err != nil:
 		return nil, err
 	}

@@ -30,10 +30,22 @@ func TestSetBackupJobChangesOnlyItsOwnSettings(t *testing.T) {
 	expect.Equal(t, "calls of the repetition", len(h.calls()), calls)
 
 	h.runProgram("../bin/pvesh", "set", "/cluster/backup/"+job.GetId(), "--enabled", "0", "--bwlimit", "1000", "--all", "1")
-	job.Retention = ""
+	job.Retention = backupjob.KeepAll
+	job.Comment = backupjob.Comment{Retention: backupjob.DefaultRetention}.String()
+	job.Fleecing = backupjob.Fleecing("local")
+	job.MountPoint = "/var/lib/vz"
 	expect.NoError(t, "change", set())
-	expect.Contains(t, h.read("etc/pve/jobs.cfg"), "\tvmid 200\n", "bwlimit 1000")
-	expect.Absent(t, h.read("etc/pve/jobs.cfg"), "enabled 0", "prune-backups")
+	expect.Contains(t, h.read("etc/pve/jobs.cfg"), "\tvmid 200\n", "bwlimit 1000", "prune-backups keep-all=1", "fleecing")
+	expect.Absent(t, h.read("etc/pve/jobs.cfg"), "enabled 0")
+	expect.Contains(t, h.read("etc/pve/storage.cfg"), "is_mountpoint /var/lib/vz")
+
+	former := job.GetId()
+	h.runProgram("pvesm", "set", "local", "--delete", "is_mountpoint")
+	h.qm("destroy", "200")
+	job = &homelabv1.BackupJob{Id: backupjob.ID("renamed", nil), FormerId: former, Vmids: []int32{200}, Storage: "local", Schedule: "02:00", Retention: backupjob.KeepAll}
+	expect.NoError(t, "rename", set())
+	expect.Equal(t, "jobs with the limit and the lost VM", strings.Count(h.read("etc/pve/jobs.cfg"), "bwlimit 1000")+strings.Count(h.read("etc/pve/jobs.cfg"), "\tvmid 200\n"), 4)
+	h.runProgram("../bin/pvesh", "delete", "/cluster/backup/"+former)
 
 	job.Vmids = nil
 	expect.NoError(t, "removal", set())
@@ -65,4 +77,11 @@ func TestBackupHasFailedUntilOneSucceedsOnThatStorage(t *testing.T) {
 	expect.DeepEqual(t, "after a success elsewhere", after("OK", begin+"usb"+success), []string{"nas: no space"})
 	expect.DeepEqual(t, "after a failure of the job", after(offline, "TASK ERROR: "+offline), []string{"nas: " + offline})
 	expect.None(t, "after a failure of another VM", after("job errors", begin+"nas"+success+"ERROR: Backup of VM 201 failed - locked\n"))
+	expect.Equal(t, "storages with an ended backup", len(h.mustObserve(d).GetVms()[0].GetBackupsEnded()), 2)
+
+	const quota = "zstd: error 70 : Write error : cannot write block : Disk quota exceeded"
+	const lock = "can't acquire lock '/var/run/vzdump.lock' - got timeout"
+	pipe := begin + "nas\n" + quota + "\nERROR: Backup of VM 200 failed - vma_queue_write: write error - Broken pipe\n"
+	expect.DeepEqual(t, "after a write error", after("job errors", pipe), []string{"nas: " + quota})
+	expect.Equal(t, "after a task without a first line", after("unexpected status", "ERROR: "+lock+"\n")[0], ": "+lock)
 }

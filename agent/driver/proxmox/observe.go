@@ -155,7 +155,7 @@ func (d *Driver) observeVMs(ctx context.Context, now bool, configs map[int32]*pa
 
 	d.addPools(there...)
 	d.host.FillLastStops(there)
-	d.host.FillFailedBackups(there)
+	d.host.FillBackupResults(there)
 	sort.Slice(there, func(i, j int) bool { return there[i].Vmid < there[j].Vmid })
 	return there, fact.Yes("")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -56,7 +57,7 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 		seen.Known = fact.Unknownf("%s (if this host does not have the storage: pvesm set %s --nodes NODE,...)", joinUnlistedReasons(unlisted), slices.Sorted(maps.Keys(unlisted))[0])
 	}
 	for _, v := range listed {
-		if named.Has(v.Volid) || len(atWork[v.VMID].Names) > 0 || d.hasHalfBuiltVM(v.VMID) {
+		if named.Has(v.Volid) || len(atWork[v.VMID].Names) > 0 || d.hasHalfBuiltVM(v.VMID) || d.isFleecingImage(v) {
 			continue
 		}
 		seen.Orphans = append(seen.Orphans, &homelabv1.Orphan{
@@ -70,4 +71,14 @@ func (d *Driver) Orphans(ctx context.Context) (*driverv1.OrphansResponse, error)
 func (d *Driver) hasHalfBuiltVM(vmid int32) bool {
 	c, err := d.host.Config(vmid)
 	return err == nil && c.Unfinished()
+}
+
+// isFleecingImage reports whether a volume is the temporary image of an existing VM's backup. Proxmox removes such an image, at the
+// latest with that VM's next backup.
+func (d *Driver) isFleecingImage(v parse.ListedVolume) bool {
+	if !strings.Contains(v.Volid, fmt.Sprintf("vm-%d-fleece-", v.VMID)) {
+		return false
+	}
+	guests, err := d.host.VMList()
+	return err != nil || slices.ContainsFunc(guests, func(g parse.ClusterGuest) bool { return g.VMID == v.VMID })
 }

@@ -3,6 +3,7 @@ package proxmox_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -241,4 +242,16 @@ func TestConfigIsUnavailableWithoutPmxcfs(t *testing.T) {
 	if _, err := h.driver().Config(t.Context(), drivertest.Identity(201)); !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("Config: got %v, want ErrUnavailable", err)
 	}
+}
+
+func TestFleecingImageOfAnExistingVMIsNoOrphan(t *testing.T) {
+	h := newHost(t)
+	create(t, h, h.driver())
+	for _, vmid := range []string{"201", "399"} {
+		argv := []string{h.path("usr/sbin/pvesm"), "alloc", "local-lvm", vmid, "vm-" + vmid + "-fleece-0", "64M"}
+		expect.Equal(t, "exit code of pvesm alloc", h.pve.Run(t.Context(), argv, strings.NewReader(""), io.Discard, io.Discard), 0)
+	}
+
+	got, _ := orphans(t, h)
+	expect.DeepEqual(t, "orphans", got, []string{"local-lvm:vm-399-fleece-0"})
 }

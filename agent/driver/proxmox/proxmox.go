@@ -69,8 +69,6 @@ type Driver struct {
 	lvm      recentLVM
 	// goneVolumes has a goneAnswer for the volumes of interrupted moves, by volume id.
 	goneVolumes sync.Map
-	// archives has the *homelabv1.Archive of each parse.ListedBackup that was read.
-	archives sync.Map
 
 	mu             sync.Mutex
 	vmLocks        map[int32]chan struct{} // allows one mutating call per VMID at a time

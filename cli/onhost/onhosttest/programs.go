@@ -87,6 +87,8 @@ func (h *Host) runProgram(line string, argv []string, input string) (string, err
 		return "", errors.New("")
 	case argv[0] == "dpkg":
 		return h.dpkg(argv[1], last)
+	case strings.HasPrefix(line, "pvesh set /cluster/backup/"):
+		return "", nil
 
 	case h.Installed != "" && line == "/usr/sbin/hl-agent version":
 		return ProgramVersion(h.Installed) + "\n", nil

@@ -2,142 +2,97 @@ package assess
 
 import (
 	"cmp"
-	"slices"
 
-	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
-	"github.com/homeiac/homelab/internal/pve/calendar"
-	"github.com/homeiac/homelab/internal/pve/mark"
-	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/spec"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Proxmox prunes archives by VMID alone. A retention can therefore delete the archives of another VM, and those of another job.
+// Proxmox prunes archives by VMID alone, so a retention in the job could delete those of another VM or another job. homelab's job
+// therefore keeps all archives, and its comment records the retention by which homelab prunes.
 
-// archivedVMIDs returns the VMIDs that have archives on the storage of the Spec's backup job.
-func archivedVMIDs(st *State) (vmids []int32) {
-	for _, list := range st.Desired.Archives {
-		if list.Storage == st.Spec.BackupStorage() {
-			vmids = append(vmids, list.Archived...)
-		}
-	}
-	return vmids
+// settings returns the job whose settings the wanted job inherits, or nil.
+func (j *BackupJob) settings() *homelabv1.BackupJob { return cmp.Or(j.Present, j.Former) }
+
+// isReleasedJob reports whether a job is as an earlier release has left it.
+func isReleasedJob(job *homelabv1.BackupJob) bool {
+	_, hasRecord := backupjob.ParseComment(job.GetComment())
+	return job != nil && !hasRecord && !backupjob.HasAnyTag(job.GetNotesTemplate())
 }
 
-// chooseRetention keeps a retention that a person has given the job. Otherwise the job gets the default, unless the storage has a
-// retention or is a Proxmox Backup Server, where the job may lack the permission to prune.
-func (j *BackupJob) chooseRetention(st *State) {
-	present := j.Present.GetRetention()
+// HasOwnersRetention reports whether a person has given the job a retention, by which Proxmox prunes.
+func (j *BackupJob) HasOwnersRetention() bool {
+	job := j.settings()
+	retention := backupjob.ParseRetention(job.GetRetention())
+	record, _ := backupjob.ParseComment(job.GetComment())
+	switch {
+	case retention.Limit() == 0:
+		return false
+	case isReleasedJob(job):
+		return retention != backupjob.ParseRetention(backupjob.DefaultRetention)
+	}
+	return !record.HandedOver || retention != backupjob.ParseRetention(record.Retention)
+}
+
+// keepsAllByChoice reports whether a person had set a released job to keep all archives. A release suspended its pruning with
+// remove 0.
+func (j *BackupJob) keepsAllByChoice() bool {
+	job := j.settings()
+	if record, hasRecord := backupjob.ParseComment(job.GetComment()); hasRecord {
+		return record.Retention == ""
+	}
+	keepsAll := job.GetRetention() != "" && backupjob.ParseRetention(job.GetRetention()).Limit() == 0
+	return isReleasedJob(job) && keepsAll && !job.GetSkipsPruning()
+}
+
+// chooseRetention returns the retention by which homelab is to prune, or "" while the owner keeps all archives. A Proxmox Backup
+// Server gets no default, because it has its own pruning, and may not allow ours.
+func (j *BackupJob) chooseRetention(st *State) string {
 	storage := j.storageOf(st, j.Guests[0])
+	ofStorage := backupjob.ParseRetention(storage.GetRetention())
 	switch {
-	case present != "" && !j.Present.GetSkipsPruning() && !backupjob.SameRetention(present, backupjob.DefaultRetention):
-		j.Want.Retention = present
-	case !storage.isBackupServer() && backupjob.ParseRetention(storage.GetRetention()).Limit() == 0:
-		j.Want.Retention = backupjob.DefaultRetention
+	case st.Spec.Backups.Retention != "":
+		return st.Spec.Backups.Retention
+	case j.keepsAllByChoice():
+		return ""
+	case ofStorage.Limit() > 0 || storage.isBackupServer():
+		return ofStorage.Option()
 	}
-	if j.Retention(st).Limit() == 0 {
-		return
-	}
+	return backupjob.DefaultRetention
+}
 
-	for _, g := range j.Guests {
-		j.NoPruning = cmp.Or(j.NoPruning, j.checkPruning(st, g))
-	}
-	if j.NoPruning.Blocks() {
-		// SkipsPruning tells this retention from a person's. Alone, it would fail the backups at the limit of the retention.
-		j.Want.Retention = backupjob.KeepAll
-		j.Want.SkipsPruning = true
+// choosePruning sets who prunes the wanted job's archives, and by which retention.
+func (j *BackupJob) choosePruning(st *State) {
+	job := j.settings()
+	j.Want.NotesTemplate = backupjob.JobTag(st.Desired.JobSalt).AddTo(job.GetNotesTemplate())
+	j.Want.Retention = backupjob.KeepAll
+	j.Record.Retention = j.chooseRetention(st)
+	if j.HasOwnersRetention() {
+		j.Want.Retention = job.GetRetention()
+		j.Want.SkipsPruning = job.GetSkipsPruning()
 	}
 }
 
-// Retention returns the retention that applies to the wanted job.
-func (j *BackupJob) Retention(st *State) backupjob.Retention {
-	return j.storageOf(st, j.Guests[0]).retentionOf(j.Want)
-}
-
-func (j *BackupJob) storageOf(st *State, g *Guest) jobStorage {
-	return backupStorage(st, j.hostOf(g), j.Want.GetStorage())
-}
-
-// prunesAlready reports whether the present job prunes the guest's VMID on the wanted storage.
-func (j *BackupJob) prunesAlready(st *State, g *Guest) bool {
-	isThere := j.Present.GetStorage() == j.Want.GetStorage() && slices.Contains(j.Present.GetVmids(), g.VMID)
-	return isThere && !j.Present.GetDisabled() && j.storageOf(st, g).retentionOf(j.Present).Limit() > 0
-}
-
-// checkPruning returns why the job must not delete the archives of a guest's VMID. Pruning begins only after a listing. It does not
-// end for lack of one, because a NAS may sleep.
-func (j *BackupJob) checkPruning(st *State, g *Guest) blocker.Reason {
-	name := j.Want.GetStorage()
-	for _, other := range j.Host.Obs.GetBackupJobs() {
-		isOurs := other.GetId() == j.Want.GetId() || other == j.Former
-		if !isOurs && other.GetStorage() == name && j.isSelectedBy(other, g) {
-			return explainNoPruning("the job "+other.GetId()+" also backs up "+g.Name+" to "+name, "take the Spec's guests out of that job in Proxmox")
-		}
+// Retention returns the retention that applies to the wanted job, whoever prunes.
+func (j *BackupJob) Retention() backupjob.Retention {
+	if j.HasOwnersRetention() {
+		return backupjob.ParseRetention(j.Want.GetRetention())
 	}
-
-	const protect = "protect such archives in Proxmox, under the storage's Backups"
-	storage := j.storageOf(st, g)
-	for _, a := range storage.prunableArchives(g.VMID) {
-		switch {
-		case a.GetUnreadable() != "" && j.prunesAlready(st, g):
-		case a.GetUnreadable() != "":
-			return explainNoPruning(a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()), protect)
-		case !isArchiveOf(st, g, a):
-			return explainNoPruning(a.GetVolid()+" is a backup of another VM that had the VMID of "+g.Name, protect)
-		}
-		for _, v := range st.Coverage() {
-			if v.GetLost() && v.GetBackup().GetArchive() == a {
-				return explainNoPruning(a.GetVolid()+" has the lost files of "+words.VolumeName(v), protect)
-			}
-		}
-	}
-
-	const wake = "make sure that the storage responds"
-	switch {
-	case j.prunesAlready(st, g):
-	case storage.list.Failure != "":
-		return explainNoPruning("storage "+name+" could not be listed: "+storage.list.Failure, wake)
-	case !storage.list.Covers(g.VMID):
-		return explainNoPruning("storage "+name+" has not been listed yet", wake)
-	}
-	return blocker.Reason{}
+	return backupjob.ParseRetention(j.Record.Retention)
 }
 
-func explainNoPruning(why, fix string) blocker.Reason {
-	return blocker.Warning(why).With(remediation.Manual("to let the job delete old archives, " + fix).Then(remediation.Apply))
-}
-
-// isSelectedBy reports whether another job backs up a guest, which may be still to be created.
-func (j *BackupJob) isSelectedBy(other *homelabv1.BackupJob, g *Guest) bool {
-	return backupjob.Selects(other, g.VMID, j.hostOf(g).Obs.GetNodeName(), cmp.Or(g.pool(), g.Want.Options[spec.PoolOption]))
-}
-
-// isArchiveOf reports whether an archive is of the guest's VM, or of a VM that the guest had before a recreation.
-func isArchiveOf(st *State, g *Guest, a *homelabv1.Archive) bool {
-	if a.GetUuid() != "" && (a.GetUuid() == g.UUID || a.GetUuid() == g.Record.UUID) {
-		return true
+// RecordedRetention returns the retention that the last apply has recorded. It keeps all archives unless the job is ready for
+// homelab's pruning.
+func (j *BackupJob) RecordedRetention() backupjob.Retention {
+	if j.Present.GetStorage() != j.Want.GetStorage() {
+		return backupjob.Retention{}
 	}
-	m, _ := mark.Parse(a.GetMark())
-	owner := ownerOf(st, a, m.Guest)
-	return owner.Ours && slices.Contains([]string{g.Name, g.Want.Was}, m.Guest) && owner.Generation < g.Generation
+	return recordedRetention(j.Present)
 }
 
-// NewlyPruned returns the present archives that the wanted job begins to prune: those that its first run deletes, and the others.
-// Those of a guest that has lost its VM count too, because the backups of its new VM will replace them.
-func (j *BackupJob) NewlyPruned(st *State) (first, later []*homelabv1.Archive) {
-	retention := j.Retention(st)
-	for _, g := range j.Guests {
-		if retention.Limit() == 0 || (j.prunesAlready(st, g) && g.Situation != Absent) {
-			continue
-		}
-
-		archives := j.storageOf(st, g).prunableArchives(g.VMID)
-		removed := retention.Removed(archives, calendar.Earliest(j.Want.GetSchedule(), st.Now))
-		first = append(first, removed...)
-		later = append(later, slices.DeleteFunc(archives, func(a *homelabv1.Archive) bool { return slices.Contains(removed, a) })...)
+func recordedRetention(job *homelabv1.BackupJob) backupjob.Retention {
+	if !backupjob.SameRetention(job.GetRetention(), backupjob.KeepAll) {
+		return backupjob.Retention{}
 	}
-	return first, later
+	record, _ := backupjob.ParseComment(job.GetComment())
+	return backupjob.ParseRetention(record.Retention)
 }

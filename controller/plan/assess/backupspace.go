@@ -2,12 +2,16 @@ package assess
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // jobStorage is a storage for backups as one host sees it. Its Storage is nil if the host has none with that name.
@@ -28,7 +32,7 @@ func backupStorage(st *State, h *inventory.Host, name string) jobStorage {
 
 func (s jobStorage) isBackupServer() bool { return s.GetType() == "pbs" }
 
-// retentionOf returns the retention that a job applies on the storage.
+// retentionOf returns the retention by which Proxmox prunes after a job.
 func (s jobStorage) retentionOf(job *homelabv1.BackupJob) backupjob.Retention {
 	if job.GetSkipsPruning() {
 		return backupjob.Retention{}
@@ -46,8 +50,13 @@ func (s jobStorage) archives(vmid int32) (all []*homelabv1.Archive) {
 	return all
 }
 
-func (s jobStorage) prunableArchives(vmid int32) []*homelabv1.Archive {
-	return backupjob.Prunable(s.archives(vmid))
+func (s jobStorage) countPrunable(vmid int32) (n int) {
+	for _, a := range s.archives(vmid) {
+		if backupjob.IsPrunable(a) {
+			n++
+		}
+	}
+	return n
 }
 
 // space returns the storage's free and total bytes. While a NAS sleeps, they are those of the last listing. total is 0 if unknown.
@@ -116,7 +125,7 @@ func (st *State) BackupSpace() (all []*homelabv1.BackupSpace) {
 			switch limit := s.retentionOf(job).Limit(); {
 			case s.isBackupServer():
 				space.NeededBytes = int64(backupServerReserve * float64(total))
-			case limit == 0 || len(s.prunableArchives(g.VMID)) < limit:
+			case limit == 0 || s.countPrunable(g.VMID) < limit:
 				space.NeededBytes += bytes
 			case bytes > largestReplaced[s.key]:
 				space.NeededBytes += bytes - largestReplaced[s.key]
@@ -124,5 +133,43 @@ func (st *State) BackupSpace() (all []*homelabv1.BackupSpace) {
 			}
 		}
 	}
+
+	for _, j := range st.BackupJobs(Outlook{}) {
+		for _, own := range j.OwnArchives(st, nil) {
+			s := j.storageOf(st, own.Guest)
+			limit := j.RecordedRetention().Limit()
+			if space := byKey[s.key]; space != nil && limit > 0 && !s.isBackupServer() {
+				addRetention(space, own, limit, s.nextArchiveBytes(own.Guest))
+			}
+		}
+	}
 	return all
+}
+
+// addRetention adds the space that a guest's archives will need. homelab prunes after the job, so one more than the limit must fit.
+func addRetention(space *homelabv1.BackupSpace, own GuestArchives, limit int, each int64) {
+	space.FullCopiesBytes += int64(limit) * each
+	space.RetentionBytes += int64(limit+1) * each
+	for _, a := range own.Counted {
+		space.RetentionBytes -= a.GetBytes()
+	}
+}
+
+// CheckRoomForBackups refuses manual backups of some guests if the next run of the jobs would no longer fit.
+func (st *State) CheckRoomForBackups(guests []string) error {
+	manual := map[string]int64{}
+	for _, g := range st.Guests {
+		if s := backupStorage(st, cmp.Or(g.Host, &inventory.Host{}), st.Spec.BackupStorage()); slices.Contains(guests, g.Name) && !s.isBackupServer() {
+			manual[s.key] += s.nextArchiveBytes(g)
+		}
+	}
+
+	for _, space := range st.BackupSpace() {
+		bytes := manual[backupStorage(st, st.Fleet.Hosts[space.GetHost()], space.GetStorage()).key]
+		if bytes > 0 && bytes+space.GetNeededBytes() > space.GetFreeBytes() {
+			return errdefs.Errorf(errdefs.ErrRefused, "no guest was backed up, because the next nightly backup would no longer fit on %s: this backup needs about %s, the nightly one %s, and %s are free\n  %v",
+				space.GetStorage(), human.Size(bytes), human.Size(space.GetNeededBytes()), human.Size(space.GetFreeBytes()), remediation.Manual("free some space there, or name fewer guests"))
+		}
+	}
+	return nil
 }

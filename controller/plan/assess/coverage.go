@@ -9,13 +9,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -202,7 +200,9 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID), series: map[string]records.BackupSeries{}, newest: map[string]time.Time{}}
 	maps.Copy(found.series, v.Backups)
 
-	vmids := append(st.Desired.Guests[v.Guest].VMIDs(), v.Disk.VMID)
+	record := st.Desired.Guests[v.Guest]
+	vmids := append(record.VMIDs(), v.Disk.VMID)
+	vm := lineage{names: []string{v.Guest}, uuid: v.Disk.UUID, began: record.Began, exists: len(st.Fleet.Ours[v.Guest]) > 0}
 	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
 		list := st.Desired.Archives[key]
 		removed := isStorageRemoved(st, list)
@@ -221,7 +221,7 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 			case a.GetUnreadable() != "":
 				found.doubt = cmp.Or(found.doubt, a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()))
 				unreadable = laterOf(unreadable, at)
-			case a.GetUuid() != v.Disk.UUID || hasForeignMark(st, a):
+			case st.kinshipOf(a, vm) != ofThisVM:
 			case !hasDisk && v.Disk.Slot != "":
 				found.mismatch = fmt.Sprintf("the backups of VM %d exclude disk %s", a.GetVmid(), v.Disk.Slot)
 			default:
@@ -279,19 +279,6 @@ func whyUnlisted(st *State, host string, vmid int32) string {
 func isStorageRemoved(st *State, list records.ArchiveList) bool {
 	h := st.Fleet.Hosts[list.Host]
 	return h != nil && fact.IsYes(h.Obs.GetStoragesKnown()) && !slices.Contains(h.Storages[list.Storage].GetContent(), "backup")
-}
-
-// ownerOf verifies the ownership marker in an archive.
-func ownerOf(st *State, a *homelabv1.Archive, guest string) inventory.Ownership {
-	return st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: a.GetVmid(), Uuid: a.GetUuid(), Mark: a.GetMark()}, guest)
-}
-
-// hasForeignMark reports whether an archive has a marker that this fleet did not write. The guest may have been renamed or
-// adopted since the backup.
-func hasForeignMark(st *State, a *homelabv1.Archive) bool {
-	m, _ := mark.Parse(a.GetMark())
-	owner := ownerOf(st, a, m.Guest)
-	return a.GetMark() != "" && !owner.Ours && !owner.Replaced
 }
 
 func describeBackup(st *State, a *homelabv1.Archive, list records.ArchiveList, host string) *homelabv1.VolumeBackup {

@@ -39,8 +39,10 @@ type Desired struct {
 	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
 	Volumes  records.Volumes
 	Archives map[string]records.ArchiveList
-	// JobSalt makes the ID of the Spec's backup job unique to the fleet.
+	// JobSalt makes the ID of the Spec's backup job, and the tags of its archives, unique to the fleet.
 	JobSalt []byte
+	// Recovered is true if the Spec came from a backup, and was not applied since.
+	Recovered bool
 	// LastSnapshot is the newest etcd snapshot of a cluster that was destroyed or discarded, or empty.
 	LastSnapshot   string
 	LastSnapshotAt time.Time

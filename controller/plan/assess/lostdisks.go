@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -110,7 +109,7 @@ func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 		return "it is a copy of this guest"
 	case (isOwn || isOnHost) && !fact.IsYes(vm.GetReadable()):
 		return "its configuration cannot be read"
-	case strings.Contains(strings.Join(vm.GetTasks(), " "), ":"+parse.RestoreTask+":"):
+	case isBeingRestored(vm):
 		return "Proxmox is restoring it from a backup"
 	}
 

@@ -29,6 +29,8 @@ const (
 	OpRestore      OperationKind = "restore"
 	// OpSnippets puts the cloud-init snippets where their VMs are. Only the controller asks for it.
 	OpSnippets OperationKind = "snippets"
+	// OpPruneArchives deletes the surplus archives of the Spec's backup job. Only the controller asks for it.
+	OpPruneArchives OperationKind = "prune-archives"
 	// OpReturn starts the guests, or their k3s, that a run has left stopped. Only the controller asks for it.
 	OpReturn OperationKind = "return"
 	// OpTakeBack starts the guests of a Spec that the controller does not know, so that the apply which follows can read the
@@ -112,6 +114,8 @@ type Operation struct {
 	OldHardware map[string]*homelabv1.Hardware `json:"-"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.
 	Everyone bool `json:"everyone,omitempty"`
+	// HeldArchives has, for OpPruneArchives, the volume ids that homelab protects for a restore or a test.
+	HeldArchives []string `json:"-"`
 	// Files is set for OpRestoreFiles, which is never a goal.
 	Files *FilesRequest `json:"-"`
 	// Maintenance is set for the stages of an update or a reboot.

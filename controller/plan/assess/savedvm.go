@@ -8,7 +8,6 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -51,7 +50,8 @@ func findBackup(st *State, g *Guest) (newest *SavedVM) {
 		}
 		for _, a := range list.Archives {
 			b := &SavedVM{Archive: a, Reachable: reachable[key] != nil && list.Failure == ""}
-			if isBackupOf(st, g, a) && (newest == nil || b.isBetterThan(newest)) {
+			kin := st.kinshipOf(a, st.lineageOf(g))
+			if (kin == ofThisVM || kin == ofLaterVM) && (newest == nil || b.isBetterThan(newest)) {
 				newest = b
 			}
 		}
@@ -63,19 +63,6 @@ func findBackup(st *State, g *Guest) (newest *SavedVM) {
 func (b *SavedVM) isBetterThan(other *SavedVM) bool {
 	order := b.GetAt().AsTime().Compare(other.GetAt().AsTime())
 	return order > 0 || (order == 0 && b.Reachable)
-}
-
-// isBackupOf reports whether an archive is of a guest's last VM. Only its marker tells that for a guest without a record.
-func isBackupOf(st *State, g *Guest, a *homelabv1.Archive) bool {
-	if g.Record.UUID != "" && a.GetUuid() == g.Record.UUID {
-		return !hasForeignMark(st, a)
-	}
-
-	m, _ := mark.Parse(a.GetMark())
-	owner := ownerOf(st, a, m.Guest)
-	hasName := m.Guest == g.Name || m.Guest == g.Want.Was
-	isNewerThanRecord := g.Record.UUID == "" || (g.Record.Stale && owner.Generation > g.Record.Generation)
-	return owner.Ours && hasName && isNewerThanRecord
 }
 
 // WhyBackupUnknown says why a guest may have a newer backup than g.Backup, or one at all. Otherwise it returns "".

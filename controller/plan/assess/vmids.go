@@ -277,3 +277,13 @@ func (pool *VMIDPool) Template(g *Guest, c *ImageChoice) int32 {
 	}
 	return vmid
 }
+
+// archivedVMIDs returns the VMIDs that have archives on the storage of the Spec's backup job.
+func archivedVMIDs(st *State) (vmids []int32) {
+	for _, list := range st.Desired.Archives {
+		if list.Storage == st.Spec.BackupStorage() {
+			vmids = append(vmids, list.Archived...)
+		}
+	}
+	return vmids
+}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -32,7 +31,7 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 		vm := at.VM
 		isStub := fact.IsYes(vm.GetReadable()) && vm.GetUuid() == "" && vm.GetName() == ""
 		switch {
-		case slices.ContainsFunc(vm.GetTasks(), func(task string) bool { return strings.Contains(task, ":"+parse.RestoreTask+":") }):
+		case isBeingRestored(vm):
 			return InFlight, blocker.Busy(fmt.Sprintf("Proxmox is restoring VM %d on %s from a backup", vm.GetVmid(), at.Host))
 		case isStub && len(vm.GetTasks()) == 0 && g.Record.MachineID != "":
 			return Foreign, blocker.Refused(fmt.Sprintf("VM %d on %s is empty, probably because a restore from a backup did not finish", vm.GetVmid(), at.Host)).With(
@@ -189,10 +188,10 @@ func qmrestoreFix(h *inventory.Host, a *homelabv1.Archive, purpose string, vmid 
 
 // reclaimFix returns the command that puts a restored VM into service.
 func reclaimFix(st *State, g *Guest, a *homelabv1.Archive, vmid int32) remediation.Fix {
-	switch owner := ownerOf(st, a, g.Name); {
+	switch guest, owner := st.readMarker(a); {
 	case a.GetMark() == "":
 		return remediation.Adopt.To("then", g.Name, "--vmid", fmt.Sprint(vmid)).Then(remediation.Apply)
-	case owner.Ours && owner.Generation < g.Record.Generation && !g.Record.Stale:
+	case guest == g.Name && owner.Ours && owner.Generation < g.Record.Generation && !g.Record.Stale:
 		return remediation.Adopt.To("then", g.Name)
 	}
 	return remediation.Apply.To("then")

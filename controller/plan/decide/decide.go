@@ -15,7 +15,7 @@
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
 //   - The life of a VM: create, restorevm, room, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
-//   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, backups, backupjob, oldstorages.
+//   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, backups, backupjob, pruning, oldstorages.
 //   - Files from backups: files, filebackups, backuptest.
 //   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
@@ -50,6 +50,7 @@ type Result struct {
 var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 	assess.OpSnapshot:         snapshotCluster,
 	assess.OpSnippets:         placeSnippets,
+	assess.OpPruneArchives:    pruneArchives,
 	assess.OpReturn:           returnToService,
 	assess.OpTakeBack:         takeBackAndStart,
 	assess.OpDefrag:           defragmentEtcd,

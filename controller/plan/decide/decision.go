@@ -137,6 +137,7 @@ const (
 	RemoveHostKeys
 	SetBackupJob
 	RemoveBackupJob
+	PruneArchives
 )
 
 // Cause says why a decision is made. The policies depend on it.
@@ -251,6 +252,7 @@ type Details struct {
 	PlaceholderVM      *assess.PlaceholderVM
 	FileCleanup        *FileCleanup
 	BackupJob          *homelabv1.BackupJob
+	ArchivePruning     *homelabv1.ArchivePruning
 	Files              *homelabv1.FileRestore
 	VMRestore          *homelabv1.VmRestore
 }

@@ -1,6 +1,7 @@
 package plantest
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 )
 
 // BackupStorage is the storage that AddBackupStorage adds.
@@ -32,6 +34,11 @@ func (w *World) archiveLists() map[string]records.ArchiveList {
 				list.VMIDs = append(list.VMIDs, a.GetVmid())
 			}
 			list.Archived = list.VMIDs
+			for _, job := range w.Hosts[name].BackupJobs {
+				if backupjob.HasOurForm(job.GetId()) {
+					list.Templates = append(list.Templates, job.GetNotesTemplate())
+				}
+			}
 			lists[key] = list
 		}
 	}
@@ -60,9 +67,21 @@ func (w *World) scheduleBackups(h *Host, s *homelabv1.Step, how Outcome) {
 	}
 
 	job := proto.CloneOf(s.GetBackupJob())
+	listed := cmp.Or(backupjob.Find(h.BackupJobs, job.GetId()), backupjob.Find(h.BackupJobs, job.GetFormerId())).GetVmids()
 	job.Vmids = slices.DeleteFunc(job.Vmids, func(vmid int32) bool {
-		return !slices.ContainsFunc(w.sharingJobs(h), func(member *Host) bool { return member.VMs[vmid] != nil })
+		exists := slices.ContainsFunc(w.sharingJobs(h), func(member *Host) bool { return member.VMs[vmid] != nil })
+		return !exists && (!slices.Contains(listed, vmid) || slices.Contains(job.GetLeavingVmids(), vmid))
 	})
+	for _, member := range w.sharingJobs(h) {
+		for _, storage := range member.Storages {
+			if storage.GetName() == job.GetStorage() && job.GetMountPoint() != "" {
+				storage.UnexpectedMount = ""
+			}
+		}
+	}
+	job.FormerId = ""
+	job.LeavingVmids = nil
+	job.MountPoint = ""
 	w.SetBackupJob(h, job)
 }
 

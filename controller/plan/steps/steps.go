@@ -80,6 +80,7 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.RemoveHostKeys:   removeHostKeys,
 	decide.SetBackupJob:     backupJobRecipe(homelabv1.Action_ACTION_SCHEDULE),
 	decide.RemoveBackupJob:  backupJobRecipe(homelabv1.Action_ACTION_UNSCHEDULE),
+	decide.PruneArchives:    pruneArchives,
 
 	decide.Forget:        oneStepRecipe(homelabv1.Action_ACTION_DESTROY),
 	decide.Adopt:         oneStepRecipe(homelabv1.Action_ACTION_ADOPT),
@@ -100,6 +101,13 @@ func backupJobRecipe(do homelabv1.Action) func(*chain) {
 	return func(c *chain) {
 		c.add(&homelabv1.Step{Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, BackupJob: c.BackupJob})
 	}
+}
+
+func pruneArchives(c *chain) {
+	const do = homelabv1.Action_ACTION_PRUNE_ARCHIVES
+	c.add(&homelabv1.Step{
+		Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, Storage: c.ArchivePruning.GetStorage(), Pruning: c.ArchivePruning,
+	})
 }
 
 // Build returns the steps of the tasks, in an order in which they can run one after the other. ok is false if

@@ -415,7 +415,11 @@ type Archive struct {
 	// Its size in bytes. On a Proxmox Backup Server, that is the size of the disks.
 	Bytes int64 `protobuf:"varint,10,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The saved settings that give the VM access to its host, or to disks that the archive lacks, as "key: value".
-	HostAccess    []string `protobuf:"bytes,11,rep,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	HostAccess []string `protobuf:"bytes,11,rep,name=host_access,json=hostAccess,proto3" json:"host_access,omitempty"`
+	// Its notes, if their first line has a tag of homelab. A Proxmox Backup Server lists only that line.
+	Notes string `protobuf:"bytes,12,opt,name=notes,proto3" json:"notes,omitempty"`
+	// The saved VM's name.
+	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +531,167 @@ func (x *Archive) GetHostAccess() []string {
 	return nil
 }
 
+func (x *Archive) GetNotes() string {
+	if x != nil {
+		return x.Notes
+	}
+	return ""
+}
+
+func (x *Archive) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// ArchivePruning is what one step does with the archives on a storage. The step is refused if the storage lists any of them
+// differently.
+type ArchivePruning struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The storage.
+	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The archives to delete.
+	Deletes []*JudgedArchive `protobuf:"bytes,2,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	// The archives whose protection ends.
+	Releases []*JudgedArchive `protobuf:"bytes,3,rep,name=releases,proto3" json:"releases,omitempty"`
+	// The archives that the retention keeps in place of the deleted ones.
+	Keeps         []*JudgedArchive `protobuf:"bytes,4,rep,name=keeps,proto3" json:"keeps,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchivePruning) Reset() {
+	*x = ArchivePruning{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchivePruning) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchivePruning) ProtoMessage() {}
+
+func (x *ArchivePruning) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchivePruning.ProtoReflect.Descriptor instead.
+func (*ArchivePruning) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ArchivePruning) GetStorage() string {
+	if x != nil {
+		return x.Storage
+	}
+	return ""
+}
+
+func (x *ArchivePruning) GetDeletes() []*JudgedArchive {
+	if x != nil {
+		return x.Deletes
+	}
+	return nil
+}
+
+func (x *ArchivePruning) GetReleases() []*JudgedArchive {
+	if x != nil {
+		return x.Releases
+	}
+	return nil
+}
+
+func (x *ArchivePruning) GetKeeps() []*JudgedArchive {
+	if x != nil {
+		return x.Keeps
+	}
+	return nil
+}
+
+// JudgedArchive is an archive, with the values that prove it to be homelab's.
+type JudgedArchive struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its volume id.
+	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
+	// The VMID in its name.
+	Vmid int32 `protobuf:"varint,2,opt,name=vmid,proto3" json:"vmid,omitempty"`
+	// The saved VM's ownership marker.
+	Mark string `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"`
+	// Its notes.
+	Notes         string `protobuf:"bytes,4,opt,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JudgedArchive) Reset() {
+	*x = JudgedArchive{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JudgedArchive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JudgedArchive) ProtoMessage() {}
+
+func (x *JudgedArchive) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JudgedArchive.ProtoReflect.Descriptor instead.
+func (*JudgedArchive) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *JudgedArchive) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
+}
+
+func (x *JudgedArchive) GetVmid() int32 {
+	if x != nil {
+		return x.Vmid
+	}
+	return 0
+}
+
+func (x *JudgedArchive) GetMark() string {
+	if x != nil {
+		return x.Mark
+	}
+	return ""
+}
+
+func (x *JudgedArchive) GetNotes() string {
+	if x != nil {
+		return x.Notes
+	}
+	return ""
+}
+
 // VmRestore says how a lost VM is restored.
 type VmRestore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -548,7 +713,7 @@ type VmRestore struct {
 
 func (x *VmRestore) Reset() {
 	*x = VmRestore{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	mi := &file_homelab_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +725,7 @@ func (x *VmRestore) String() string {
 func (*VmRestore) ProtoMessage() {}
 
 func (x *VmRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[3]
+	mi := &file_homelab_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +738,7 @@ func (x *VmRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VmRestore.ProtoReflect.Descriptor instead.
 func (*VmRestore) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *VmRestore) GetArchive() string {
@@ -642,14 +807,26 @@ type BackupJob struct {
 	// Its own retention (prune-backups); empty if that of the storage applies.
 	Retention string `protobuf:"bytes,10,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Whether it deletes no archive, whatever the retention says (remove 0).
-	SkipsPruning  bool `protobuf:"varint,11,opt,name=skips_pruning,json=skipsPruning,proto3" json:"skips_pruning,omitempty"`
+	SkipsPruning bool `protobuf:"varint,11,opt,name=skips_pruning,json=skipsPruning,proto3" json:"skips_pruning,omitempty"`
+	// The template of its archives' notes.
+	NotesTemplate string `protobuf:"bytes,12,opt,name=notes_template,json=notesTemplate,proto3" json:"notes_template,omitempty"`
+	// Its comment.
+	Comment string `protobuf:"bytes,13,opt,name=comment,proto3" json:"comment,omitempty"`
+	// Its fleecing, as Proxmox's property string; empty if it has no such option.
+	Fleecing string `protobuf:"bytes,14,opt,name=fleecing,proto3" json:"fleecing,omitempty"`
+	// In a step, the job whose other options a new job gets; empty for none.
+	FormerId string `protobuf:"bytes,15,opt,name=former_id,json=formerId,proto3" json:"former_id,omitempty"`
+	// In a step, the mount point that the storage must expect (is_mountpoint); empty to leave the storage as it is.
+	MountPoint string `protobuf:"bytes,16,opt,name=mount_point,json=mountPoint,proto3" json:"mount_point,omitempty"`
+	// In a step, those of the VMIDs that stay only while their VMs exist.
+	LeavingVmids  []int32 `protobuf:"varint,17,rep,packed,name=leaving_vmids,json=leavingVmids,proto3" json:"leaving_vmids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupJob) Reset() {
 	*x = BackupJob{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	mi := &file_homelab_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -661,7 +838,7 @@ func (x *BackupJob) String() string {
 func (*BackupJob) ProtoMessage() {}
 
 func (x *BackupJob) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[4]
+	mi := &file_homelab_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -674,7 +851,7 @@ func (x *BackupJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupJob.ProtoReflect.Descriptor instead.
 func (*BackupJob) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupJob) GetId() string {
@@ -754,6 +931,176 @@ func (x *BackupJob) GetSkipsPruning() bool {
 	return false
 }
 
+func (x *BackupJob) GetNotesTemplate() string {
+	if x != nil {
+		return x.NotesTemplate
+	}
+	return ""
+}
+
+func (x *BackupJob) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *BackupJob) GetFleecing() string {
+	if x != nil {
+		return x.Fleecing
+	}
+	return ""
+}
+
+func (x *BackupJob) GetFormerId() string {
+	if x != nil {
+		return x.FormerId
+	}
+	return ""
+}
+
+func (x *BackupJob) GetMountPoint() string {
+	if x != nil {
+		return x.MountPoint
+	}
+	return ""
+}
+
+func (x *BackupJob) GetLeavingVmids() []int32 {
+	if x != nil {
+		return x.LeavingVmids
+	}
+	return nil
+}
+
+// JobHandover says how Proxmox can take over the pruning of a job when homelab leaves.
+type JobHandover struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job, with its id, and the retention and the comment that it gets.
+	Job *BackupJob `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	// The hosts of the fleet that have the job.
+	Hosts []string `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`
+	// Why Proxmox could then delete an archive that is not homelab's; empty if it could not.
+	Risk          string `protobuf:"bytes,3,opt,name=risk,proto3" json:"risk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobHandover) Reset() {
+	*x = JobHandover{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobHandover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobHandover) ProtoMessage() {}
+
+func (x *JobHandover) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobHandover.ProtoReflect.Descriptor instead.
+func (*JobHandover) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *JobHandover) GetJob() *BackupJob {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *JobHandover) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *JobHandover) GetRisk() string {
+	if x != nil {
+		return x.Risk
+	}
+	return ""
+}
+
+// UnprunedArchive is an archive of a present or a deleted guest that no retention deletes.
+type UnprunedArchive struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its volume id.
+	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
+	// A host that lists it.
+	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
+	// Its size in bytes.
+	Bytes         int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnprunedArchive) Reset() {
+	*x = UnprunedArchive{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnprunedArchive) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnprunedArchive) ProtoMessage() {}
+
+func (x *UnprunedArchive) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnprunedArchive.ProtoReflect.Descriptor instead.
+func (*UnprunedArchive) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UnprunedArchive) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
+}
+
+func (x *UnprunedArchive) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *UnprunedArchive) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // BackupSpace is the room on a storage to which jobs write the backups of a Spec's guests.
 type BackupSpace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -764,14 +1111,18 @@ type BackupSpace struct {
 	// Its free space in bytes, when that was last known.
 	FreeBytes int64 `protobuf:"varint,3,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
 	// What the next backups are expected to need, in bytes.
-	NeededBytes   int64 `protobuf:"varint,4,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NeededBytes int64 `protobuf:"varint,4,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`
+	// The further bytes that the retention of homelab's job is expected to need; 0 on a Proxmox Backup Server.
+	RetentionBytes int64 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`
+	// The size of all archives that this retention keeps, in bytes; 0 on a Proxmox Backup Server.
+	FullCopiesBytes int64 `protobuf:"varint,6,opt,name=full_copies_bytes,json=fullCopiesBytes,proto3" json:"full_copies_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BackupSpace) Reset() {
 	*x = BackupSpace{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[5]
+	mi := &file_homelab_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +1134,7 @@ func (x *BackupSpace) String() string {
 func (*BackupSpace) ProtoMessage() {}
 
 func (x *BackupSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[5]
+	mi := &file_homelab_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +1147,7 @@ func (x *BackupSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSpace.ProtoReflect.Descriptor instead.
 func (*BackupSpace) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BackupSpace) GetStorage() string {
@@ -827,6 +1178,20 @@ func (x *BackupSpace) GetNeededBytes() int64 {
 	return 0
 }
 
+func (x *BackupSpace) GetRetentionBytes() int64 {
+	if x != nil {
+		return x.RetentionBytes
+	}
+	return 0
+}
+
+func (x *BackupSpace) GetFullCopiesBytes() int64 {
+	if x != nil {
+		return x.FullCopiesBytes
+	}
+	return 0
+}
+
 // VolumeBackup is an archive that contains a persistent volume.
 type VolumeBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -846,7 +1211,7 @@ type VolumeBackup struct {
 
 func (x *VolumeBackup) Reset() {
 	*x = VolumeBackup{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[6]
+	mi := &file_homelab_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1223,7 @@ func (x *VolumeBackup) String() string {
 func (*VolumeBackup) ProtoMessage() {}
 
 func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[6]
+	mi := &file_homelab_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1236,7 @@ func (x *VolumeBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeBackup.ProtoReflect.Descriptor instead.
 func (*VolumeBackup) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VolumeBackup) GetArchive() *Archive {
@@ -964,7 +1329,7 @@ type VolumeStatus struct {
 
 func (x *VolumeStatus) Reset() {
 	*x = VolumeStatus{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[7]
+	mi := &file_homelab_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -976,7 +1341,7 @@ func (x *VolumeStatus) String() string {
 func (*VolumeStatus) ProtoMessage() {}
 
 func (x *VolumeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[7]
+	mi := &file_homelab_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -989,7 +1354,7 @@ func (x *VolumeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeStatus.ProtoReflect.Descriptor instead.
 func (*VolumeStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VolumeStatus) GetName() string {
@@ -1168,7 +1533,7 @@ type BackupAge struct {
 
 func (x *BackupAge) Reset() {
 	*x = BackupAge{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[8]
+	mi := &file_homelab_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1545,7 @@ func (x *BackupAge) String() string {
 func (*BackupAge) ProtoMessage() {}
 
 func (x *BackupAge) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[8]
+	mi := &file_homelab_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1558,7 @@ func (x *BackupAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupAge.ProtoReflect.Descriptor instead.
 func (*BackupAge) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BackupAge) GetStorage() string {
@@ -1230,7 +1595,7 @@ type ArchiveTime struct {
 
 func (x *ArchiveTime) Reset() {
 	*x = ArchiveTime{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[9]
+	mi := &file_homelab_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1607,7 @@ func (x *ArchiveTime) String() string {
 func (*ArchiveTime) ProtoMessage() {}
 
 func (x *ArchiveTime) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[9]
+	mi := &file_homelab_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1620,7 @@ func (x *ArchiveTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveTime.ProtoReflect.Descriptor instead.
 func (*ArchiveTime) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ArchiveTime) GetVolid() string {
@@ -1293,7 +1658,7 @@ type FileRestore struct {
 
 func (x *FileRestore) Reset() {
 	*x = FileRestore{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[10]
+	mi := &file_homelab_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1670,7 @@ func (x *FileRestore) String() string {
 func (*FileRestore) ProtoMessage() {}
 
 func (x *FileRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[10]
+	mi := &file_homelab_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1683,7 @@ func (x *FileRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileRestore.ProtoReflect.Descriptor instead.
 func (*FileRestore) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FileRestore) GetTargets() []*RestoreTarget {
@@ -1384,7 +1749,7 @@ type VolumeContent struct {
 
 func (x *VolumeContent) Reset() {
 	*x = VolumeContent{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[11]
+	mi := &file_homelab_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1761,7 @@ func (x *VolumeContent) String() string {
 func (*VolumeContent) ProtoMessage() {}
 
 func (x *VolumeContent) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[11]
+	mi := &file_homelab_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1774,7 @@ func (x *VolumeContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeContent.ProtoReflect.Descriptor instead.
 func (*VolumeContent) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *VolumeContent) GetMissing() bool {
@@ -1487,7 +1852,7 @@ type VolumeTest struct {
 
 func (x *VolumeTest) Reset() {
 	*x = VolumeTest{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[12]
+	mi := &file_homelab_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1864,7 @@ func (x *VolumeTest) String() string {
 func (*VolumeTest) ProtoMessage() {}
 
 func (x *VolumeTest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[12]
+	mi := &file_homelab_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1877,7 @@ func (x *VolumeTest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeTest.ProtoReflect.Descriptor instead.
 func (*VolumeTest) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *VolumeTest) GetName() string {
@@ -1626,7 +1991,7 @@ type RestoreTarget struct {
 
 func (x *RestoreTarget) Reset() {
 	*x = RestoreTarget{}
-	mi := &file_homelab_v1_backup_proto_msgTypes[13]
+	mi := &file_homelab_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1638,7 +2003,7 @@ func (x *RestoreTarget) String() string {
 func (*RestoreTarget) ProtoMessage() {}
 
 func (x *RestoreTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_backup_proto_msgTypes[13]
+	mi := &file_homelab_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1651,7 +2016,7 @@ func (x *RestoreTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreTarget.ProtoReflect.Descriptor instead.
 func (*RestoreTarget) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RestoreTarget) GetName() string {
@@ -1731,7 +2096,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\x8a\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xb4\x03\n" +
 	"\aArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
@@ -1747,11 +2112,23 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x05bytes\x18\n" +
 	" \x01(\x03R\x05bytes\x12\x1f\n" +
 	"\vhost_access\x18\v \x03(\tR\n" +
-	"hostAccess\x1a8\n" +
+	"hostAccess\x12\x14\n" +
+	"\x05notes\x18\f \x01(\tR\x05notes\x12\x12\n" +
+	"\x04name\x18\r \x01(\tR\x04name\x1a8\n" +
 	"\n" +
 	"DisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc7\x01\n" +
+	"\x0eArchivePruning\x12\x18\n" +
+	"\astorage\x18\x01 \x01(\tR\astorage\x123\n" +
+	"\adeletes\x18\x02 \x03(\v2\x19.homelab.v1.JudgedArchiveR\adeletes\x125\n" +
+	"\breleases\x18\x03 \x03(\v2\x19.homelab.v1.JudgedArchiveR\breleases\x12/\n" +
+	"\x05keeps\x18\x04 \x03(\v2\x19.homelab.v1.JudgedArchiveR\x05keeps\"c\n" +
+	"\rJudgedArchive\x12\x14\n" +
+	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12\x12\n" +
+	"\x04mark\x18\x03 \x01(\tR\x04mark\x12\x14\n" +
+	"\x05notes\x18\x04 \x01(\tR\x05notes\"\xb4\x01\n" +
 	"\tVmRestore\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x1f\n" +
@@ -1760,7 +2137,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\bstorages\x18\x04 \x03(\tR\bstorages\x12\x1f\n" +
 	"\vmoves_disks\x18\x05 \x01(\bR\n" +
 	"movesDisks\x12\x1b\n" +
-	"\tstays_off\x18\x06 \x01(\bR\bstaysOff\"\x9c\x02\n" +
+	"\tstays_off\x18\x06 \x01(\bR\bstaysOff\"\xdc\x03\n" +
 	"\tBackupJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05vmids\x18\x02 \x03(\x05R\x05vmids\x12\x10\n" +
@@ -1773,13 +2150,30 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\bdisabled\x18\t \x01(\bR\bdisabled\x12\x1c\n" +
 	"\tretention\x18\n" +
 	" \x01(\tR\tretention\x12#\n" +
-	"\rskips_pruning\x18\v \x01(\bR\fskipsPruning\"}\n" +
+	"\rskips_pruning\x18\v \x01(\bR\fskipsPruning\x12%\n" +
+	"\x0enotes_template\x18\f \x01(\tR\rnotesTemplate\x12\x18\n" +
+	"\acomment\x18\r \x01(\tR\acomment\x12\x1a\n" +
+	"\bfleecing\x18\x0e \x01(\tR\bfleecing\x12\x1b\n" +
+	"\tformer_id\x18\x0f \x01(\tR\bformerId\x12\x1f\n" +
+	"\vmount_point\x18\x10 \x01(\tR\n" +
+	"mountPoint\x12#\n" +
+	"\rleaving_vmids\x18\x11 \x03(\x05R\fleavingVmids\"`\n" +
+	"\vJobHandover\x12'\n" +
+	"\x03job\x18\x01 \x01(\v2\x15.homelab.v1.BackupJobR\x03job\x12\x14\n" +
+	"\x05hosts\x18\x02 \x03(\tR\x05hosts\x12\x12\n" +
+	"\x04risk\x18\x03 \x01(\tR\x04risk\"Q\n" +
+	"\x0fUnprunedArchive\x12\x14\n" +
+	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
+	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"\xd2\x01\n" +
 	"\vBackupSpace\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x03 \x01(\x03R\tfreeBytes\x12!\n" +
-	"\fneeded_bytes\x18\x04 \x01(\x03R\vneededBytes\"\xcd\x01\n" +
+	"\fneeded_bytes\x18\x04 \x01(\x03R\vneededBytes\x12'\n" +
+	"\x0fretention_bytes\x18\x05 \x01(\x03R\x0eretentionBytes\x12*\n" +
+	"\x11full_copies_bytes\x18\x06 \x01(\x03R\x0ffullCopiesBytes\"\xcd\x01\n" +
 	"\fVolumeBackup\x12-\n" +
 	"\aarchive\x18\x01 \x01(\v2\x13.homelab.v1.ArchiveR\aarchive\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x1b\n" +
@@ -1898,7 +2292,7 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_homelab_v1_backup_proto_goTypes = []any{
 	(BackupSelection)(0),          // 0: homelab.v1.BackupSelection
 	(Coverage)(0),                 // 1: homelab.v1.Coverage
@@ -1907,48 +2301,56 @@ var file_homelab_v1_backup_proto_goTypes = []any{
 	(*BackupPlace)(nil),           // 4: homelab.v1.BackupPlace
 	(*BackupFile)(nil),            // 5: homelab.v1.BackupFile
 	(*Archive)(nil),               // 6: homelab.v1.Archive
-	(*VmRestore)(nil),             // 7: homelab.v1.VmRestore
-	(*BackupJob)(nil),             // 8: homelab.v1.BackupJob
-	(*BackupSpace)(nil),           // 9: homelab.v1.BackupSpace
-	(*VolumeBackup)(nil),          // 10: homelab.v1.VolumeBackup
-	(*VolumeStatus)(nil),          // 11: homelab.v1.VolumeStatus
-	(*BackupAge)(nil),             // 12: homelab.v1.BackupAge
-	(*ArchiveTime)(nil),           // 13: homelab.v1.ArchiveTime
-	(*FileRestore)(nil),           // 14: homelab.v1.FileRestore
-	(*VolumeContent)(nil),         // 15: homelab.v1.VolumeContent
-	(*VolumeTest)(nil),            // 16: homelab.v1.VolumeTest
-	(*RestoreTarget)(nil),         // 17: homelab.v1.RestoreTarget
-	nil,                           // 18: homelab.v1.Archive.DisksEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
-	(*DiskMount)(nil),             // 20: homelab.v1.DiskMount
+	(*ArchivePruning)(nil),        // 7: homelab.v1.ArchivePruning
+	(*JudgedArchive)(nil),         // 8: homelab.v1.JudgedArchive
+	(*VmRestore)(nil),             // 9: homelab.v1.VmRestore
+	(*BackupJob)(nil),             // 10: homelab.v1.BackupJob
+	(*JobHandover)(nil),           // 11: homelab.v1.JobHandover
+	(*UnprunedArchive)(nil),       // 12: homelab.v1.UnprunedArchive
+	(*BackupSpace)(nil),           // 13: homelab.v1.BackupSpace
+	(*VolumeBackup)(nil),          // 14: homelab.v1.VolumeBackup
+	(*VolumeStatus)(nil),          // 15: homelab.v1.VolumeStatus
+	(*BackupAge)(nil),             // 16: homelab.v1.BackupAge
+	(*ArchiveTime)(nil),           // 17: homelab.v1.ArchiveTime
+	(*FileRestore)(nil),           // 18: homelab.v1.FileRestore
+	(*VolumeContent)(nil),         // 19: homelab.v1.VolumeContent
+	(*VolumeTest)(nil),            // 20: homelab.v1.VolumeTest
+	(*RestoreTarget)(nil),         // 21: homelab.v1.RestoreTarget
+	nil,                           // 22: homelab.v1.Archive.DisksEntry
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
+	(*DiskMount)(nil),             // 24: homelab.v1.DiskMount
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	19, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
-	18, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
-	6,  // 2: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
-	19, // 3: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
-	1,  // 4: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
-	10, // 5: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
-	10, // 6: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
-	12, // 7: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
-	20, // 8: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
-	2,  // 9: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
-	0,  // 10: homelab.v1.VolumeStatus.selection:type_name -> homelab.v1.BackupSelection
-	13, // 11: homelab.v1.VolumeStatus.archives:type_name -> homelab.v1.ArchiveTime
-	19, // 12: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
-	19, // 13: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
-	17, // 14: homelab.v1.FileRestore.targets:type_name -> homelab.v1.RestoreTarget
-	3,  // 15: homelab.v1.VolumeTest.outcome:type_name -> homelab.v1.TestOutcome
-	13, // 16: homelab.v1.VolumeTest.archive:type_name -> homelab.v1.ArchiveTime
-	15, // 17: homelab.v1.VolumeTest.content:type_name -> homelab.v1.VolumeContent
-	19, // 18: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
-	19, // 19: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
-	13, // 20: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	23, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	22, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
+	8,  // 2: homelab.v1.ArchivePruning.deletes:type_name -> homelab.v1.JudgedArchive
+	8,  // 3: homelab.v1.ArchivePruning.releases:type_name -> homelab.v1.JudgedArchive
+	8,  // 4: homelab.v1.ArchivePruning.keeps:type_name -> homelab.v1.JudgedArchive
+	10, // 5: homelab.v1.JobHandover.job:type_name -> homelab.v1.BackupJob
+	6,  // 6: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
+	23, // 7: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	1,  // 8: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
+	14, // 9: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
+	14, // 10: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
+	16, // 11: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
+	24, // 12: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
+	2,  // 13: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
+	0,  // 14: homelab.v1.VolumeStatus.selection:type_name -> homelab.v1.BackupSelection
+	17, // 15: homelab.v1.VolumeStatus.archives:type_name -> homelab.v1.ArchiveTime
+	23, // 16: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
+	23, // 17: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
+	21, // 18: homelab.v1.FileRestore.targets:type_name -> homelab.v1.RestoreTarget
+	3,  // 19: homelab.v1.VolumeTest.outcome:type_name -> homelab.v1.TestOutcome
+	17, // 20: homelab.v1.VolumeTest.archive:type_name -> homelab.v1.ArchiveTime
+	19, // 21: homelab.v1.VolumeTest.content:type_name -> homelab.v1.VolumeContent
+	23, // 22: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
+	23, // 23: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
+	17, // 24: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -1963,7 +2365,7 @@ func file_homelab_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   15,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

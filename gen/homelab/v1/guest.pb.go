@@ -2014,6 +2014,8 @@ type VirtualMachine struct {
 	LastRestore *timestamppb.Timestamp `protobuf:"bytes,941,opt,name=last_restore,json=lastRestore,proto3" json:"last_restore,omitempty"`
 	// Its failed backups on this host, newest first.
 	FailedBackups []*FailedBackup `protobuf:"bytes,1030,rep,name=failed_backups,json=failedBackups,proto3" json:"failed_backups,omitempty"`
+	// When the last task on this host ended that has tried to back it up, by storage.
+	BackupsEnded  map[string]*timestamppb.Timestamp `protobuf:"bytes,1031,rep,name=backups_ended,json=backupsEnded,proto3" json:"backups_ended,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2380,6 +2382,13 @@ func (x *VirtualMachine) GetLastRestore() *timestamppb.Timestamp {
 func (x *VirtualMachine) GetFailedBackups() []*FailedBackup {
 	if x != nil {
 		return x.FailedBackups
+	}
+	return nil
+}
+
+func (x *VirtualMachine) GetBackupsEnded() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.BackupsEnded
 	}
 	return nil
 }
@@ -3810,7 +3819,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xec\r\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\x9d\x0f\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3870,7 +3879,11 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"hibernated\x12E\n" +
 	"\x10cloud_init_drive\x18\xac\a \x01(\x0e2\x1a.homelab.v1.CloudInitDriveR\x0ecloudInitDrive\x12>\n" +
 	"\flast_restore\x18\xad\a \x01(\v2\x1a.google.protobuf.TimestampR\vlastRestore\x12@\n" +
-	"\x0efailed_backups\x18\x86\b \x03(\v2\x18.homelab.v1.FailedBackupR\rfailedBackups\"\x8c\x01\n" +
+	"\x0efailed_backups\x18\x86\b \x03(\v2\x18.homelab.v1.FailedBackupR\rfailedBackups\x12R\n" +
+	"\rbackups_ended\x18\x87\b \x03(\v2,.homelab.v1.VirtualMachine.BackupsEndedEntryR\fbackupsEnded\x1a[\n" +
+	"\x11BackupsEndedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8c\x01\n" +
 	"\fTemplateDisk\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12\x12\n" +
@@ -4051,7 +4064,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -4092,18 +4105,19 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	nil,                           // 36: homelab.v1.Hardware.AgentOptionsEntry
 	nil,                           // 37: homelab.v1.GuestWant.MountsEntry
 	nil,                           // 38: homelab.v1.Destination.StoragesEntry
-	nil,                           // 39: homelab.v1.GuestLook.MovingFoldersEntry
-	nil,                           // 40: homelab.v1.VolumeFolders.DisksEntry
-	nil,                           // 41: homelab.v1.GuestSystem.SshKeysEntry
-	(*durationpb.Duration)(nil),   // 42: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 43: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 44: homelab.v1.Fact
-	(*Packages)(nil),              // 45: homelab.v1.Packages
-	(*NodesView)(nil),             // 46: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 47: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 48: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 49: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 50: homelab.v1.Datastore
+	nil,                           // 39: homelab.v1.VirtualMachine.BackupsEndedEntry
+	nil,                           // 40: homelab.v1.GuestLook.MovingFoldersEntry
+	nil,                           // 41: homelab.v1.VolumeFolders.DisksEntry
+	nil,                           // 42: homelab.v1.GuestSystem.SshKeysEntry
+	(*durationpb.Duration)(nil),   // 43: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 44: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 45: homelab.v1.Fact
+	(*Packages)(nil),              // 46: homelab.v1.Packages
+	(*NodesView)(nil),             // 47: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 48: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 49: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 50: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 51: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
 	33, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
@@ -4121,25 +4135,25 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	7,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	11, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	12, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	42, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	42, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	42, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	43, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	43, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	43, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	7,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	12, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	42, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	43, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
 	37, // 22: homelab.v1.GuestWant.mounts:type_name -> homelab.v1.GuestWant.MountsEntry
-	43, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	44, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	15, // 24: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	8,  // 25: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
 	38, // 26: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 27: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	15, // 28: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	44, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	44, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	45, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	45, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	8,  // 31: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	44, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	43, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	45, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	44, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	14, // 34: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	11, // 35: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	18, // 36: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
@@ -4147,49 +4161,51 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	21, // 38: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
 	11, // 39: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
 	6,  // 40: homelab.v1.VirtualMachine.cloud_init_drive:type_name -> homelab.v1.CloudInitDrive
-	43, // 41: homelab.v1.VirtualMachine.last_restore:type_name -> google.protobuf.Timestamp
+	44, // 41: homelab.v1.VirtualMachine.last_restore:type_name -> google.protobuf.Timestamp
 	31, // 42: homelab.v1.VirtualMachine.failed_backups:type_name -> homelab.v1.FailedBackup
-	7,  // 43: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	43, // 44: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	44, // 45: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	44, // 46: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	44, // 47: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	44, // 48: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
-	24, // 49: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	42, // 50: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
-	23, // 51: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
-	39, // 52: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	45, // 53: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
-	27, // 54: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
-	32, // 55: homelab.v1.GuestLook.set_aside:type_name -> homelab.v1.SetAsideFiles
-	44, // 56: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	44, // 57: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	44, // 58: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	44, // 59: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	44, // 60: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	46, // 61: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	47, // 62: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	44, // 63: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	48, // 64: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	44, // 65: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
-	26, // 66: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	49, // 67: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	50, // 68: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
-	29, // 69: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
-	25, // 70: homelab.v1.K3sLook.registries:type_name -> homelab.v1.FileComparison
-	44, // 71: homelab.v1.FileComparison.equal:type_name -> homelab.v1.Fact
-	42, // 72: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	40, // 73: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
-	43, // 74: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
-	30, // 75: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
-	41, // 76: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
-	43, // 77: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
-	28, // 78: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	79, // [79:79] is the sub-list for method output_type
-	79, // [79:79] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	39, // 43: homelab.v1.VirtualMachine.backups_ended:type_name -> homelab.v1.VirtualMachine.BackupsEndedEntry
+	7,  // 44: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
+	44, // 45: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	45, // 46: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	45, // 47: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	45, // 48: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	45, // 49: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	24, // 50: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
+	43, // 51: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	23, // 52: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
+	40, // 53: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
+	46, // 54: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	27, // 55: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
+	32, // 56: homelab.v1.GuestLook.set_aside:type_name -> homelab.v1.SetAsideFiles
+	45, // 57: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	45, // 58: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	45, // 59: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	45, // 60: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	45, // 61: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	47, // 62: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	48, // 63: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	45, // 64: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	49, // 65: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	45, // 66: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	26, // 67: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
+	50, // 68: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	51, // 69: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	29, // 70: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
+	25, // 71: homelab.v1.K3sLook.registries:type_name -> homelab.v1.FileComparison
+	45, // 72: homelab.v1.FileComparison.equal:type_name -> homelab.v1.Fact
+	43, // 73: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	41, // 74: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	44, // 75: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	30, // 76: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
+	42, // 77: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
+	44, // 78: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
+	44, // 79: homelab.v1.VirtualMachine.BackupsEndedEntry.value:type_name -> google.protobuf.Timestamp
+	28, // 80: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -4206,7 +4222,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

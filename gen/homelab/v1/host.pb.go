@@ -476,8 +476,7 @@ type Storage struct {
 	HookScriptsKnown *Fact `protobuf:"bytes,12,opt,name=hook_scripts_known,json=hookScriptsKnown,proto3" json:"hook_scripts_known,omitempty"`
 	// When a disk takes its space.
 	Provisioning Provisioning `protobuf:"varint,13,opt,name=provisioning,proto3,enum=homelab.v1.Provisioning" json:"provisioning,omitempty"`
-	// The other files among its snippets, by file name; complete only when hook_scripts_known is yes and the agent says
-	// places_snippets.
+	// The other files among its snippets, by file name; complete only when hook_scripts_known is yes.
 	Snippets []string `protobuf:"bytes,100,rep,name=snippets,proto3" json:"snippets,omitempty"`
 	// Whether it keeps snapshots as a chain of volumes (snapshot-as-volume-chain).
 	VolumeChain bool `protobuf:"varint,101,opt,name=volume_chain,json=volumeChain,proto3" json:"volume_chain,omitempty"`
@@ -490,9 +489,11 @@ type Storage struct {
 	// Its retention of backups (prune-backups); empty if it has none.
 	Retention string `protobuf:"bytes,1030,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Whether its folder belongs to the host's system disk, and storage.cfg expects no mount there.
-	OnRoot        bool `protobuf:"varint,1031,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OnRoot bool `protobuf:"varint,1031,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
+	// The mount point of a directory storage that is on a mounted disk, if storage.cfg does not expect that mount (is_mountpoint).
+	UnexpectedMount string `protobuf:"bytes,1032,opt,name=unexpected_mount,json=unexpectedMount,proto3" json:"unexpected_mount,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Storage) Reset() {
@@ -677,6 +678,13 @@ func (x *Storage) GetOnRoot() bool {
 		return x.OnRoot
 	}
 	return false
+}
+
+func (x *Storage) GetUnexpectedMount() string {
+	if x != nil {
+		return x.UnexpectedMount
+	}
+	return ""
 }
 
 // ThinPool is the state of an LVM thin pool. It can be a minute old.
@@ -2682,7 +2690,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xe1\x06\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\x8d\a\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2711,7 +2719,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\tthin_pool\x18\x97\x01 \x01(\v2\x14.homelab.v1.ThinPoolR\bthinPool\x12\x1b\n" +
 	"\bdisabled\x18\x8c\x06 \x01(\bR\bdisabled\x12\x1d\n" +
 	"\tretention\x18\x86\b \x01(\tR\tretention\x12\x18\n" +
-	"\aon_root\x18\x87\b \x01(\bR\x06onRoot\x1a:\n" +
+	"\aon_root\x18\x87\b \x01(\bR\x06onRoot\x12*\n" +
+	"\x10unexpected_mount\x18\x88\b \x01(\tR\x0funexpectedMount\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +

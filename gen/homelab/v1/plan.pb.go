@@ -146,6 +146,8 @@ const (
 	Action_ACTION_SCHEDULE Action = 1030
 	// Remove the Spec's backup job. No archive is removed.
 	Action_ACTION_UNSCHEDULE Action = 1031
+	// Delete the surplus archives of the Spec's backup job, and end the protection of manual archives that are due.
+	Action_ACTION_PRUNE_ARCHIVES Action = 1032
 	// Copy files from a backup to their disk, beside the present ones. The controller does that before it takes the run lock.
 	Action_ACTION_COPY_FILES Action = 1040
 	// Set the present files aside, and put the copy in their place. An undo does the opposite.
@@ -214,6 +216,7 @@ var (
 		580:  "ACTION_SETTLE",
 		1030: "ACTION_SCHEDULE",
 		1031: "ACTION_UNSCHEDULE",
+		1032: "ACTION_PRUNE_ARCHIVES",
 		1040: "ACTION_COPY_FILES",
 		1041: "ACTION_SWAP_FILES",
 		1042: "ACTION_REPLACE_PODS",
@@ -275,6 +278,7 @@ var (
 		"ACTION_SETTLE":              580,
 		"ACTION_SCHEDULE":            1030,
 		"ACTION_UNSCHEDULE":          1031,
+		"ACTION_PRUNE_ARCHIVES":      1032,
 		"ACTION_COPY_FILES":          1040,
 		"ACTION_SWAP_FILES":          1041,
 		"ACTION_REPLACE_PODS":        1042,
@@ -893,6 +897,8 @@ type Step struct {
 	RetainedMounts []string `protobuf:"bytes,1020,rep,name=retained_mounts,json=retainedMounts,proto3" json:"retained_mounts,omitempty"`
 	// For schedule, the job with the settings that homelab manages. For unschedule, only its id.
 	BackupJob *BackupJob `protobuf:"bytes,1030,opt,name=backup_job,json=backupJob,proto3" json:"backup_job,omitempty"`
+	// For the pruning of archives, what is deleted and released.
+	Pruning *ArchivePruning `protobuf:"bytes,1031,opt,name=pruning,proto3" json:"pruning,omitempty"`
 	// For the steps of a restore of files, the files.
 	Files *FileRestore `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
 	// For the restore of a VM, the archive and the storages.
@@ -1382,6 +1388,13 @@ func (x *Step) GetRetainedMounts() []string {
 func (x *Step) GetBackupJob() *BackupJob {
 	if x != nil {
 		return x.BackupJob
+	}
+	return nil
+}
+
+func (x *Step) GetPruning() *ArchivePruning {
+	if x != nil {
+		return x.Pruning
 	}
 	return nil
 }
@@ -2300,7 +2313,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xde\x12\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x13\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2380,7 +2393,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"onlyServer\x12(\n" +
 	"\x0fretained_mounts\x18\xfc\a \x03(\tR\x0eretainedMounts\x125\n" +
 	"\n" +
-	"backup_job\x18\x86\b \x01(\v2\x15.homelab.v1.BackupJobR\tbackupJob\x12.\n" +
+	"backup_job\x18\x86\b \x01(\v2\x15.homelab.v1.BackupJobR\tbackupJob\x125\n" +
+	"\apruning\x18\x87\b \x01(\v2\x1a.homelab.v1.ArchivePruningR\apruning\x12.\n" +
 	"\x05files\x18\x90\b \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x125\n" +
 	"\n" +
 	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x1a;\n" +
@@ -2460,7 +2474,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xb6\t\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xd2\t\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2517,7 +2531,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x0fACTION_TAKEOVER\x10\xf4\x03\x12\x12\n" +
 	"\rACTION_SETTLE\x10\xc4\x04\x12\x14\n" +
 	"\x0fACTION_SCHEDULE\x10\x86\b\x12\x16\n" +
-	"\x11ACTION_UNSCHEDULE\x10\x87\b\x12\x16\n" +
+	"\x11ACTION_UNSCHEDULE\x10\x87\b\x12\x1a\n" +
+	"\x15ACTION_PRUNE_ARCHIVES\x10\x88\b\x12\x16\n" +
 	"\x11ACTION_COPY_FILES\x10\x90\b\x12\x16\n" +
 	"\x11ACTION_SWAP_FILES\x10\x91\b\x12\x18\n" +
 	"\x13ACTION_REPLACE_PODS\x10\x92\b\x12\x16\n" +
@@ -2592,12 +2607,13 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*Packages)(nil),              // 24: homelab.v1.Packages
 	(*OnlyServer)(nil),            // 25: homelab.v1.OnlyServer
 	(*BackupJob)(nil),             // 26: homelab.v1.BackupJob
-	(*FileRestore)(nil),           // 27: homelab.v1.FileRestore
-	(*VmRestore)(nil),             // 28: homelab.v1.VmRestore
-	(Cause)(0),                    // 29: homelab.v1.Cause
-	(Role)(0),                     // 30: homelab.v1.Role
-	(*HostDrain)(nil),             // 31: homelab.v1.HostDrain
-	(*Impact)(nil),                // 32: homelab.v1.Impact
+	(*ArchivePruning)(nil),        // 27: homelab.v1.ArchivePruning
+	(*FileRestore)(nil),           // 28: homelab.v1.FileRestore
+	(*VmRestore)(nil),             // 29: homelab.v1.VmRestore
+	(Cause)(0),                    // 30: homelab.v1.Cause
+	(Role)(0),                     // 31: homelab.v1.Role
+	(*HostDrain)(nil),             // 32: homelab.v1.HostDrain
+	(*Impact)(nil),                // 33: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2618,33 +2634,34 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	7,  // 15: homelab.v1.Step.safety:type_name -> homelab.v1.SafetyCheck
 	25, // 16: homelab.v1.Step.only_server:type_name -> homelab.v1.OnlyServer
 	26, // 17: homelab.v1.Step.backup_job:type_name -> homelab.v1.BackupJob
-	27, // 18: homelab.v1.Step.files:type_name -> homelab.v1.FileRestore
-	28, // 19: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
-	2,  // 20: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	18, // 21: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	29, // 22: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	19, // 23: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 24: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 25: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	19, // 26: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 27: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	30, // 28: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 29: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 30: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 31: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	31, // 32: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 33: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 34: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 35: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	32, // 36: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 37: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 38: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 39: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	27, // 18: homelab.v1.Step.pruning:type_name -> homelab.v1.ArchivePruning
+	28, // 19: homelab.v1.Step.files:type_name -> homelab.v1.FileRestore
+	29, // 20: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
+	2,  // 21: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 22: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	30, // 23: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 24: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 25: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 26: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 27: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 28: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	31, // 29: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 30: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 31: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 32: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	32, // 33: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 34: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 35: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 36: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	33, // 37: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 38: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 39: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 40: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

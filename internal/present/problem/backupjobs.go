@@ -24,12 +24,33 @@ func (j *judge) judgeBackupJobs(s *controllerv1.SpecState) {
 	j.judgeFailedBackups()
 	j.judgeUnselectedData(drift)
 	for _, space := range s.GetBackupSpace() {
-		if space.GetFreeBytes() < space.GetNeededBytes() {
-			fix := remediation.Manual("free some space on the storage, or keep fewer backups: edit the job's retention in Proxmox, under Datacenter > Backup")
-			p := j.add(BackupStorageFull, Subject{Type: Fleet, Name: space.GetStorage()}, fix, "Storage %s has no room for the next backup", space.GetStorage())
-			p.Detail = "about " + human.Size(space.GetNeededBytes()) + " are needed, and " + space.GetHost() + " sees " + human.SizeBelow(space.GetFreeBytes(), space.GetNeededBytes()) + " free"
-		}
+		j.judgeBackupSpace(space, s.GetBackupStorage())
 	}
+
+	if failure := s.GetPruningFailure(); failure != "" {
+		fix := hlctlFix("fix the cause; to list the storage and try again", remediation.ListBackups)
+		j.add(PruningFailed, Subject{Type: Fleet}, fix, "Old archives on %s could not be deleted", s.GetBackupStorage()).Detail = failure
+	}
+}
+
+// judgeBackupSpace adds a storage that has no room for the next backups, or for the retention. ours is the Spec's backups.storage.
+func (j *judge) judgeBackupSpace(space *homelabv1.BackupSpace, ours string) {
+	needed := space.GetNeededBytes()
+	what := "the next backup"
+	if needed <= space.GetFreeBytes() {
+		needed = space.GetRetentionBytes()
+		what = "all archives that the retention keeps"
+	}
+	if needed <= space.GetFreeBytes() {
+		return
+	}
+
+	fix := remediation.Manual("free some space on the storage, or keep fewer backups: edit the job's retention in Proxmox, under Datacenter > Backup")
+	if space.GetStorage() == ours {
+		fix = remediation.Edit("backups.retention", "", "free some space on the storage, or lower backups.retention in the Spec").Then(remediation.Apply)
+	}
+	p := j.add(BackupStorageFull, Subject{Type: Fleet, Name: space.GetStorage()}, fix, "Storage %s has no room for %s", space.GetStorage(), what)
+	p.Detail = "about " + human.Size(needed) + " are needed, and " + space.GetHost() + " sees " + human.SizeBelow(space.GetFreeBytes(), needed) + " free"
 }
 
 // judgeFailedBackups adds one problem for all guests, because a job usually fails for one reason.

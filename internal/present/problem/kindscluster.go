@@ -148,7 +148,19 @@ var clusterKinds = []KindInfo{
 	},
 	{
 		Kind: BackupStorageFull, Check: CheckVolumes, Severity: Warning, Delay: longDelay,
-		Meaning: "A storage has no room for the next backups. For a Proxmox Backup Server, less than 5 % is free",
+		Meaning: "A storage has no room for the next backups, or for the retention. For a Proxmox Backup Server, less than 5 % is free",
+	},
+	{
+		Kind: PruningFailed, Check: CheckVolumes, Severity: Warning,
+		Meaning: "homelab could not delete the archives that [the retention](volumes.md#retention) does not keep",
+	},
+	{
+		Kind: ArchivesUnpruned, Check: CheckVolumes, Severity: Info,
+		Meaning: "Some archives of present or deleted guests are never pruned. Reported only by `doctor`",
+	},
+	{
+		Kind: ArchivesLarge, Check: CheckVolumes, Severity: Info,
+		Meaning: "The retention keeps more than 1 TB of full copies. Reported only by `doctor`",
 	},
 	{
 		Kind: VMBackupsStopped, Check: CheckVolumes, Severity: Warning,

@@ -1,14 +1,16 @@
-// Package backupjob has the rules of Proxmox's backup jobs: which VMs a job selects, which archives a retention removes, and
-// which job is homelab's.
+// Package backupjob has the rules of Proxmox's backup jobs: which VMs a job selects, which archives a retention keeps, and
+// which job and which archives are homelab's.
 package backupjob
 
 import (
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // maxNameLength keeps an ID within Proxmox's limit of 50 characters.
@@ -57,5 +59,16 @@ func Matches(present, want *homelabv1.BackupJob) bool {
 		present.GetStorage() == want.GetStorage() &&
 		present.GetSchedule() == want.GetSchedule() &&
 		present.GetSkipsPruning() == want.GetSkipsPruning() &&
-		SameRetention(present.GetRetention(), want.GetRetention())
+		SameRetention(present.GetRetention(), want.GetRetention()) &&
+		present.GetNotesTemplate() == want.GetNotesTemplate() &&
+		present.GetComment() == want.GetComment() &&
+		SameFleecing(present.GetFleecing(), want.GetFleecing())
+}
+
+// Fleecing returns the option that turns fleecing on, with its images on a storage.
+func Fleecing(storage string) string { return "enabled=1,storage=" + storage }
+
+// SameFleecing reports whether two values of a job's fleecing mean the same. Proxmox omits the name of the property enabled.
+func SameFleecing(a, b string) bool {
+	return maps.Equal(parse.Options(a, "enabled"), parse.Options(b, "enabled"))
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // The files list the archives of a VM on Proxmox VE 9.2, before and after a job with the default retention.
-func TestRemovedPredictsRealProxmox(t *testing.T) {
+func TestSurplusIsWhatRealProxmoxRemoves(t *testing.T) {
 	var before []struct {
 		Volid            string
 		Ctime, Protected int64
@@ -34,14 +34,17 @@ func TestRemovedPredictsRealProxmox(t *testing.T) {
 			want = append(want, b.Volid)
 		}
 	}
-	for _, a := range ParseRetention(DefaultRetention).Removed(archives, time.Date(2027, 1, 4, 14, 34, 10, 0, time.UTC)) {
+	archives = slices.DeleteFunc(archives, func(a *homelabv1.Archive) bool { return !IsPrunable(a) })
+	archives = append(archives, &homelabv1.Archive{At: timestamppb.New(time.Date(2027, 1, 4, 14, 34, 10, 0, time.UTC))}) // that of the run
+	slices.SortFunc(archives, func(a, b *homelabv1.Archive) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
+	for _, a := range ParseRetention(DefaultRetention).Surplus(archives, time.UTC) {
 		got = append(got, a.GetVolid())
 	}
 
 	slices.Sort(got)
 	expect.Equal(t, "number removed by Proxmox", len(want), 7)
 	expect.DeepEqual(t, "removed", got, want)
-	expect.None(t, "removed by "+KeepAll, ParseRetention(KeepAll).Removed(archives, time.Now()))
+	expect.None(t, "removed by "+KeepAll, ParseRetention(KeepAll).Surplus(archives, time.UTC))
 }
 
 // Proxmox accepts a longer ID, but then can neither run nor delete the job.
@@ -71,4 +74,34 @@ func TestSelectsFollowsProxmox(t *testing.T) {
 	} {
 		expect.Equal(t, name, Selects(c.job, 200, "pve1", "k3s"), c.want)
 	}
+}
+
+func TestTagStaysBesideTheOwnersText(t *testing.T) {
+	tag := JobTag(nil)
+	foreign := string(JobTag([]byte{1}))
+	for template, want := range map[string]struct{ template, notes string }{
+		"":                             {"{{guestname}} TAG", "web TAG"},
+		"{{guestname}} " + foreign:     {"{{guestname}} TAG", "web TAG"},
+		"[TAG] {{vmid}} on {{node}}":   {"[TAG] {{vmid}} on {{node}}", "[TAG] 200 on pve1"},
+		`{{cluster}} (a\\b)\nline two`: {`{{cluster}} (a\\b) TAG\nline two`, "standalone node (a\\b) TAG\nline two"},
+	} {
+		withTag := strings.NewReplacer("TAG", string(tag)).Replace
+		got := tag.AddTo(withTag(template))
+		expect.Equal(t, "template", got, withTag(want.template))
+
+		a := &homelabv1.Archive{Vmid: 200, Name: "web", Notes: withTag(want.notes)}
+		expect.Equal(t, "match of "+got, HasNotesOf(a, got), true)
+		a.Notes += " keep"
+		expect.Equal(t, "match of changed notes with "+got, HasNotesOf(a, got), false)
+	}
+}
+
+func TestCommentIsReadAsItWasWritten(t *testing.T) {
+	for _, c := range []Comment{{}, {Retention: DefaultRetention}, {Retention: KeepAll, Fleecing: "local-lvm"}, {Fleecing: "a.b"}, {Retention: "keep-last=1", HandedOver: true}} {
+		got, ok := ParseComment(c.String())
+		expect.Equal(t, c.String()+" is read", ok, true)
+		expect.Equal(t, "comment", got, c)
+	}
+	_, ok := ParseComment("Managed by homelab (backups.storage)")
+	expect.Equal(t, "a release's comment is read", ok, false)
 }

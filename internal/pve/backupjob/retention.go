@@ -1,9 +1,9 @@
 package backupjob
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,7 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// These are values of prune-backups. DefaultRetention is that of homelab's job.
+// These are values of prune-backups. DefaultRetention applies if neither the Spec nor the storage has one.
 const (
 	DefaultRetention = "keep-daily=3,keep-weekly=2"
 	KeepAll          = "keep-all=1"
@@ -23,7 +23,7 @@ var periods = [...]struct {
 	option string
 	name   func(time.Time) string
 }{
-	{"keep-last", func(t time.Time) string { return t.Format(time.DateTime) }},
+	{"keep-last", func(t time.Time) string { return fmt.Sprint(t.Unix()) }},
 	{"keep-hourly", func(t time.Time) string { return t.Format("2006-01-02 15") }},
 	{"keep-daily", func(t time.Time) string { return t.Format(time.DateOnly) }},
 	{"keep-weekly", func(t time.Time) string { return fmt.Sprint(t.ISOWeek()) }},
@@ -47,6 +47,22 @@ func ParseRetention(text string) (r Retention) {
 	return r
 }
 
+const keepOption = `keep-(last|hourly|daily|weekly|monthly|yearly)=\d{1,5}`
+
+// RetentionPattern matches the values of prune-backups that Proxmox accepts.
+var RetentionPattern = regexp.MustCompile(`^(keep-all=1|` + keepOption + `(, *` + keepOption + `)*)$`)
+
+// Option returns the retention as a value of prune-backups.
+func (r Retention) Option() string {
+	var options []string
+	for i, count := range r {
+		if count > 0 {
+			options = append(options, fmt.Sprintf("%s=%d", periods[i].option, count))
+		}
+	}
+	return cmp.Or(strings.Join(options, ","), KeepAll)
+}
+
 // SameRetention reports whether two values of a job's prune-backups mean the same. An empty value leaves the choice to the storage.
 func SameRetention(a, b string) bool {
 	return (a == "") == (b == "") && ParseRetention(a) == ParseRetention(b)
@@ -60,7 +76,7 @@ func (r Retention) Limit() (n int) {
 	return n
 }
 
-// String completes the sentence "the job will".
+// String says what the retention keeps, such as "3 daily and 2 weekly archives".
 func (r Retention) String() string {
 	var counts []string
 	for i, count := range r {
@@ -68,44 +84,42 @@ func (r Retention) String() string {
 			counts = append(counts, fmt.Sprintf("%d %s", count, strings.TrimPrefix(periods[i].option, "keep-")))
 		}
 	}
-	if len(counts) == 0 {
-		return "delete no archives"
+	if r.Limit() == 1 {
+		return counts[0] + " archive"
 	}
-	return "keep " + human.Enumerate(counts) + " archives"
+	return cmp.Or(human.Enumerate(counts), "all") + " archives"
 }
 
 // standardName matches an archive that nobody has renamed, in a folder or on a Proxmox Backup Server.
 var standardName = regexp.MustCompile(`:backup/(vm/|vzdump-qemu-\d+-\d{4}(_\d\d){2}-\d\d(_\d\d){2}\.)`)
 
-// Prunable returns the archives that a retention can remove: those that are neither protected nor renamed.
-func Prunable(archives []*homelabv1.Archive) []*homelabv1.Archive {
-	return slices.DeleteFunc(slices.Clone(archives), func(a *homelabv1.Archive) bool { return a.GetProtected() || !standardName.MatchString(a.GetVolid()) })
+// IsPrunable reports whether a retention can remove an archive, which is so unless the archive is protected or renamed.
+func IsPrunable(a *homelabv1.Archive) bool {
+	return !a.GetProtected() && standardName.MatchString(a.GetVolid())
 }
 
-// Removed returns which archives of one VMID a backup at the time next would remove. Days begin in the time zone of next.
-func (r Retention) Removed(archives []*homelabv1.Archive, next time.Time) (removed []*homelabv1.Archive) {
+// Surplus returns the archives that the retention does not keep. They must be of one VMID, and sorted newest first. Days begin
+// in the given time zone.
+func (r Retention) Surplus(archives []*homelabv1.Archive, zone *time.Location) (surplus []*homelabv1.Archive) {
 	if r.Limit() == 0 {
 		return nil
 	}
 
-	candidates := Prunable(archives)
-	slices.SortFunc(candidates, func(a, b *homelabv1.Archive) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
-	times := []time.Time{next}
-	for _, a := range candidates {
-		times = append(times, a.GetAt().AsTime().In(next.Location()))
+	var times []time.Time
+	for _, a := range archives {
+		times = append(times, a.GetAt().AsTime().In(zone))
 	}
-
 	verdicts := make([]verdict, len(times))
 	for i, p := range periods {
 		judge(times, verdicts, r[i], p.name)
 	}
 
-	for i, a := range candidates {
-		if verdicts[i+1] != keep {
-			removed = append(removed, a)
+	for i, a := range archives {
+		if verdicts[i] != keep {
+			surplus = append(surplus, a)
 		}
 	}
-	return removed
+	return surplus
 }
 
 type verdict int

@@ -2,7 +2,6 @@ package calendar
 
 import (
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -16,9 +15,8 @@ func TestIsEventAcceptsProxmoxsSyntax(t *testing.T) {
 	}
 }
 
-func TestEarliestIsTheNextTimeOfDay(t *testing.T) {
-	now := time.Date(2027, 1, 4, 14, 0, 0, 0, time.UTC)
-	for schedule, want := range map[string]time.Duration{"02:00": 12 * time.Hour, "sun 21:00": 7 * time.Hour, "*/2:00": 0, "daily": 0} {
-		expect.Equal(t, schedule, Earliest(schedule, now).Sub(now), want)
+func TestNumberAloneIsAMinute(t *testing.T) {
+	for schedule, want := range map[string]bool{"3": true, "sun 3": true, "*/6": true, "3 UTC": true, "03:00": false, "*:0/30": false, "sun": false, "*-01-01": false, "daily": false} {
+		expect.Equal(t, schedule, LacksHour(schedule), want)
 	}
 }

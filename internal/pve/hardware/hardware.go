@@ -31,6 +31,12 @@ func Of(vmid int32, c *parse.Config) *homelabv1.Hardware {
 		Options: map[string]string{}, AgentOptions: parse.Options(keys["agent"], "enabled"),
 	}
 	delete(hw.AgentOptions, "enabled")
+	for _, name := range []string{parse.FreezeOption, "freeze-fs"} { // qemu-server 9.1.6 has added the second name
+		if value, isSet := hw.AgentOptions[name]; isSet {
+			hw.Options[parse.FreezeOption] = value
+			delete(hw.AgentOptions, name)
+		}
+	}
 	if keys["bios"] == "ovmf" {
 		hw.Firmware = homelabv1.Firmware_FIRMWARE_OVMF
 	}

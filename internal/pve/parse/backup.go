@@ -18,6 +18,7 @@ type ListedBackup struct {
 	Size         int64  `json:"size"`
 	Protected    int    `json:"protected"`
 	Encrypted    isSet  `json:"encrypted"`
+	Notes        string `json:"notes"` // only their first line
 	Verification struct {
 		State string `json:"state"`
 	} `json:"verification"`

@@ -3,8 +3,6 @@ package parse
 import (
 	"cmp"
 	"regexp"
-	"slices"
-	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -24,11 +22,7 @@ var (
 // BackupJobs parses jobs.cfg and vzdump.cron. defaults is the node's vzdump.conf.
 func BackupJobs(config, cron, defaults string) (jobs []*homelabv1.BackupJob) {
 	for _, section := range jobSection.FindAllStringSubmatch(config, -1) {
-		options := map[string]string{}
-		for _, m := range jobOption.FindAllStringSubmatch(section[2], -1) {
-			options[m[1]] = m[2]
-		}
-		jobs = append(jobs, backupJob(section[1], options, defaults))
+		jobs = append(jobs, backupJob(section[1], sectionOptions(section[2]), defaults))
 	}
 
 	for _, m := range cronJob.FindAllStringSubmatch(cron, -1) {
@@ -37,6 +31,24 @@ func BackupJobs(config, cron, defaults string) (jobs []*homelabv1.BackupJob) {
 		jobs = append(jobs, job)
 	}
 	return jobs
+}
+
+// JobOptions returns all options of a job in jobs.cfg, or nil if there is no job with that ID.
+func JobOptions(config, id string) map[string]string {
+	for _, section := range jobSection.FindAllStringSubmatch(config, -1) {
+		if section[1] == id {
+			return sectionOptions(section[2])
+		}
+	}
+	return nil
+}
+
+func sectionOptions(lines string) map[string]string {
+	options := map[string]string{}
+	for _, m := range jobOption.FindAllStringSubmatch(lines, -1) {
+		options[m[1]] = m[2]
+	}
+	return options
 }
 
 // vzdumpOptions parses the arguments of vzdump. The VMIDs become the option vmid.
@@ -51,6 +63,7 @@ func vzdumpOptions(arguments string) map[string]string {
 func backupJob(id string, options map[string]string, defaults string) *homelabv1.BackupJob {
 	job := &homelabv1.BackupJob{
 		Id: id, Node: options["node"], Storage: options["storage"], Schedule: options["schedule"], Retention: options["prune-backups"],
+		NotesTemplate: options["notes-template"], Comment: Decode(options["comment"]), Fleecing: options["fleecing"],
 		Disabled:     !parseBool(cmp.Or(options["enabled"], "1")),
 		SkipsPruning: !parseBool(cmp.Or(options["remove"], "1")),
 	}
@@ -86,53 +99,4 @@ func vmidsIn(list string) (vmids []int32) {
 		vmids = append(vmids, parseInt32(id, 0))
 	}
 	return vmids
-}
-
-// BackupTask is the type of the task that backs up VMs.
-const BackupTask = "vzdump"
-
-// BackupLog is the log of a BackupTask.
-type BackupLog struct {
-	// Storage is "" if the log names none. VMIDs is empty unless the job lists its VMs.
-	Storage string
-	VMIDs   []int32
-	// Errors has an entry for each VM whose backup has ended. The entry of a success is "".
-	Errors map[int32]string
-}
-
-var (
-	jobStart      = regexp.MustCompile(`(?m)^INFO: starting new backup job: vzdump(.*)`)
-	failedStorage = regexp.MustCompile(`could not (?:activate storage|get storage information for) '([^']+)'`)
-	backupEnd     = regexp.MustCompile(`(?m)^(?:INFO: Finished Backup of VM (\d+) |ERROR: Backup of VM (\d+) failed - (.*))`)
-)
-
-// VzdumpLog parses the log of a BackupTask.
-func VzdumpLog(text []byte) BackupLog {
-	log := BackupLog{Errors: map[int32]string{}}
-	if m := jobStart.FindSubmatch(text); m != nil {
-		options := vzdumpOptions(string(m[1]))
-		log.Storage = options["storage"]
-		log.VMIDs = vmidsIn(options["vmid"])
-	} else if m := failedStorage.FindSubmatch(text); m != nil {
-		log.Storage = string(m[1])
-	}
-
-	for _, m := range backupEnd.FindAllStringSubmatch(string(text), -1) {
-		log.Errors[parseInt32(cmp.Or(m[1], m[2]), 0)] = strings.TrimSpace(m[3])
-	}
-	return log
-}
-
-// ResultFor returns the error of a VM's backup in a task, or "" for a success. ok is false if the task did not concern the VM.
-func (log BackupLog) ResultFor(vmid int32, task EndedTask) (failure string, ok bool) {
-	if failure, ok := log.Errors[vmid]; ok {
-		return failure, true
-	}
-	if task.succeeded() || task.Status == "job errors" { // the task has reached each of its VMs
-		return "", false
-	}
-
-	// The whole task has failed. If it names only a storage, the caller knows which VMs are backed up there.
-	named := slices.Concat(log.VMIDs, task.VMIDs())
-	return task.Status, slices.Contains(named, vmid) || (len(named) == 0 && log.Storage != "")
 }

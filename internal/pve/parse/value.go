@@ -11,9 +11,13 @@ import (
 // Proxmox takes many spellings of one value, and rewrites some of them. In this file, name is a VM's setting (cpu,
 // net0) or a property of a disk or an interface (ssd, trunks), and an empty value is one that is not set.
 
+// FreezeOption is the property of the setting agent that lets a backup freeze the guest's file systems. homelab treats it as an
+// option of the VM.
+const FreezeOption = "freeze-fs-on-backup"
+
 // defaults are the values that have the same effect as no value.
 var defaults = map[string]string{
-	"acpi": "1", "kvm": "1", "reboot": "1", "tablet": "1", "backup": "1", "replicate": "1",
+	"acpi": "1", "kvm": "1", "reboot": "1", "tablet": "1", "backup": "1", "replicate": "1", FreezeOption: "1",
 	"autostart": "0", "cpulimit": "0", "freeze": "0", "keephugepages": "0", "migrate_speed": "0", "numa": "0", "protection": "0", "tdf": "0",
 	"firewall": "0", "link_down": "0", "hidden": "0", "iothread": "0", "ro": "0", "shared": "0", "ssd": "0",
 	"discard": "ignore", "migrate_downtime": "0.1", "shares": "1000",

@@ -1,21 +1,50 @@
 package args
 
 import (
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// BackUp writes a backup of a VM, and prunes nothing. With --remove 0 alone, Proxmox refuses the backup once the VM has as many
-// archives as the storage's retention keeps.
+// notForOneBackup are the options of a job that say when it runs, which VMs it selects, and what it deletes.
+var notForOneBackup = strings.Fields("schedule starttime dow enabled comment repeat-missed node vmid all pool exclude dumpdir maxfiles")
+
+// BackUp writes a protected backup of a VM with the options of a job, and prunes nothing. job is nil if there is no job. With
+// --remove 0 alone, Proxmox refuses the backup once the VM has as many archives as the storage's retention keeps.
 //
 // The call names no VMID, because vzdump can wait for hours behind another backup. Proxmox locks the VM when its turn has come.
-func BackUp(vmid int32, storage string) (Call, error) {
+func BackUp(vmid int32, storage, notesTemplate string, job map[string]string) (Call, error) {
 	if !storageID.MatchString(storage) {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid storage name", storage)
 	}
-	return Call{Program: "vzdump", Args: []string{
-		strconv.Itoa(int(vmid)), "--storage", storage, "--mode", "snapshot", "--compress", "zstd",
-		"--remove", "0", "--prune-backups", "keep-all=1", "--notes-template", "{{guestname}}",
-	}}, nil
+
+	options := jobDefaults(job)
+	for _, name := range notForOneBackup {
+		delete(options, name)
+	}
+	maps.Copy(options, map[string]string{
+		"storage": storage, "remove": "0", "prune-backups": "keep-all=1", "protected": "1", "notes-template": notesTemplate,
+	})
+	return Call{Program: "vzdump", Args: appendOptions([]string{strconv.Itoa(int(vmid))}, options)}, nil
+}
+
+// DeleteBackup deletes a backup with its log and its notes. pvesm exits with 0 even if that fails.
+func DeleteBackup(archive string) (Call, error) {
+	if _, name, _ := strings.Cut(archive, ":"); !strings.HasPrefix(name, "backup/") {
+		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a backup", archive)
+	}
+	return pvesm("free", archive), checkArchive(archive)
+}
+
+// appendOptions appends the options that have a value, sorted by name.
+func appendOptions(argv []string, options map[string]string) []string {
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		if options[name] != "" {
+			argv = append(argv, "--"+name, options[name])
+		}
+	}
+	return argv
 }

@@ -1,6 +1,7 @@
 package args
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -11,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/setting"
 )
 
@@ -282,6 +284,13 @@ func (c *change) setOption(name string) error {
 	if err := checkOption(name, value); err != nil || name == Pool {
 		return err
 	}
+	if name == parse.FreezeOption {
+		agent := newProperties(cmp.Or(c.have["agent"], "enabled=1"))
+		agent.put("freeze-fs", "")
+		agent.put(name, value)
+		c.put("agent", agent.String())
+		return nil
+	}
 	if value != "" && allocatingValue.MatchString(value) && c.have[name] != "" {
 		return nil // the volume already exists
 	}
@@ -368,7 +377,7 @@ func (p *properties) String() string {
 // withOptions adds options to the arguments of qm create, overriding those already set.
 func withOptions(argv []string, options map[string]string) []string {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
-		if name == Pool {
+		if name == Pool || name == parse.FreezeOption {
 			continue
 		}
 		if i := slices.Index(argv, "--"+name); i >= 0 {

@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // CDROMSlot is the slot of the drive for an ISO file.
@@ -160,6 +161,7 @@ func newVMArgs(req *driverv1.CreateRequest, system string) []string {
 func guestAgentValue(hw *homelabv1.Hardware) string {
 	p := newProperties("enabled=1")
 	p.putAll(hw.GetAgentOptions())
+	p.put(parse.FreezeOption, hw.GetOptions()[parse.FreezeOption])
 	return p.String()
 }
 

@@ -13,8 +13,8 @@ import (
 // maxBackupLogs is the number of backup tasks whose logs are read.
 const maxBackupLogs = 50
 
-// FillFailedBackups sets each VM's FailedBackups from the logs of Proxmox's tasks. The logs are on the host, so no storage is woken.
-func (h *Host) FillFailedBackups(vms []*homelabv1.VirtualMachine) {
+// FillBackupResults sets each VM's FailedBackups and BackupsEnded from the logs of Proxmox's tasks. The logs are on the host, so no storage is woken.
+func (h *Host) FillBackupResults(vms []*homelabv1.VirtualMachine) {
 	type target struct {
 		vmid    int32
 		storage string
@@ -41,6 +41,12 @@ func (h *Host) FillFailedBackups(vms []*homelabv1.VirtualMachine) {
 
 				settled[to] = true
 				settled[target{vmid: to.vmid}] = true // any later attempt supersedes one whose storage is unknown
+				if log.Storage != "" {
+					if vm.BackupsEnded == nil {
+						vm.BackupsEnded = map[string]*timestamppb.Timestamp{}
+					}
+					vm.BackupsEnded[log.Storage] = timestamppb.New(task.End)
+				}
 				if failure != "" {
 					vm.FailedBackups = append(vm.FailedBackups, &homelabv1.FailedBackup{At: timestamppb.New(task.End), Error: failure, Storage: log.Storage})
 				}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -61,6 +62,18 @@ func (h *Host) IsStorageHung(s parse.StorageConfig) bool {
 // Stat returns the metadata of a file on a storage.
 func (h *Host) Stat(s parse.StorageConfig, content, name string) (os.FileInfo, error) {
 	return stall.Call(h.Path(s.Path), stall.LongTimeout, func() (os.FileInfo, error) { return os.Stat(h.Path(s.Folder(content), name)) })
+}
+
+// ReadStorageFile reads at most limit bytes of a file in a storage's folder.
+func (h *Host) ReadStorageFile(s parse.StorageConfig, content, name string, limit int64) ([]byte, error) {
+	return stall.Call(h.Path(s.Path), stall.LongTimeout, func() ([]byte, error) {
+		f, err := os.Open(h.Path(s.Folder(content), name))
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		return io.ReadAll(io.LimitReader(f, limit))
+	})
 }
 
 // ListVisibleVolumes lists the volumes of a VMID (or all, if vmid is 0) in a storage's folder.

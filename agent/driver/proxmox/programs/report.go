@@ -84,9 +84,7 @@ func lastProgress(path string) string {
 	return ""
 }
 
-// readTail returns at most the last maxOutputBytes bytes of an output file.
-func readTail(path string) string { return readEnd(path, maxOutputBytes) }
-
+// readEnd returns at most the last limit bytes of an output file.
 func readEnd(path string, limit int64) string {
 	f, err := os.Open(path)
 	if err != nil {

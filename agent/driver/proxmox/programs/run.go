@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -95,8 +96,8 @@ var programs = map[string]string{
 // the fork server that would leak to the other programs.
 var environment = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C.UTF-8", "HOME=/root", "TERM=dumb"}
 
-// maxOutputBytes is the maximum number of bytes kept of stdout, and of stderr.
-const maxOutputBytes = 1 << 20
+// maxStderrBytes is how much of the end of stderr is kept. Stdout is parsed, so it is never cut.
+const maxStderrBytes = 1 << 20
 
 const (
 	// tailInterval is the interval for reading a running program's output.
@@ -222,7 +223,7 @@ func (r *Runner) launch(call args.Call, stdin []byte) (*process, error) {
 
 	go func() {
 		status, err := wait()
-		p.out = Output{Exit: status.ExitStatus(), Stdout: readTail(p.stdout), Stderr: readTail(p.stderr), took: time.Since(began)}
+		p.out = Output{Exit: status.ExitStatus(), Stdout: readEnd(p.stdout, math.MaxInt64), Stderr: readEnd(p.stderr, maxStderrBytes), took: time.Since(began)}
 		switch {
 		case err != nil:
 			p.out.Exit = -1

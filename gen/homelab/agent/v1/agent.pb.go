@@ -2774,7 +2774,11 @@ type BackUpGuestRequest struct {
 	// The VM.
 	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The storage for the archive.
-	Storage       string `protobuf:"bytes,2,opt,name=storage,proto3" json:"storage,omitempty"`
+	Storage string `protobuf:"bytes,2,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The job whose options the backup uses, if that job exists.
+	Job string `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
+	// The template of the archive's notes.
+	NotesTemplate string `protobuf:"bytes,4,opt,name=notes_template,json=notesTemplate,proto3" json:"notes_template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2819,6 +2823,20 @@ func (x *BackUpGuestRequest) GetIdentity() *v1.Identity {
 func (x *BackUpGuestRequest) GetStorage() string {
 	if x != nil {
 		return x.Storage
+	}
+	return ""
+}
+
+func (x *BackUpGuestRequest) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *BackUpGuestRequest) GetNotesTemplate() string {
+	if x != nil {
+		return x.NotesTemplate
 	}
 	return ""
 }
@@ -4576,10 +4594,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04data\x18\x03 \x01(\fB\x03\x80\x01\x01R\x04data\x12%\n" +
 	"\vagent_token\x18\xee\x05 \x01(\fB\x03\x80\x01\x01R\n" +
 	"agentToken\"\x15\n" +
-	"\x13PutSnapshotResponse\"`\n" +
+	"\x13PutSnapshotResponse\"\x99\x01\n" +
 	"\x12BackUpGuestRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x18\n" +
-	"\astorage\x18\x02 \x01(\tR\astorage\">\n" +
+	"\astorage\x18\x02 \x01(\tR\astorage\x12\x10\n" +
+	"\x03job\x18\x03 \x01(\tR\x03job\x12%\n" +
+	"\x0enotes_template\x18\x04 \x01(\tR\rnotesTemplate\">\n" +
 	"\x13BackUpGuestResponse\x12'\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventR\x05event\"\x96\x01\n" +
 	"\x11KeepBackupRequest\x12*\n" +

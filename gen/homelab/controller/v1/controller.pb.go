@@ -3314,7 +3314,15 @@ type SpecState struct {
 	// How its backup job in Proxmox differs from it, in one line; empty if the job is right.
 	BackupJobDrift string `protobuf:"bytes,1030,opt,name=backup_job_drift,json=backupJobDrift,proto3" json:"backup_job_drift,omitempty"`
 	// The storages to which jobs back up its guests.
-	BackupSpace   []*v1.BackupSpace `protobuf:"bytes,1031,rep,name=backup_space,json=backupSpace,proto3" json:"backup_space,omitempty"`
+	BackupSpace []*v1.BackupSpace `protobuf:"bytes,1031,rep,name=backup_space,json=backupSpace,proto3" json:"backup_space,omitempty"`
+	// Its backups.storage; empty for none.
+	BackupStorage string `protobuf:"bytes,1032,opt,name=backup_storage,json=backupStorage,proto3" json:"backup_storage,omitempty"`
+	// Why the last pruning of its archives has failed; empty if it has not.
+	PruningFailure string `protobuf:"bytes,1033,opt,name=pruning_failure,json=pruningFailure,proto3" json:"pruning_failure,omitempty"`
+	// The archives on that storage that no retention deletes, oldest first.
+	Unpruned []*v1.UnprunedArchive `protobuf:"bytes,1034,rep,name=unpruned,proto3" json:"unpruned,omitempty"`
+	// The jobs whose archives homelab prunes.
+	Handovers     []*v1.JobHandover `protobuf:"bytes,1035,rep,name=handovers,proto3" json:"handovers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3464,6 +3472,34 @@ func (x *SpecState) GetBackupJobDrift() string {
 func (x *SpecState) GetBackupSpace() []*v1.BackupSpace {
 	if x != nil {
 		return x.BackupSpace
+	}
+	return nil
+}
+
+func (x *SpecState) GetBackupStorage() string {
+	if x != nil {
+		return x.BackupStorage
+	}
+	return ""
+}
+
+func (x *SpecState) GetPruningFailure() string {
+	if x != nil {
+		return x.PruningFailure
+	}
+	return ""
+}
+
+func (x *SpecState) GetUnpruned() []*v1.UnprunedArchive {
+	if x != nil {
+		return x.Unpruned
+	}
+	return nil
+}
+
+func (x *SpecState) GetHandovers() []*v1.JobHandover {
+	if x != nil {
+		return x.Handovers
 	}
 	return nil
 }
@@ -8085,9 +8121,11 @@ func (x *CreateBackupResponse) GetBacksUpGuests() bool {
 	return false
 }
 
-// BackUpGuestsRequest asks for backups of the guests now.
+// BackUpGuestsRequest selects the guests.
 type BackUpGuestsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The guests; empty for all that have a backup job.
+	Guests        []string `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8120,6 +8158,13 @@ func (x *BackUpGuestsRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use BackUpGuestsRequest.ProtoReflect.Descriptor instead.
 func (*BackUpGuestsRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *BackUpGuestsRequest) GetGuests() []string {
+	if x != nil {
+		return x.Guests
+	}
+	return nil
 }
 
 // BackUpGuestsResponse is the list of the backups to make, or an event about one of them.
@@ -9199,7 +9244,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13HoldSelftestRequest\"\x16\n" +
 	"\x14HoldSelftestResponse\"7\n" +
 	"\x06Advice\x12-\n" +
-	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xb8\x05\n" +
+	"\bways_out\x18\x01 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\"\xfc\x06\n" +
 	"\tSpecState\x12$\n" +
 	"\x0eone_of_several\x18\x01 \x01(\bR\foneOfSeveral\x12\x1d\n" +
 	"\n" +
@@ -9220,7 +9265,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06window\x18\xb8\x03 \x01(\tR\x06window\x12,\n" +
 	"\x04pods\x18\xc4\x04 \x01(\v2\x17.homelab.v1.PodFindingsR\x04pods\x12)\n" +
 	"\x10backup_job_drift\x18\x86\b \x01(\tR\x0ebackupJobDrift\x12;\n" +
-	"\fbackup_space\x18\x87\b \x03(\v2\x17.homelab.v1.BackupSpaceR\vbackupSpace\"\xd2\x01\n" +
+	"\fbackup_space\x18\x87\b \x03(\v2\x17.homelab.v1.BackupSpaceR\vbackupSpace\x12&\n" +
+	"\x0ebackup_storage\x18\x88\b \x01(\tR\rbackupStorage\x12(\n" +
+	"\x0fpruning_failure\x18\x89\b \x01(\tR\x0epruningFailure\x128\n" +
+	"\bunpruned\x18\x8a\b \x03(\v2\x1b.homelab.v1.UnprunedArchiveR\bunpruned\x126\n" +
+	"\thandovers\x18\x8b\b \x03(\v2\x17.homelab.v1.JobHandoverR\thandovers\"\xd2\x01\n" +
 	"\n" +
 	"GoalStatus\x12\x12\n" +
 	"\x04what\x18\x01 \x01(\tR\x04what\x12\x0e\n" +
@@ -9519,8 +9568,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12;\n" +
 	"\x06places\x18\x03 \x03(\v2#.homelab.controller.v1.BackupStatusR\x06places\x122\n" +
 	"\tsnapshots\x18\x04 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12&\n" +
-	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuestsJ\x04\b\x02\x10\x03R\bsnapshot\"\x15\n" +
-	"\x13BackUpGuestsRequest\"}\n" +
+	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuestsJ\x04\b\x02\x10\x03R\bsnapshot\"-\n" +
+	"\x13BackUpGuestsRequest\x12\x16\n" +
+	"\x06guests\x18\x01 \x03(\tR\x06guests\"}\n" +
 	"\x14BackUpGuestsResponse\x12<\n" +
 	"\abackups\x18\x01 \x03(\v2\".homelab.controller.v1.GuestBackupR\abackups\x12'\n" +
 	"\x05event\x18\x02 \x01(\v2\x11.homelab.v1.EventR\x05event\"Q\n" +
@@ -9833,15 +9883,17 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.WorkloadState)(nil),          // 151: homelab.v1.WorkloadState
 	(*v1.PodFindings)(nil),            // 152: homelab.v1.PodFindings
 	(*v1.BackupSpace)(nil),            // 153: homelab.v1.BackupSpace
-	(v1.ImageType)(0),                 // 154: homelab.v1.ImageType
-	(v1.Verification)(0),              // 155: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 156: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 157: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 158: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 159: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 160: homelab.v1.BackupFile
-	(*v1.Evidence)(nil),               // 161: homelab.v1.Evidence
-	(*v1.K3SLook)(nil),                // 162: homelab.v1.K3sLook
+	(*v1.UnprunedArchive)(nil),        // 154: homelab.v1.UnprunedArchive
+	(*v1.JobHandover)(nil),            // 155: homelab.v1.JobHandover
+	(v1.ImageType)(0),                 // 156: homelab.v1.ImageType
+	(v1.Verification)(0),              // 157: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 158: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 159: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 160: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 161: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 162: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 163: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 164: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -9930,174 +9982,176 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	29,  // 83: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
 	152, // 84: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
 	153, // 85: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
-	125, // 86: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	135, // 87: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	154, // 88: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	155, // 89: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	125, // 90: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	125, // 91: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	129, // 92: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	31,  // 93: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	128, // 94: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	31,  // 95: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	125, // 96: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	43,  // 97: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	12,  // 98: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	29,  // 99: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	156, // 100: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	138, // 101: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	51,  // 102: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	150, // 103: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	157, // 104: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	158, // 105: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	138, // 106: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	123, // 107: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	158, // 108: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	158, // 109: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	138, // 110: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	125, // 111: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	58,  // 112: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	125, // 113: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	125, // 114: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	70,  // 115: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	63,  // 116: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	159, // 117: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	63,  // 118: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	125, // 119: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	125, // 120: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	125, // 121: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	63,  // 122: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	70,  // 123: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	125, // 124: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	125, // 125: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	125, // 126: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	70,  // 127: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	77,  // 128: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	77,  // 129: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	125, // 130: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	125, // 131: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	125, // 132: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	82,  // 133: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	82,  // 134: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	85,  // 135: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 136: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	125, // 137: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	85,  // 138: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	90,  // 139: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	125, // 140: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
-	91,  // 141: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	91,  // 142: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
-	91,  // 143: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	125, // 144: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 145: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	125, // 146: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	160, // 147: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	100, // 148: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	158, // 149: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	105, // 150: homelab.controller.v1.BackUpGuestsResponse.backups:type_name -> homelab.controller.v1.GuestBackup
-	128, // 151: homelab.controller.v1.BackUpGuestsResponse.event:type_name -> homelab.v1.Event
-	126, // 152: homelab.controller.v1.TestVolumesResponse.plan:type_name -> homelab.v1.Plan
-	128, // 153: homelab.controller.v1.TestVolumesResponse.event:type_name -> homelab.v1.Event
-	142, // 154: homelab.controller.v1.TestVolumesResponse.results:type_name -> homelab.v1.VolumeTest
-	160, // 155: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 156: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	109, // 157: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	138, // 158: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	136, // 159: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	124, // 160: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	161, // 161: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	125, // 162: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	125, // 163: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	27,  // 164: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	137, // 165: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	162, // 166: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	6,   // 167: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	8,   // 168: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	9,   // 169: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	20,  // 170: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	25,  // 171: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	32,  // 172: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	34,  // 173: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	116, // 174: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	36,  // 175: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	38,  // 176: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	40,  // 177: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	42,  // 178: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	45,  // 179: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	47,  // 180: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	49,  // 181: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	52,  // 182: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	54,  // 183: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	98,  // 184: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	101, // 185: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	103, // 186: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
-	106, // 187: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
-	108, // 188: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	111, // 189: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	56,  // 190: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	59,  // 191: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	61,  // 192: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	64,  // 193: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	66,  // 194: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	68,  // 195: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	71,  // 196: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	73,  // 197: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	75,  // 198: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	78,  // 199: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	80,  // 200: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	83,  // 201: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	86,  // 202: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	88,  // 203: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	92,  // 204: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
-	94,  // 205: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
-	96,  // 206: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
-	114, // 207: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	7,   // 208: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	11,  // 209: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	10,  // 210: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	21,  // 211: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	26,  // 212: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	33,  // 213: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	35,  // 214: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	117, // 215: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	37,  // 216: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	39,  // 217: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	41,  // 218: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	44,  // 219: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	46,  // 220: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	48,  // 221: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	50,  // 222: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	53,  // 223: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	55,  // 224: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	99,  // 225: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	102, // 226: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	104, // 227: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
-	107, // 228: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
-	110, // 229: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	112, // 230: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	57,  // 231: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	60,  // 232: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	62,  // 233: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	65,  // 234: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	67,  // 235: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	69,  // 236: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	72,  // 237: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	74,  // 238: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	76,  // 239: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	79,  // 240: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	81,  // 241: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	84,  // 242: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	87,  // 243: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	89,  // 244: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	93,  // 245: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
-	95,  // 246: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
-	97,  // 247: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
-	115, // 248: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	208, // [208:249] is the sub-list for method output_type
-	167, // [167:208] is the sub-list for method input_type
-	167, // [167:167] is the sub-list for extension type_name
-	167, // [167:167] is the sub-list for extension extendee
-	0,   // [0:167] is the sub-list for field type_name
+	154, // 86: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
+	155, // 87: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
+	125, // 88: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	135, // 89: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	156, // 90: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	157, // 91: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	125, // 92: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	125, // 93: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	129, // 94: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	31,  // 95: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	128, // 96: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	31,  // 97: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	125, // 98: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	43,  // 99: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	12,  // 100: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	29,  // 101: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	158, // 102: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	138, // 103: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	51,  // 104: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	150, // 105: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	159, // 106: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	160, // 107: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	138, // 108: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	123, // 109: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	160, // 110: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	160, // 111: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	138, // 112: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	125, // 113: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	58,  // 114: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	125, // 115: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	125, // 116: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	70,  // 117: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	63,  // 118: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	161, // 119: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	63,  // 120: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	125, // 121: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	125, // 122: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	125, // 123: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	63,  // 124: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	70,  // 125: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	125, // 126: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	125, // 127: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	125, // 128: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	70,  // 129: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	77,  // 130: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	77,  // 131: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	125, // 132: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	125, // 133: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	125, // 134: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	82,  // 135: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	82,  // 136: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	85,  // 137: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 138: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	125, // 139: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	85,  // 140: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	90,  // 141: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	125, // 142: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
+	91,  // 143: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	91,  // 144: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
+	91,  // 145: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	125, // 146: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 147: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	125, // 148: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	162, // 149: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	100, // 150: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	160, // 151: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	105, // 152: homelab.controller.v1.BackUpGuestsResponse.backups:type_name -> homelab.controller.v1.GuestBackup
+	128, // 153: homelab.controller.v1.BackUpGuestsResponse.event:type_name -> homelab.v1.Event
+	126, // 154: homelab.controller.v1.TestVolumesResponse.plan:type_name -> homelab.v1.Plan
+	128, // 155: homelab.controller.v1.TestVolumesResponse.event:type_name -> homelab.v1.Event
+	142, // 156: homelab.controller.v1.TestVolumesResponse.results:type_name -> homelab.v1.VolumeTest
+	162, // 157: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 158: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	109, // 159: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	138, // 160: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	136, // 161: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	124, // 162: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	163, // 163: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	125, // 164: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	125, // 165: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	27,  // 166: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	137, // 167: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	164, // 168: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	6,   // 169: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	8,   // 170: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	9,   // 171: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	20,  // 172: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	25,  // 173: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	32,  // 174: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	34,  // 175: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	116, // 176: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	36,  // 177: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	38,  // 178: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	40,  // 179: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	42,  // 180: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	45,  // 181: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	47,  // 182: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	49,  // 183: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	52,  // 184: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	54,  // 185: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	98,  // 186: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	101, // 187: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	103, // 188: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
+	106, // 189: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
+	108, // 190: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	111, // 191: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	56,  // 192: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	59,  // 193: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	61,  // 194: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	64,  // 195: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	66,  // 196: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	68,  // 197: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	71,  // 198: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	73,  // 199: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	75,  // 200: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	78,  // 201: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	80,  // 202: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	83,  // 203: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	86,  // 204: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	88,  // 205: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	92,  // 206: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	94,  // 207: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	96,  // 208: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	114, // 209: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	7,   // 210: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	11,  // 211: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	10,  // 212: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	21,  // 213: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	26,  // 214: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	33,  // 215: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	35,  // 216: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	117, // 217: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	37,  // 218: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	39,  // 219: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	41,  // 220: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	44,  // 221: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	46,  // 222: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	48,  // 223: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	50,  // 224: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	53,  // 225: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	55,  // 226: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	99,  // 227: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	102, // 228: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	104, // 229: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
+	107, // 230: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
+	110, // 231: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	112, // 232: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	57,  // 233: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	60,  // 234: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	62,  // 235: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	65,  // 236: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	67,  // 237: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	69,  // 238: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	72,  // 239: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	74,  // 240: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	76,  // 241: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	79,  // 242: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	81,  // 243: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	84,  // 244: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	87,  // 245: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	89,  // 246: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	93,  // 247: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	95,  // 248: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	97,  // 249: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	115, // 250: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	210, // [210:251] is the sub-list for method output_type
+	169, // [169:210] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

@@ -1546,7 +1546,11 @@ type BackUpRequest struct {
 	// The VM.
 	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The storage for the archive.
-	Storage       string `protobuf:"bytes,2,opt,name=storage,proto3" json:"storage,omitempty"`
+	Storage string `protobuf:"bytes,2,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The job whose options the backup uses, if that job exists.
+	Job string `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
+	// The template of the archive's notes.
+	NotesTemplate string `protobuf:"bytes,4,opt,name=notes_template,json=notesTemplate,proto3" json:"notes_template,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1591,6 +1595,20 @@ func (x *BackUpRequest) GetIdentity() *v1.Identity {
 func (x *BackUpRequest) GetStorage() string {
 	if x != nil {
 		return x.Storage
+	}
+	return ""
+}
+
+func (x *BackUpRequest) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+func (x *BackUpRequest) GetNotesTemplate() string {
+	if x != nil {
+		return x.NotesTemplate
 	}
 	return ""
 }
@@ -3462,7 +3480,7 @@ func (*CopyTemplateResponse_Vm) isCopyTemplateResponse_Part() {}
 // SetBackupJobRequest holds a backup job.
 type SetBackupJobRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The job with its id, VMIDs, storage, schedule and retention. A job without an existing VM is removed.
+	// The job with the settings that homelab manages. It gets no new VMID without a VM, and is removed if no VMID is left.
 	Job           *v1.BackupJob `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4100,6 +4118,98 @@ func (*ProtectArchiveResponse) Descriptor() ([]byte, []int) {
 	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{55}
 }
 
+// DeleteArchiveRequest names the backup of a VM.
+type DeleteArchiveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The archive's volume id.
+	Archive       string `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteArchiveRequest) Reset() {
+	*x = DeleteArchiveRequest{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteArchiveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteArchiveRequest) ProtoMessage() {}
+
+func (x *DeleteArchiveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteArchiveRequest.ProtoReflect.Descriptor instead.
+func (*DeleteArchiveRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *DeleteArchiveRequest) GetArchive() string {
+	if x != nil {
+		return x.Archive
+	}
+	return ""
+}
+
+// DeleteArchiveResponse says that the backup is deleted.
+type DeleteArchiveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The events of the call.
+	Events        []*v1.Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteArchiveResponse) Reset() {
+	*x = DeleteArchiveResponse{}
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteArchiveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteArchiveResponse) ProtoMessage() {}
+
+func (x *DeleteArchiveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteArchiveResponse.ProtoReflect.Descriptor instead.
+func (*DeleteArchiveResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *DeleteArchiveResponse) GetEvents() []*v1.Event {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 // RestoreArchiveRequest asks for a VM from its backup.
 type RestoreArchiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4113,7 +4223,7 @@ type RestoreArchiveRequest struct {
 
 func (x *RestoreArchiveRequest) Reset() {
 	*x = RestoreArchiveRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4125,7 +4235,7 @@ func (x *RestoreArchiveRequest) String() string {
 func (*RestoreArchiveRequest) ProtoMessage() {}
 
 func (x *RestoreArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4138,7 +4248,7 @@ func (x *RestoreArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreArchiveRequest.ProtoReflect.Descriptor instead.
 func (*RestoreArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{56}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RestoreArchiveRequest) GetIdentity() *v1.Identity {
@@ -4171,7 +4281,7 @@ type RestoreArchiveResponse struct {
 
 func (x *RestoreArchiveResponse) Reset() {
 	*x = RestoreArchiveResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4183,7 +4293,7 @@ func (x *RestoreArchiveResponse) String() string {
 func (*RestoreArchiveResponse) ProtoMessage() {}
 
 func (x *RestoreArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4196,7 +4306,7 @@ func (x *RestoreArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreArchiveResponse.ProtoReflect.Descriptor instead.
 func (*RestoreArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{57}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RestoreArchiveResponse) GetPart() isRestoreArchiveResponse_Part {
@@ -4355,10 +4465,12 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\rResetResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"[\n" +
+	"\x04part\"\x94\x01\n" +
 	"\rBackUpRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x18\n" +
-	"\astorage\x18\x02 \x01(\tR\astorage\"q\n" +
+	"\astorage\x18\x02 \x01(\tR\astorage\x12\x10\n" +
+	"\x03job\x18\x03 \x01(\tR\x03job\x12%\n" +
+	"\x0enotes_template\x18\x04 \x01(\tR\rnotesTemplate\"q\n" +
 	"\x0eBackUpResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
@@ -4500,14 +4612,18 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x15ProtectArchiveRequest\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
 	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x18\n" +
-	"\x16ProtectArchiveResponse\"z\n" +
+	"\x16ProtectArchiveResponse\"0\n" +
+	"\x14DeleteArchiveRequest\x12\x18\n" +
+	"\aarchive\x18\x01 \x01(\tR\aarchive\"B\n" +
+	"\x15DeleteArchiveResponse\x12)\n" +
+	"\x06events\x18\x01 \x03(\v2\x11.homelab.v1.EventR\x06events\"z\n" +
 	"\x15RestoreArchiveRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.homelab.v1.VmRestoreR\arestore\"y\n" +
 	"\x16RestoreArchiveResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\xab\x14\n" +
+	"\x04part2\x8f\x15\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -4522,7 +4638,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\fCreateHolder\x12&.homelab.driver.v1.CreateHolderRequest\x1a'.homelab.driver.v1.CreateHolderResponse0\x01\x12U\n" +
 	"\bMoveDisk\x12\".homelab.driver.v1.MoveDiskRequest\x1a#.homelab.driver.v1.MoveDiskResponse0\x01\x12_\n" +
 	"\fListArchives\x12&.homelab.driver.v1.ListArchivesRequest\x1a'.homelab.driver.v1.ListArchivesResponse\x12e\n" +
-	"\x0eProtectArchive\x12(.homelab.driver.v1.ProtectArchiveRequest\x1a).homelab.driver.v1.ProtectArchiveResponse\x12_\n" +
+	"\x0eProtectArchive\x12(.homelab.driver.v1.ProtectArchiveRequest\x1a).homelab.driver.v1.ProtectArchiveResponse\x12b\n" +
+	"\rDeleteArchive\x12'.homelab.driver.v1.DeleteArchiveRequest\x1a(.homelab.driver.v1.DeleteArchiveResponse\x12_\n" +
 	"\fSetBackupJob\x12&.homelab.driver.v1.SetBackupJobRequest\x1a'.homelab.driver.v1.SetBackupJobResponse\x12P\n" +
 	"\aOrphans\x12!.homelab.driver.v1.OrphansRequest\x1a\".homelab.driver.v1.OrphansResponse\x12M\n" +
 	"\x06Config\x12 .homelab.driver.v1.ConfigRequest\x1a!.homelab.driver.v1.ConfigResponse\x12g\n" +
@@ -4551,7 +4668,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -4609,192 +4726,197 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*DetachArchiveResponse)(nil),  // 53: homelab.driver.v1.DetachArchiveResponse
 	(*ProtectArchiveRequest)(nil),  // 54: homelab.driver.v1.ProtectArchiveRequest
 	(*ProtectArchiveResponse)(nil), // 55: homelab.driver.v1.ProtectArchiveResponse
-	(*RestoreArchiveRequest)(nil),  // 56: homelab.driver.v1.RestoreArchiveRequest
-	(*RestoreArchiveResponse)(nil), // 57: homelab.driver.v1.RestoreArchiveResponse
-	nil,                            // 58: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	nil,                            // 59: homelab.driver.v1.InspectResponse.UnlistedEntry
-	nil,                            // 60: homelab.driver.v1.AttachArchiveRequest.SlotsEntry
-	(*v1.VirtualMachine)(nil),      // 61: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 62: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 63: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 64: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 65: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 66: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 67: google.protobuf.Duration
-	(*v1.Event)(nil),               // 68: homelab.v1.Event
-	(*v1.Loss)(nil),                // 69: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 70: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 71: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 72: homelab.v1.Destination
-	(*v1.TemplateDisk)(nil),        // 73: homelab.v1.TemplateDisk
-	(*v1.BackupJob)(nil),           // 74: homelab.v1.BackupJob
-	(*v1.Archive)(nil),             // 75: homelab.v1.Archive
-	(*v1.VmRestore)(nil),           // 76: homelab.v1.VmRestore
-	(*v1.ThinPool)(nil),            // 77: homelab.v1.ThinPool
+	(*DeleteArchiveRequest)(nil),   // 56: homelab.driver.v1.DeleteArchiveRequest
+	(*DeleteArchiveResponse)(nil),  // 57: homelab.driver.v1.DeleteArchiveResponse
+	(*RestoreArchiveRequest)(nil),  // 58: homelab.driver.v1.RestoreArchiveRequest
+	(*RestoreArchiveResponse)(nil), // 59: homelab.driver.v1.RestoreArchiveResponse
+	nil,                            // 60: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	nil,                            // 61: homelab.driver.v1.InspectResponse.UnlistedEntry
+	nil,                            // 62: homelab.driver.v1.AttachArchiveRequest.SlotsEntry
+	(*v1.VirtualMachine)(nil),      // 63: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 64: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 65: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 66: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 67: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 68: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 69: google.protobuf.Duration
+	(*v1.Event)(nil),               // 70: homelab.v1.Event
+	(*v1.Loss)(nil),                // 71: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 72: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 73: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 74: homelab.v1.Destination
+	(*v1.TemplateDisk)(nil),        // 75: homelab.v1.TemplateDisk
+	(*v1.BackupJob)(nil),           // 76: homelab.v1.BackupJob
+	(*v1.Archive)(nil),             // 77: homelab.v1.Archive
+	(*v1.VmRestore)(nil),           // 78: homelab.v1.VmRestore
+	(*v1.ThinPool)(nil),            // 79: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	61,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	62,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	63,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	62,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	58,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	61,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	64,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	62,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	59,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	65,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	66,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	67,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	65,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	68,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	61,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	66,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	67,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	61,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	61,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	61,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	65,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	69,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	68,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	61,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	65,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	61,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 40: homelab.driver.v1.BackUpRequest.identity:type_name -> homelab.v1.Identity
-	68,  // 41: homelab.driver.v1.BackUpResponse.event:type_name -> homelab.v1.Event
-	61,  // 42: homelab.driver.v1.BackUpResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 43: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 44: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 45: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	61,  // 46: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 47: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 48: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 49: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	61,  // 50: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 51: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	65,  // 52: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	67,  // 53: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 54: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	61,  // 55: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	70,  // 56: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	62,  // 57: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	65,  // 58: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	65,  // 59: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 60: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 61: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	61,  // 62: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	68,  // 63: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
-	71,  // 64: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	65,  // 65: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	65,  // 66: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	65,  // 67: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	72,  // 68: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	67,  // 69: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 70: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	61,  // 71: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 72: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
-	68,  // 73: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
-	61,  // 74: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 75: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 76: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
-	68,  // 77: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
-	61,  // 78: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
-	73,  // 79: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
-	68,  // 80: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
-	61,  // 81: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	74,  // 82: homelab.driver.v1.SetBackupJobRequest.job:type_name -> homelab.v1.BackupJob
-	68,  // 83: homelab.driver.v1.SetBackupJobResponse.events:type_name -> homelab.v1.Event
-	75,  // 84: homelab.driver.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	65,  // 85: homelab.driver.v1.AttachArchiveRequest.identity:type_name -> homelab.v1.Identity
-	65,  // 86: homelab.driver.v1.AttachArchiveRequest.spare:type_name -> homelab.v1.Identity
-	60,  // 87: homelab.driver.v1.AttachArchiveRequest.slots:type_name -> homelab.driver.v1.AttachArchiveRequest.SlotsEntry
-	68,  // 88: homelab.driver.v1.AttachArchiveResponse.event:type_name -> homelab.v1.Event
-	61,  // 89: homelab.driver.v1.AttachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 90: homelab.driver.v1.DetachArchiveRequest.identity:type_name -> homelab.v1.Identity
-	65,  // 91: homelab.driver.v1.DetachArchiveRequest.spare:type_name -> homelab.v1.Identity
-	68,  // 92: homelab.driver.v1.DetachArchiveResponse.event:type_name -> homelab.v1.Event
-	61,  // 93: homelab.driver.v1.DetachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	65,  // 94: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
-	76,  // 95: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
-	68,  // 96: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
-	61,  // 97: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	77,  // 98: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
-	0,   // 99: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,   // 100: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,   // 101: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,   // 102: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,   // 103: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10,  // 104: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12,  // 105: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14,  // 106: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16,  // 107: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	20,  // 108: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	22,  // 109: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	24,  // 110: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	48,  // 111: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
-	54,  // 112: homelab.driver.v1.DriverService.ProtectArchive:input_type -> homelab.driver.v1.ProtectArchiveRequest
-	46,  // 113: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
-	26,  // 114: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	28,  // 115: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	30,  // 116: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	32,  // 117: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	34,  // 118: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	36,  // 119: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	38,  // 120: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	40,  // 121: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
-	42,  // 122: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
-	44,  // 123: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
-	50,  // 124: homelab.driver.v1.DriverService.AttachArchive:input_type -> homelab.driver.v1.AttachArchiveRequest
-	52,  // 125: homelab.driver.v1.DriverService.DetachArchive:input_type -> homelab.driver.v1.DetachArchiveRequest
-	56,  // 126: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
-	18,  // 127: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
-	1,   // 128: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,   // 129: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,   // 130: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,   // 131: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,   // 132: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11,  // 133: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13,  // 134: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15,  // 135: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17,  // 136: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	21,  // 137: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	23,  // 138: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	25,  // 139: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	49,  // 140: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
-	55,  // 141: homelab.driver.v1.DriverService.ProtectArchive:output_type -> homelab.driver.v1.ProtectArchiveResponse
-	47,  // 142: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
-	27,  // 143: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	29,  // 144: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	31,  // 145: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	33,  // 146: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	35,  // 147: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	37,  // 148: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	39,  // 149: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	41,  // 150: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
-	43,  // 151: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
-	45,  // 152: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
-	51,  // 153: homelab.driver.v1.DriverService.AttachArchive:output_type -> homelab.driver.v1.AttachArchiveResponse
-	53,  // 154: homelab.driver.v1.DriverService.DetachArchive:output_type -> homelab.driver.v1.DetachArchiveResponse
-	57,  // 155: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
-	19,  // 156: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
-	128, // [128:157] is the sub-list for method output_type
-	99,  // [99:128] is the sub-list for method input_type
-	99,  // [99:99] is the sub-list for extension type_name
-	99,  // [99:99] is the sub-list for extension extendee
-	0,   // [0:99] is the sub-list for field type_name
+	63,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	64,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	65,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	64,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	60,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	63,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	66,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	64,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	61,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	67,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	68,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	69,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	70,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	63,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	68,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	69,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	63,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	63,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	63,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	71,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	70,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	63,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	63,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 40: homelab.driver.v1.BackUpRequest.identity:type_name -> homelab.v1.Identity
+	70,  // 41: homelab.driver.v1.BackUpResponse.event:type_name -> homelab.v1.Event
+	63,  // 42: homelab.driver.v1.BackUpResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 43: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 44: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 45: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	63,  // 46: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 47: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 48: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 49: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	63,  // 50: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 51: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	67,  // 52: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	69,  // 53: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 54: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	63,  // 55: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	72,  // 56: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	64,  // 57: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	67,  // 58: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 59: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 60: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 61: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	63,  // 62: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	70,  // 63: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	73,  // 64: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	67,  // 65: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 66: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	67,  // 67: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	74,  // 68: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	69,  // 69: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 70: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	63,  // 71: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 72: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
+	70,  // 73: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
+	63,  // 74: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 75: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
+	69,  // 76: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
+	70,  // 77: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
+	63,  // 78: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
+	75,  // 79: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
+	70,  // 80: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
+	63,  // 81: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	76,  // 82: homelab.driver.v1.SetBackupJobRequest.job:type_name -> homelab.v1.BackupJob
+	70,  // 83: homelab.driver.v1.SetBackupJobResponse.events:type_name -> homelab.v1.Event
+	77,  // 84: homelab.driver.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	67,  // 85: homelab.driver.v1.AttachArchiveRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 86: homelab.driver.v1.AttachArchiveRequest.spare:type_name -> homelab.v1.Identity
+	62,  // 87: homelab.driver.v1.AttachArchiveRequest.slots:type_name -> homelab.driver.v1.AttachArchiveRequest.SlotsEntry
+	70,  // 88: homelab.driver.v1.AttachArchiveResponse.event:type_name -> homelab.v1.Event
+	63,  // 89: homelab.driver.v1.AttachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 90: homelab.driver.v1.DetachArchiveRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 91: homelab.driver.v1.DetachArchiveRequest.spare:type_name -> homelab.v1.Identity
+	70,  // 92: homelab.driver.v1.DetachArchiveResponse.event:type_name -> homelab.v1.Event
+	63,  // 93: homelab.driver.v1.DetachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
+	70,  // 94: homelab.driver.v1.DeleteArchiveResponse.events:type_name -> homelab.v1.Event
+	67,  // 95: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
+	78,  // 96: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
+	70,  // 97: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
+	63,  // 98: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
+	79,  // 99: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,   // 100: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,   // 101: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,   // 102: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,   // 103: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,   // 104: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10,  // 105: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12,  // 106: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14,  // 107: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16,  // 108: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	20,  // 109: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	22,  // 110: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	24,  // 111: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	48,  // 112: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
+	54,  // 113: homelab.driver.v1.DriverService.ProtectArchive:input_type -> homelab.driver.v1.ProtectArchiveRequest
+	56,  // 114: homelab.driver.v1.DriverService.DeleteArchive:input_type -> homelab.driver.v1.DeleteArchiveRequest
+	46,  // 115: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
+	26,  // 116: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	28,  // 117: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	30,  // 118: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	32,  // 119: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	34,  // 120: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	36,  // 121: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	38,  // 122: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	40,  // 123: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	42,  // 124: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	44,  // 125: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
+	50,  // 126: homelab.driver.v1.DriverService.AttachArchive:input_type -> homelab.driver.v1.AttachArchiveRequest
+	52,  // 127: homelab.driver.v1.DriverService.DetachArchive:input_type -> homelab.driver.v1.DetachArchiveRequest
+	58,  // 128: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
+	18,  // 129: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
+	1,   // 130: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,   // 131: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,   // 132: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,   // 133: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,   // 134: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11,  // 135: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13,  // 136: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15,  // 137: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17,  // 138: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	21,  // 139: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	23,  // 140: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	25,  // 141: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	49,  // 142: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
+	55,  // 143: homelab.driver.v1.DriverService.ProtectArchive:output_type -> homelab.driver.v1.ProtectArchiveResponse
+	57,  // 144: homelab.driver.v1.DriverService.DeleteArchive:output_type -> homelab.driver.v1.DeleteArchiveResponse
+	47,  // 145: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
+	27,  // 146: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	29,  // 147: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	31,  // 148: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	33,  // 149: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	35,  // 150: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	37,  // 151: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	39,  // 152: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	41,  // 153: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	43,  // 154: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	45,  // 155: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
+	51,  // 156: homelab.driver.v1.DriverService.AttachArchive:output_type -> homelab.driver.v1.AttachArchiveResponse
+	53,  // 157: homelab.driver.v1.DriverService.DetachArchive:output_type -> homelab.driver.v1.DetachArchiveResponse
+	59,  // 158: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
+	19,  // 159: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
+	130, // [130:160] is the sub-list for method output_type
+	100, // [100:130] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -4870,7 +4992,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*DetachArchiveResponse_Event)(nil),
 		(*DetachArchiveResponse_Vm)(nil),
 	}
-	file_homelab_driver_v1_driver_proto_msgTypes[57].OneofWrappers = []any{
+	file_homelab_driver_v1_driver_proto_msgTypes[59].OneofWrappers = []any{
 		(*RestoreArchiveResponse_Event)(nil),
 		(*RestoreArchiveResponse_Vm)(nil),
 	}
@@ -4880,7 +5002,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   61,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

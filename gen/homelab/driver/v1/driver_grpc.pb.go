@@ -35,6 +35,7 @@ const (
 	DriverService_MoveDisk_FullMethodName       = "/homelab.driver.v1.DriverService/MoveDisk"
 	DriverService_ListArchives_FullMethodName   = "/homelab.driver.v1.DriverService/ListArchives"
 	DriverService_ProtectArchive_FullMethodName = "/homelab.driver.v1.DriverService/ProtectArchive"
+	DriverService_DeleteArchive_FullMethodName  = "/homelab.driver.v1.DriverService/DeleteArchive"
 	DriverService_SetBackupJob_FullMethodName   = "/homelab.driver.v1.DriverService/SetBackupJob"
 	DriverService_Orphans_FullMethodName        = "/homelab.driver.v1.DriverService/Orphans"
 	DriverService_Config_FullMethodName         = "/homelab.driver.v1.DriverService/Config"
@@ -91,6 +92,8 @@ type DriverServiceClient interface {
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// ProtectArchive protects the backup of a VM from pruning, or ends that protection. Optional.
 	ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error)
+	// DeleteArchive deletes the backup of a VM, unless it is protected. Optional.
+	DeleteArchive(ctx context.Context, in *DeleteArchiveRequest, opts ...grpc.CallOption) (*DeleteArchiveResponse, error)
 	// SetBackupJob creates, changes or removes a backup job. Optional.
 	SetBackupJob(ctx context.Context, in *SetBackupJobRequest, opts ...grpc.CallOption) (*SetBackupJobResponse, error)
 	// Orphans lists volumes that are in no configuration. It can start processes.
@@ -348,6 +351,16 @@ func (c *driverServiceClient) ProtectArchive(ctx context.Context, in *ProtectArc
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProtectArchiveResponse)
 	err := c.cc.Invoke(ctx, DriverService_ProtectArchive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *driverServiceClient) DeleteArchive(ctx context.Context, in *DeleteArchiveRequest, opts ...grpc.CallOption) (*DeleteArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteArchiveResponse)
+	err := c.cc.Invoke(ctx, DriverService_DeleteArchive_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -624,6 +637,8 @@ type DriverServiceServer interface {
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// ProtectArchive protects the backup of a VM from pruning, or ends that protection. Optional.
 	ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error)
+	// DeleteArchive deletes the backup of a VM, unless it is protected. Optional.
+	DeleteArchive(context.Context, *DeleteArchiveRequest) (*DeleteArchiveResponse, error)
 	// SetBackupJob creates, changes or removes a backup job. Optional.
 	SetBackupJob(context.Context, *SetBackupJobRequest) (*SetBackupJobResponse, error)
 	// Orphans lists volumes that are in no configuration. It can start processes.
@@ -707,6 +722,9 @@ func (UnimplementedDriverServiceServer) ListArchives(context.Context, *ListArchi
 }
 func (UnimplementedDriverServiceServer) ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProtectArchive not implemented")
+}
+func (UnimplementedDriverServiceServer) DeleteArchive(context.Context, *DeleteArchiveRequest) (*DeleteArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteArchive not implemented")
 }
 func (UnimplementedDriverServiceServer) SetBackupJob(context.Context, *SetBackupJobRequest) (*SetBackupJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetBackupJob not implemented")
@@ -963,6 +981,24 @@ func _DriverService_ProtectArchive_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DriverService_DeleteArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DriverServiceServer).DeleteArchive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DriverService_DeleteArchive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DriverServiceServer).DeleteArchive(ctx, req.(*DeleteArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _DriverService_SetBackupJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetBackupJobRequest)
 	if err := dec(in); err != nil {
@@ -1196,6 +1232,10 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ProtectArchive",
 			Handler:    _DriverService_ProtectArchive_Handler,
+		},
+		{
+			MethodName: "DeleteArchive",
+			Handler:    _DriverService_DeleteArchive_Handler,
 		},
 		{
 			MethodName: "SetBackupJob",

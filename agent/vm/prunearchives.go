@@ -1,0 +1,84 @@
+package vm
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/homeiac/homelab/agent/step"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+)
+
+// pruneArchives deletes and releases the archives of a step.
+func (s *site) pruneArchives(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	if err := s.checkHostReady(); err != nil {
+		return nil, err
+	}
+	return s.carryOutPruning(ctx, req.GetStep().GetPruning(), e)
+}
+
+// carryOutPruning goes on after a failure, so that one archive does not keep the others from being pruned.
+func (s *site) carryOutPruning(ctx context.Context, pruning *homelabv1.ArchivePruning, e step.Emit) (*agentv1.StepResult, error) {
+	listed, err := s.listJudgedArchives(ctx, pruning)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range pruning.GetKeeps() {
+		if listed[a.GetVolid()] == nil {
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was deleted, because %s is gone, which the retention keeps", a.GetVolid())
+		}
+	}
+
+	released := 0
+	for _, a := range pruning.GetReleases() {
+		if listed[a.GetVolid()].GetProtected() {
+			err = errors.Join(err, s.driver.ProtectArchive(ctx, &driverv1.ProtectArchiveRequest{Archive: a.GetVolid()}))
+			released++
+		}
+	}
+
+	deleted := 0
+	for _, a := range pruning.GetDeletes() {
+		if present := listed[a.GetVolid()]; present != nil && !present.GetProtected() {
+			err = errors.Join(err, s.driver.DeleteArchive(ctx, &driverv1.DeleteArchiveRequest{Archive: a.GetVolid()}, func(event *homelabv1.Event) { e(event) }))
+			deleted++
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return step.Done(deleted+released > 0, "archives on %s: %d deleted, %d no longer protected", pruning.GetStorage(), deleted, released), nil
+}
+
+// listJudgedArchives returns the archives of a step that still exist, by volume id. It returns ErrRefused if one of them has changed.
+func (s *site) listJudgedArchives(ctx context.Context, pruning *homelabv1.ArchivePruning) (map[string]*homelabv1.Archive, error) {
+	judged := slices.Concat(pruning.GetDeletes(), pruning.GetReleases(), pruning.GetKeeps())
+	list := &driverv1.ListArchivesRequest{Storage: pruning.GetStorage()}
+	for _, a := range judged {
+		list.Vmids = append(list.Vmids, a.GetVmid())
+	}
+	resp, err := s.driver.ListArchives(ctx, list)
+	if err != nil {
+		return nil, err
+	}
+	if resp.GetFailure() != "" {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "storage %s could not be listed: %s", pruning.GetStorage(), resp.GetFailure())
+	}
+
+	listed := map[string]*homelabv1.Archive{}
+	for _, a := range resp.GetArchives() {
+		listed[a.GetVolid()] = a
+	}
+	for _, a := range judged {
+		present := listed[a.GetVolid()]
+		isAsJudged := present.GetMark() == a.GetMark() && present.GetNotes() == a.GetNotes() && a.GetMark() != "" && backupjob.HasAnyTag(a.GetNotes())
+		if present != nil && !isAsJudged {
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was deleted, because %s has changed since it was listed", a.GetVolid())
+		}
+	}
+	return listed, nil
+}

@@ -1,0 +1,56 @@
+package vm
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/homeiac/homelab/agent/driver"
+	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// fakeStorage is a driver with one storage of archives.
+type fakeStorage struct {
+	driver.Full
+	archives []*homelabv1.Archive
+	deleted  []string
+}
+
+func (f *fakeStorage) ListArchives(context.Context, *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
+	return &driverv1.ListArchivesResponse{Archives: f.archives}, nil
+}
+
+func (f *fakeStorage) DeleteArchive(_ context.Context, req *driverv1.DeleteArchiveRequest, _ driver.Report) error {
+	f.deleted = append(f.deleted, req.GetArchive())
+	return nil
+}
+
+func TestArchiveIsDeletedOnlyAsItWasJudged(t *testing.T) {
+	const notes = "web homelab-job-0123456789"
+	pruning := &homelabv1.ArchivePruning{
+		Keeps:   []*homelabv1.JudgedArchive{{Volid: "new", Mark: "m", Notes: notes}},
+		Deletes: []*homelabv1.JudgedArchive{{Volid: "old", Mark: "m", Notes: notes}},
+	}
+	for name, c := range map[string]struct {
+		change  func(*fakeStorage)
+		deleted []string
+		refused bool
+	}{
+		"nothing has changed":  {change: func(*fakeStorage) {}, deleted: []string{"old"}},
+		"it is gone already":   {change: func(f *fakeStorage) { f.archives = f.archives[:1] }},
+		"it is protected":      {change: func(f *fakeStorage) { f.archives[1].Protected = true }},
+		"its notes are new":    {change: func(f *fakeStorage) { f.archives[1].Notes += " keep" }, refused: true},
+		"it was replaced":      {change: func(f *fakeStorage) { f.archives[1].Mark = "other" }, refused: true},
+		"the kept one is gone": {change: func(f *fakeStorage) { f.archives = f.archives[1:] }, refused: true},
+	} {
+		storage := &fakeStorage{archives: []*homelabv1.Archive{{Volid: "new", Mark: "m", Notes: notes}, {Volid: "old", Mark: "m", Notes: notes}}}
+		c.change(storage)
+
+		_, err := (&site{driver: storage}).carryOutPruning(t.Context(), pruning, func(*homelabv1.Event) {})
+		expect.Equal(t, name+": refused", errors.Is(err, errdefs.ErrRefused), c.refused)
+		expect.DeepEqual(t, name+": deleted", storage.deleted, c.deleted)
+	}
+}

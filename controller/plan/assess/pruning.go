@@ -1,0 +1,223 @@
+package assess
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/spec"
+)
+
+// The newest manual archives of a guest stay protected for a while.
+const (
+	ManualArchivesKept  = 3
+	ManualArchivePeriod = 14 * 24 * time.Hour
+)
+
+// clockSlack is how far in the future an archive may have begun. A later one has a wrong date, and must push no other archive out.
+const clockSlack = time.Hour
+
+// origin says who has made an archive, as far as that is proven.
+type origin int
+
+const (
+	notProven origin = iota
+	byJob
+	byBackupCreate
+)
+
+// originOf proves by an archive's marker and notes that homelab has made it of a guest.
+func (st *State) originOf(a *homelabv1.Archive, g *Guest, s jobStorage) origin {
+	if a.GetNotes() == "" || a.GetMark() == "" || a.GetVmid() != g.VMID || st.kinshipOf(a, st.lineageOf(g)) == ofStranger {
+		return notProven
+	}
+	if backupjob.HasNotesOf(a, backupjob.ManualTag(st.Desired.JobSalt).AddTo("")) {
+		return byBackupCreate
+	}
+
+	tag := backupjob.JobTag(st.Desired.JobSalt)
+	isWrittenBy := func(template string) bool { return tag.In(template) && backupjob.HasNotesOf(a, template) }
+	if isWrittenBy(tag.AddTo("")) || slices.ContainsFunc(s.list.Templates, isWrittenBy) {
+		return byJob
+	}
+	return notProven
+}
+
+// GuestArchives are the archives that homelab has made of one guest, on the storage of its job. Each list is sorted newest first.
+type GuestArchives struct {
+	Guest *Guest
+	// Host lists the archives.
+	Host *inventory.Host
+	// Counted are the archives that the retention applies to. Released are the manual ones whose protection has expired.
+	Counted, Released []*homelabv1.Archive
+}
+
+// OwnArchives returns the archives of each guest of the job, as the last list has them. held are the volume ids that must stay for
+// other reasons.
+func (j *BackupJob) OwnArchives(st *State, held []string) (all []GuestArchives) {
+	for _, g := range j.Guests {
+		if len(st.Fleet.Ours[g.Name]) > 1 || j.IsTagCopied(st, g) { // the archives of two VMs or two jobs would look alike
+			continue
+		}
+		all = append(all, j.sortArchives(st, g, slices.Concat(held, st.ArchivesWithLosses(g))))
+	}
+	return all
+}
+
+func (j *BackupJob) sortArchives(st *State, g *Guest, held []string) GuestArchives {
+	own := GuestArchives{Guest: g, Host: j.hostOf(g)}
+	storage := j.storageOf(st, g)
+	manual := 0
+	for _, a := range storage.archives(g.VMID) {
+		age := st.Now.Sub(a.GetAt().AsTime())
+		from := st.originOf(a, g, storage)
+		if from == byBackupCreate {
+			manual++
+		}
+
+		switch {
+		case from == notProven, age < -clockSlack, slices.Contains(held, a.GetVolid()):
+		case from == byBackupCreate && manual <= ManualArchivesKept && age < ManualArchivePeriod:
+		case from == byBackupCreate && a.GetProtected():
+			own.Released = append(own.Released, a)
+		case backupjob.IsPrunable(a):
+			own.Counted = append(own.Counted, a)
+		}
+	}
+	return own
+}
+
+// Surplus returns the archives that none of the retentions keeps.
+func (own GuestArchives) Surplus(zone *time.Location, retentions ...backupjob.Retention) []*homelabv1.Archive {
+	surplus := slices.Clone(own.Counted)
+	for _, r := range retentions {
+		unkept := map[*homelabv1.Archive]bool{}
+		for _, a := range r.Surplus(own.Counted, zone) {
+			unkept[a] = true
+		}
+		surplus = slices.DeleteFunc(surplus, func(a *homelabv1.Archive) bool { return !unkept[a] })
+	}
+	return surplus
+}
+
+// IsTagCopied reports whether a person's job writes archives of the guest to the same storage, and with the tag of homelab's job.
+func (j *BackupJob) IsTagCopied(st *State, g *Guest) bool {
+	return slices.ContainsFunc(j.otherJobsOf(g), func(other *homelabv1.BackupJob) bool {
+		return backupjob.JobTag(st.Desired.JobSalt).In(other.GetNotesTemplate())
+	})
+}
+
+// otherJobsOf returns the other jobs that back up a guest to the job's storage. The guest may be still to be created.
+func (j *BackupJob) otherJobsOf(g *Guest) (jobs []*homelabv1.BackupJob) {
+	pool := cmp.Or(g.pool(), g.Want.Options[spec.PoolOption])
+	for _, other := range j.Host.Obs.GetBackupJobs() {
+		isOurs := other.GetId() == j.Want.GetId() || other == j.Former
+		if !isOurs && other.GetStorage() == j.Want.GetStorage() && backupjob.Selects(other, g.VMID, j.hostOf(g).Obs.GetNodeName(), pool) {
+			jobs = append(jobs, other)
+		}
+	}
+	return jobs
+}
+
+// ArchivesWithLosses returns the volume id of the newest archive with each volume that a guest has lost, and with its lost VM.
+func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
+	for _, v := range st.Losses(g) {
+		if volid := v.GetBackup().GetArchive().GetVolid(); volid != "" {
+			volids = append(volids, volid)
+		}
+	}
+	return volids
+}
+
+// FindHostWithArchive returns a reachable host whose last listing has an archive, or "".
+func (st *State) FindHostWithArchive(volid string) string {
+	for _, h := range st.Fleet.SortedHosts {
+		list := backupStorage(st, h, parse.Storage(volid)).list
+		if h.Obs != nil && list.Failure == "" && slices.ContainsFunc(list.Archives, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid }) {
+			return h.Name
+		}
+	}
+	return ""
+}
+
+// IsRestoringVM reports whether Proxmox reads an archive on any host. Its task does not say which archive.
+func (st *State) IsRestoringVM() bool {
+	for _, h := range st.Fleet.SortedHosts {
+		for _, vm := range h.Obs.GetVms() {
+			if isBeingRestored(vm) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isBeingRestored(vm *homelabv1.VirtualMachine) bool {
+	return slices.ContainsFunc(vm.GetTasks(), func(task string) bool { return strings.Contains(task, ":"+parse.RestoreTask+":") })
+}
+
+// UnprunedArchives returns the archives of the Spec's present and deleted guests that nobody prunes, oldest first. It omits those that
+// are protected, and those that a guest needs.
+func (st *State) UnprunedArchives() (all []*homelabv1.UnprunedArchive) {
+	byVolid := map[string]*homelabv1.UnprunedArchive{}
+	began := map[string]time.Time{}
+	for _, list := range st.Desired.Archives {
+		if list.Storage != st.Spec.BackupStorage() || list.Failure != "" || st.Desired.Removed[list.Host] {
+			continue
+		}
+
+		hasNewer := map[int32]bool{}
+		for _, a := range list.Archives {
+			if st.isUnpruned(a, jobStorage{list: list}, hasNewer[a.GetVmid()]) {
+				host := min(list.Host, cmp.Or(byVolid[a.GetVolid()].GetHost(), list.Host))
+				byVolid[a.GetVolid()] = &homelabv1.UnprunedArchive{Volid: a.GetVolid(), Host: host, Bytes: a.GetBytes()}
+				began[a.GetVolid()] = a.GetAt().AsTime()
+			}
+			hasNewer[a.GetVmid()] = hasNewer[a.GetVmid()] || a.GetMark() != ""
+		}
+	}
+
+	return slices.SortedFunc(maps.Values(byVolid), func(a, b *homelabv1.UnprunedArchive) int {
+		return cmp.Or(began[a.GetVolid()].Compare(began[b.GetVolid()]), cmp.Compare(a.GetVolid(), b.GetVolid()))
+	})
+}
+
+func (st *State) isUnpruned(a *homelabv1.Archive, s jobStorage, hasNewer bool) bool {
+	name, owner := st.readMarker(a)
+	if !(owner.Ours || owner.Replaced) || a.GetProtected() || st.Desired.GuestsOfOtherSpecs[name] {
+		return false
+	}
+
+	for guest, record := range st.Desired.Guests {
+		if record.UUID != "" && record.UUID == a.GetUuid() { // the guest may have been renamed
+			name = guest
+		}
+	}
+	record, hasRecord := st.Desired.Guests[name]
+	g := st.Guest(name)
+	switch {
+	case !hasRecord:
+		return st.Spec.Guests[name] == nil // a guest without a record may need its archives
+	case g == nil || st.Desired.GuestsOfOtherSpecs[name]:
+		return false
+	case g.SpecEntry == nil && record.Lifecycle().VM == records.VMDeleted:
+		return true
+	}
+
+	isNeeded := (!hasNewer && a.GetVmid() == g.VMID) || g.VM == nil || slices.Contains(st.ArchivesWithLosses(g), a.GetVolid())
+	return !isNeeded && st.originOf(a, g, s) == notProven && !st.isPrunedByProxmox(g, a)
+}
+
+// isPrunedByProxmox reports whether a job with a retention backs up the guest beside an archive.
+func (st *State) isPrunedByProxmox(g *Guest, a *homelabv1.Archive) bool {
+	return a.GetVmid() == g.VMID && slices.ContainsFunc(g.selectingJobs(), func(job *homelabv1.BackupJob) bool {
+		return job.GetStorage() == parse.Storage(a.GetVolid()) && backupStorage(st, g.Host, job.GetStorage()).retentionOf(job).Limit() > 0
+	})
+}
