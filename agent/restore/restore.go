@@ -34,6 +34,9 @@ type Restorer struct {
 
 // Check returns ErrRefused if one of the targets cannot be replaced now.
 func (r *Restorer) Check(ctx context.Context, want *homelabv1.GuestWant, files *homelabv1.FileRestore) error {
+	if files.GetUndo() {
+		return r.runForEach(ctx, want, files, verbCheckUndo)
+	}
 	return r.runForEach(ctx, want, files, verbCheck)
 }
 

@@ -9,6 +9,8 @@
 #   returning  that, on its way back into place
 #   undone     what the undo has set aside
 #   *.newer    what a program has created in that place during an interrupted exchange
+#
+# The file was-empty says that the restore has found no files to set aside.
 verb=$1 top=${2%/} entry=$3 volume=$4 path=$5 device=$6 source=$7 checker=$8
 export LC_ALL=C
 set -e
@@ -23,6 +25,14 @@ refuse() {
 }
 
 exists() { [ -e "$1" ] || [ -L "$1" ]; }
+
+has_files() {
+	if [ -d "$1" ] && [ ! -L "$1" ]; then
+		[ -n "$(find "$1" -mindepth 1 -maxdepth 1 ! -name .hl-restore ! -name lost+found)" ]
+	else
+		exists "$1"
+	fi
+}
 
 # descend changes to the last existing folder on the way from $1 to the path $2 below it, and sets name to the next part of that
 # path. It follows no link, even if a program replaces a folder meanwhile.
@@ -153,6 +163,14 @@ describe() (
 	sort -o "$3" "$3"
 )
 
+# check_room refuses with $1 if the copy would leave less than 2 % of the disk. $2 and $3 are the options of du and df for the unit.
+check_room() {
+	used=$(du -s "$2" "./$path" | cut -f 1)
+	# shellcheck disable=SC2046 # the columns of df
+	set -- "$1" $(df -P "$3" "$top/" | tail -n 1)
+	[ "$3" = 0 ] || [ $((used + $3 / 50)) -le "$5" ] || refuse "$1" "$used" "$5" # Btrfs reports no inodes
+}
+
 copy() {
 	check_mounted
 	mount_backup
@@ -164,12 +182,10 @@ copy() {
 	from=$backup/$source
 	check_database "$from"
 	cd "$from"
-	[ -n "$(find . -mindepth 1 -maxdepth 1 ! -name .hl-restore ! -name lost+found)" ] || refuse empty
+	has_files . || refuse empty
 
-	used=$(du -sk "./$path" | cut -f 1)
-	# shellcheck disable=SC2046 # the columns of df
-	set -- $(df -Pk "$top/" | tail -n 1)
-	[ $((used + $2 / 50)) -le "$4" ] || refuse room "$used" "$4"
+	check_room room -k -k
+	check_room inodes --inodes -i
 
 	mkdir -p "$work/copy"
 	chmod 00700 "$store" "$work" "$work/copy" # folders would inherit a set-group-ID bit
@@ -268,20 +284,42 @@ exchange() {
 	fi
 }
 
-# finish completes the exchanges that were interrupted.
+# finish_entry completes the exchange of the entry $1, if that has begun.
+finish_entry() {
+	if exists "$1/restoring"; then
+		: >"$1/swapped"
+		exchange "$1/restoring" "$1/replaced"
+	fi
+	if exists "$1/returning"; then
+		# Without this mark, a repeated undo would set aside what has returned.
+		exists "$1/undone" || exists "$(cat "$1/place")" || mkdir "$1/undone"
+		exchange "$1/returning" "$1/undone"
+	fi
+	cd /
+}
+
+overlaps_target() {
+	case $1/ in "$target"/*) return 0 ;; esac
+	case $target/ in "$1"/*) return 0 ;; esac
+	return 1
+}
+
+# finish completes the exchanges that were interrupted. A failure ends the script only if that exchange could still change the target.
 finish() {
 	for one in "$store"/*; do
-		if exists "$one/restoring"; then
-			: >"$one/swapped"
-			exchange "$one/restoring" "$one/replaced"
+		exists "$one/restoring" || exists "$one/returning" || continue
+		if overlaps_target "$(cat "$one/place")"; then
+			finish_entry "$one"
+			continue
 		fi
-		if exists "$one/returning"; then
-			# Without this mark, a repeated undo would set aside what has returned.
-			exists "$one/undone" || exists "$(cat "$one/place")" || mkdir "$one/undone"
-			exchange "$one/returning" "$one/undone"
-		fi
+
+		set +e # in a condition, the subshell would ignore its own failures too
+		(
+			set -e
+			finish_entry "$one"
+		) >/dev/null 2>&1
+		set -e
 	done
-	cd /
 }
 
 swap() {
@@ -294,19 +332,30 @@ swap() {
 	descend_to "$target"
 	place=${target%"${rest#"$name"}"}
 	printf '%s' "$place" >"$work/place"
+	rm -f "$work/was-empty"
+	has_files "$place" || : >"$work/was-empty"
 	sync -f "$work"
 	mv -T "$work/copy${place#"$volume"}" "$work/restoring"
-	finish
+	finish_entry "$work"
 	rm -rf "$work/copy"
 	sync -f "$work"
 }
 
+# check_undo refuses an undo that would put nothing in the place of the present files, because a person has deleted what was set aside.
+check_undo() {
+	check
+	for proof in was-empty restoring returning undone; do
+		! exists "$work/$proof" || return 0
+	done
+	has_files "$work/replaced" || refuse set-aside-gone
+}
+
 undo() {
 	! exists "$work/undone" || return 0
-	check
+	check_undo
 	if exists "$work/replaced"; then
 		mv -T "$work/replaced" "$work/returning"
-		finish
+		finish_entry "$work"
 	elif exists "$target"; then # the restore had replaced nothing; the folders that it has added may have other files by now
 		descend_to "$target"
 		mv -T "./$name" "$work/undone"
@@ -326,6 +375,7 @@ discard() {
 [ "$verb" = scan ] || [ ! -L "$store" ] || refuse link .hl-restore
 case $verb in
 check) check ;;
+check-undo) check_undo ;;
 copy | scan)
 	# The caller has made the parent process the leader of a process group.
 	echo $PPID >$backup.pid

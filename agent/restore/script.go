@@ -34,12 +34,13 @@ type Shell interface {
 type verb string
 
 const (
-	verbCheck   verb = "check"
-	verbCopy    verb = "copy"
-	verbScan    verb = "scan"
-	verbSwap    verb = "swap"
-	verbUndo    verb = "undo"
-	verbDiscard verb = "discard"
+	verbCheck     verb = "check"
+	verbCheckUndo verb = "check-undo"
+	verbCopy      verb = "copy"
+	verbScan      verb = "scan"
+	verbSwap      verb = "swap"
+	verbUndo      verb = "undo"
+	verbDiscard   verb = "discard"
 )
 
 // exitRefused is the exit code of a refusal in restore.sh.
@@ -122,8 +123,12 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 	case "room":
 		needed, _ := strconv.ParseInt(details[0], 10, 64)
 		free, _ := strconv.ParseInt(details[1], 10, 64)
-		return remediation.Textf("the copy needs %s beside the present files, but the disk has only %s free\n%v", human.Size(needed<<10), human.Size(free<<10),
-			remediation.Edit("guests."+t.guest, "", "restore fewer files, or give the disk of "+t.guest+" a larger size in the Spec").Then(remediation.Apply))
+		return remediation.Textf("the copy needs %s beside the present files, but the disk has only %s free\n%v", human.Size(needed<<10), human.Size(free<<10), t.largerDiskFix())
+	case "inodes":
+		return remediation.Textf("the copy needs %s inodes beside the present files, but the disk has only %s free\n%v", details[0], details[1], t.largerDiskFix())
+	case "set-aside-gone":
+		return remediation.Textf("the files that the restore has set aside are gone, so it cannot be undone; no file was changed\n%v",
+			remediation.ListBackups.To("to restore another version from a backup", t.GetName()))
 	case "no-volume":
 		return remediation.Textf("the volume's folder does not exist\n%v", remediation.RestoreFiles.To("restore the whole volume", t.volumeName()))
 	case "unmounted":
@@ -138,6 +143,10 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 		"has-mount":   "another file system is mounted inside it; unmount that, or restore the folders beside it",
 		"no-copy":     "the copy from the backup is gone, because it was interrupted; run the command again",
 	}[kind], kind))
+}
+
+func (t target) largerDiskFix() remediation.Fix {
+	return remediation.Edit("guests."+t.guest, "", "restore fewer files, or give the disk of "+t.guest+" a larger size in the Spec").Then(remediation.Apply)
 }
 
 func (t target) stopOrReplaceFix() remediation.Fix {

@@ -42,6 +42,9 @@ func TestFilesAreRestoredOnARealDisk(t *testing.T) {
 	run("newer files", (*realGuest).keepFilesCreatedMeanwhile)
 	run("removed parent", (*realGuest).finishWithoutParent)
 	run("undo after deletion", (*realGuest).undoDeletedRestore)
+	run("undo without its files", (*realGuest).undoWithoutSetAsideFiles)
+	run("undo to an empty folder", (*realGuest).undoToEmptyFolder)
+	run("failed swap", (*realGuest).restoreBesideFailedSwap)
 }
 
 // shape is a kind of target. after runs after the backup.
@@ -142,6 +145,7 @@ var refusals = map[string]refusal{
 	"SQLite beside an old log": {volume: claim, path: "db", before: `touch "$claim/db"`, after: `mv "$claim/db" "$claim/db-wal"`, says: "part of a database"},
 	"a file of PostgreSQL":     {volume: claim, path: "2026/empty", before: `touch "$claim/2026/PG_VERSION"`, says: "part of a database"},
 	"a full disk":              {volume: claim, before: `head -c 15M /dev/zero >"$claim/large"`, says: "the disk has only"},
+	"a disk without inodes":    {volume: claim, before: `cd "$claim"; seq $(($(df -Pi . | awk 'END { print $4 }') * 3 / 5)) | xargs touch`, says: "inodes beside the present files"},
 	"a wrong copy":             {volume: claim, cp: corruptingCopy, says: "differs"},
 }
 
@@ -332,4 +336,52 @@ func (g *realGuest) undoDeletedRestore() {
 		g.must(t, verbUndo)
 		expect.DeepEqual(g.t, fmt.Sprint("the disk after kill ", n), g.files(disk), present)
 	}
+}
+
+func (g *realGuest) undoWithoutSetAsideFiles() {
+	g.backUp()
+	for _, deletion := range []string{"rm -r replaced", "find replaced -mindepth 1 -delete"} {
+		for _, volume := range []string{claim, disk} {
+			t := g.target(volume, "")
+			g.restore(t)
+			g.sh(`cd "$disk"/.hl-restore/` + t.GetEntry() + "; " + deletion)
+			present := g.files(disk)
+
+			expect.Error(g.t, g.try(verbCheckUndo, t), errdefs.ErrRefused, "cannot be undone")
+			expect.Error(g.t, g.try(verbUndo, t), errdefs.ErrRefused, "cannot be undone")
+			expect.DeepEqual(g.t, "the disk after "+deletion, g.files(disk), present)
+		}
+	}
+}
+
+func (g *realGuest) undoToEmptyFolder() {
+	g.backUp()
+	g.sh(`find "$claim" -mindepth 1 -delete`)
+	present := g.files(disk)
+	t := g.target(claim, "")
+
+	g.restore(t)
+	g.must(t, verbCheckUndo, verbUndo)
+	expect.DeepEqual(g.t, "the disk", g.files(disk), present)
+}
+
+func (g *realGuest) restoreBesideFailedSwap() {
+	saved := g.files(claim)
+	g.backUp()
+	g.sh(`echo changed >"$claim/.hidden"; echo present >"$claim/2026/later"`)
+	g.replaceTool("mv", `case $* in *"./2026 "*) exit 1 ;; esac; exec $real "$@"`)
+	failed := g.target(claim, "2026")
+	g.must(failed, verbCopy)
+	expect.Error(g.t, g.try(verbSwap, failed), errdefs.ErrRefused, "has failed")
+
+	g.restore(g.target(claim, ".hidden"))
+	expect.Equal(g.t, "the restored file and the other folder", g.sh(`cat "$claim/.hidden" "$claim/2026/later"`), "hidden\npresent\n")
+
+	inside := g.target(claim, "2026/beach.jpg")
+	g.must(inside, verbCopy)
+	expect.Error(g.t, g.try(verbSwap, inside), errdefs.ErrRefused, "has failed")
+
+	g.replaceTool("mv", `exec $real "$@"`)
+	g.must(inside, verbDiscard)
+	expect.Equal(g.t, "the number of files after the swap is finished", len(g.files(claim)), len(saved))
 }
