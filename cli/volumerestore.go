@@ -51,6 +51,7 @@ application with its claim, install it again first.` + operationExits,
 			}
 
 			files.Targets = targets
+			files.Zone = describeZone(env.Now())
 			o = o.withConfirm()
 			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE_FILES, Files: files}
 			return executeRequest(cmd.Context(), env, operationRequest(op, o), o)
@@ -58,7 +59,7 @@ application with its claim, install it again first.` + operationExits,
 	}
 
 	addApplyFlags(cmd, &o)
-	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is 2026-11-20, '2026-11-20 14:00', 14:00 or a name")
+	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is yesterday, 2026-11-20, '2026-11-20 14:00', 14:00, a name or a path")
 	cmd.Flags().StringVar(&files.Storage, "storage", "", "the Proxmox `STORAGE` for the temporary disks (default: that of the guest)")
 	cmd.Flags().BoolVar(&files.Undo, "undo", false, "bring back what the last restore of each target has replaced")
 	return cmd
@@ -69,6 +70,9 @@ func parseFrom(text string, now time.Time, files *controllerv1.FilesRequest) err
 	if text == "" || strings.Contains(text, "vzdump-") || strings.Contains(text, "backup/") {
 		files.Archive = text
 		return nil
+	}
+	if text == "yesterday" {
+		text = now.AddDate(0, 0, -1).Format(time.DateOnly)
 	}
 	if day, err := time.ParseInLocation(time.DateOnly, text, now.Location()); err == nil {
 		files.Since = timestamppb.New(day)
@@ -86,6 +90,21 @@ func parseFrom(text string, now time.Time, files *controllerv1.FilesRequest) err
 		}
 	}
 	return fmt.Errorf("--from %q is no date, time or archive; write 2026-11-20, '2026-11-20 14:00', or a name from: hlctl volumes ls TARGET", text)
+}
+
+// describeZone returns the recent periods of now's time zone. The controller may have another zone, and a zone need not have a name.
+func describeZone(now time.Time) (periods []*controllerv1.ZonePeriod) {
+	const maxPeriods = 20 // ten years of daylight saving time
+	for at := now; len(periods) < maxPeriods; {
+		since, _ := at.ZoneBounds()
+		_, offset := at.Zone()
+		periods = append(periods, &controllerv1.ZonePeriod{Since: timestamppb.New(since), Offset: int32(offset)})
+		if since.IsZero() {
+			break
+		}
+		at = since.Add(-time.Second)
+	}
+	return periods
 }
 
 // archiveDoc is a backup of a volume in JSON.

@@ -21,7 +21,10 @@ func parseFilesRequest(in *controllerv1.FilesRequest) (*assess.Operation, error)
 
 	files := &assess.FilesRequest{
 		Targets: uniqueNames(in.GetTargets()), Archive: in.GetArchive(), Storage: in.GetStorage(), Undo: in.GetUndo(),
-		ID: time.Now().UTC().Format("20060102T150405.000Z"),
+		ID: time.Now().UTC().Format(assess.RestoreIDLayout),
+	}
+	for _, period := range in.GetZone() {
+		files.Zone = append(files.Zone, assess.ZonePeriod{Since: period.GetSince().AsTime(), Offset: int(period.GetOffset())})
 	}
 	if in.GetSince() != nil {
 		files.Since = in.GetSince().AsTime()

@@ -197,6 +197,10 @@ func TestUndoOfARestoreNeedsNoBackup(t *testing.T) {
 	expect.DeepEqual(t, "actions", actionsOf(p), []homelabv1.Action{swapFiles, replacePods})
 	expect.Equal(t, "entry", p.GetSteps()[0].GetFiles().GetTargets()[0].GetEntry(), "old-1")
 
+	s.worker.SetAside[0].Entry = "/.hl-restore/20261020T100000.000Z-1"
+	s.request.Zone = []assess.ZonePeriod{{Since: time.Date(2026, 10, 25, 1, 0, 0, 0, time.UTC), Offset: 3600}, {Offset: 7200}}
+	expect.Contains(t, s.planRestore().GetSteps()[0].GetReason(), "the restore of apps/photos on 2026-10-20 12:00")
+
 	s.worker.SetAside[0].Undone = true
 	expect.Contains(t, renderProse(s.planRestore()), "there is no restore of apps/photos to undo")
 }

@@ -29,6 +29,29 @@ type FilesRequest struct {
 	ID string
 	// Copied are the archives whose files are in the guests already. A later plan keeps them, even if there is a newer backup.
 	Copied []string
+	// Zone is the user's time zone, with the newest period first.
+	Zone []ZonePeriod
+}
+
+// RestoreIDLayout formats the time of a request as its ID.
+const RestoreIDLayout = "20060102T150405.000Z"
+
+// ZonePeriod is a period in which a time zone is Offset seconds east of UTC.
+type ZonePeriod struct {
+	Since  time.Time
+	Offset int
+}
+
+// FormatTime returns a time as the user writes it in --from. A request without a zone uses that of the controller.
+func (st *State) FormatTime(at time.Time) string {
+	if op := st.Desired.Operation; op != nil && op.Files != nil {
+		for _, period := range op.Files.Zone {
+			if !at.Before(period.Since) {
+				return words.BackupTime(at, at.In(time.FixedZone("", period.Offset)))
+			}
+		}
+	}
+	return words.BackupTime(at, st.Now)
 }
 
 // FileTarget is a volume, or a file or folder in a volume, that a person wants back.

@@ -11,7 +11,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/space"
@@ -61,7 +60,8 @@ func isRequested(req *assess.FilesRequest, b assess.FileBackup) bool {
 	if len(req.Copied) > 0 {
 		return slices.Contains(req.Copied, b.Volid())
 	}
-	isNamed := slices.Contains([]string{"", b.Volid(), path.Base(b.Volid())}, req.Archive)
+	isPath := path.IsAbs(req.Archive) && path.Base(req.Archive) == path.Base(b.Volid())
+	isNamed := isPath || slices.Contains([]string{"", b.Volid(), path.Base(b.Volid())}, req.Archive)
 	return isNamed && !b.At().Before(req.Since) && (req.Before.IsZero() || b.At().Before(req.Before))
 }
 
@@ -90,7 +90,7 @@ func listBackupTimes(p *planner, backups []assess.FileBackup) string {
 	const most = 6
 	var times []string
 	for _, b := range backups {
-		times = append(times, words.BackupTime(b.At(), p.Now))
+		times = append(times, p.FormatTime(b.At()))
 	}
 	return human.Abbreviate(times, most)
 }
@@ -141,7 +141,7 @@ func prepareUnpacking(p *planner, g *assess.Guest, b assess.FileBackup, files *h
 	storage := g.Host.Storages[files.GetStorage()]
 	needed := estimateUnpacked(p, g, b.GetArchive(), storage)
 	text := fmt.Sprintf("%s (%s ago) on %s; this needs about %s on %s for a while, where %s are free",
-		words.BackupTime(b.At(), p.Now), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), human.Size(needed), files.GetStorage(), human.Size(storage.GetFreeBytes()))
+		p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), human.Size(needed), files.GetStorage(), human.Size(storage.GetFreeBytes()))
 	return text, cmp.Or(checkArchiveReadable(g, b), checkRoomToUnpack(g, files.GetStorage(), needed))
 }
 

@@ -601,7 +601,9 @@ type FilesRequest struct {
 	// The storage for the temporary disks; empty for that of the guest.
 	Storage string `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
 	// Whether to bring back what the last restore of each target has set aside.
-	Undo          bool `protobuf:"varint,6,opt,name=undo,proto3" json:"undo,omitempty"`
+	Undo bool `protobuf:"varint,6,opt,name=undo,proto3" json:"undo,omitempty"`
+	// The user's time zone, in which the plan prints times. The newest period is first.
+	Zone          []*ZonePeriod `protobuf:"bytes,7,rep,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +680,68 @@ func (x *FilesRequest) GetUndo() bool {
 	return false
 }
 
+func (x *FilesRequest) GetZone() []*ZonePeriod {
+	if x != nil {
+		return x.Zone
+	}
+	return nil
+}
+
+// ZonePeriod is a period in which a time zone has one offset.
+type ZonePeriod struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The beginning of the period.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
+	// The seconds east of UTC.
+	Offset        int32 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ZonePeriod) Reset() {
+	*x = ZonePeriod{}
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ZonePeriod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ZonePeriod) ProtoMessage() {}
+
+func (x *ZonePeriod) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ZonePeriod.ProtoReflect.Descriptor instead.
+func (*ZonePeriod) Descriptor() ([]byte, []int) {
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ZonePeriod) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *ZonePeriod) GetOffset() int32 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // PlanRequest holds the Spec.
 type PlanRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -708,7 +772,7 @@ type PlanRequest struct {
 
 func (x *PlanRequest) Reset() {
 	*x = PlanRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[2]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +784,7 @@ func (x *PlanRequest) String() string {
 func (*PlanRequest) ProtoMessage() {}
 
 func (x *PlanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[2]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +797,7 @@ func (x *PlanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRequest.ProtoReflect.Descriptor instead.
 func (*PlanRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{2}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PlanRequest) GetSpec() []byte {
@@ -823,7 +887,7 @@ type PlanResponse struct {
 
 func (x *PlanResponse) Reset() {
 	*x = PlanResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[3]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +899,7 @@ func (x *PlanResponse) String() string {
 func (*PlanResponse) ProtoMessage() {}
 
 func (x *PlanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[3]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +912,7 @@ func (x *PlanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanResponse.ProtoReflect.Descriptor instead.
 func (*PlanResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{3}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PlanResponse) GetPlan() *v1.Plan {
@@ -920,7 +984,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[4]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +996,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[4]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1009,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{4}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ApplyRequest) GetSpec() []byte {
@@ -1064,7 +1128,7 @@ type StopGoalRequest struct {
 
 func (x *StopGoalRequest) Reset() {
 	*x = StopGoalRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[5]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1076,7 +1140,7 @@ func (x *StopGoalRequest) String() string {
 func (*StopGoalRequest) ProtoMessage() {}
 
 func (x *StopGoalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[5]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1089,7 +1153,7 @@ func (x *StopGoalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopGoalRequest.ProtoReflect.Descriptor instead.
 func (*StopGoalRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{5}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StopGoalRequest) GetGoalId() string {
@@ -1110,7 +1174,7 @@ type StopGoalResponse struct {
 
 func (x *StopGoalResponse) Reset() {
 	*x = StopGoalResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[6]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1186,7 @@ func (x *StopGoalResponse) String() string {
 func (*StopGoalResponse) ProtoMessage() {}
 
 func (x *StopGoalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[6]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1199,7 @@ func (x *StopGoalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopGoalResponse.ProtoReflect.Descriptor instead.
 func (*StopGoalResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{6}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StopGoalResponse) GetWasRunning() bool {
@@ -1163,7 +1227,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[7]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1239,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[7]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1252,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{7}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ApplyResponse) GetPart() isApplyResponse_Part {
@@ -1391,7 +1455,7 @@ type GuestStatus struct {
 
 func (x *GuestStatus) Reset() {
 	*x = GuestStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[8]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1467,7 @@ func (x *GuestStatus) String() string {
 func (*GuestStatus) ProtoMessage() {}
 
 func (x *GuestStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[8]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1480,7 @@ func (x *GuestStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestStatus.ProtoReflect.Descriptor instead.
 func (*GuestStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{8}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GuestStatus) GetName() string {
@@ -1833,7 +1897,7 @@ type GuestCopy struct {
 
 func (x *GuestCopy) Reset() {
 	*x = GuestCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[9]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1909,7 @@ func (x *GuestCopy) String() string {
 func (*GuestCopy) ProtoMessage() {}
 
 func (x *GuestCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[9]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1922,7 @@ func (x *GuestCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestCopy.ProtoReflect.Descriptor instead.
 func (*GuestCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{9}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GuestCopy) GetHost() string {
@@ -1895,7 +1959,7 @@ type OldVm struct {
 
 func (x *OldVm) Reset() {
 	*x = OldVm{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1907,7 +1971,7 @@ func (x *OldVm) String() string {
 func (*OldVm) ProtoMessage() {}
 
 func (x *OldVm) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[10]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1920,7 +1984,7 @@ func (x *OldVm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldVm.ProtoReflect.Descriptor instead.
 func (*OldVm) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{10}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OldVm) GetHost() string {
@@ -2028,7 +2092,7 @@ type ClusterStatus struct {
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2104,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[11]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2117,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{11}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterStatus) GetApi() *v1.Fact {
@@ -2351,7 +2415,7 @@ type RestoreRehearsal struct {
 
 func (x *RestoreRehearsal) Reset() {
 	*x = RestoreRehearsal{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2427,7 @@ func (x *RestoreRehearsal) String() string {
 func (*RestoreRehearsal) ProtoMessage() {}
 
 func (x *RestoreRehearsal) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[12]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2440,7 @@ func (x *RestoreRehearsal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRehearsal.ProtoReflect.Descriptor instead.
 func (*RestoreRehearsal) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{12}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoreRehearsal) GetSnapshot() string {
@@ -2417,7 +2481,7 @@ type VoterCount struct {
 
 func (x *VoterCount) Reset() {
 	*x = VoterCount{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2429,7 +2493,7 @@ func (x *VoterCount) String() string {
 func (*VoterCount) ProtoMessage() {}
 
 func (x *VoterCount) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[13]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2442,7 +2506,7 @@ func (x *VoterCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VoterCount.ProtoReflect.Descriptor instead.
 func (*VoterCount) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{13}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *VoterCount) GetAll() int32 {
@@ -2495,7 +2559,7 @@ type ClusterFinding struct {
 
 func (x *ClusterFinding) Reset() {
 	*x = ClusterFinding{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2571,7 @@ func (x *ClusterFinding) String() string {
 func (*ClusterFinding) ProtoMessage() {}
 
 func (x *ClusterFinding) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[14]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2584,7 @@ func (x *ClusterFinding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterFinding.ProtoReflect.Descriptor instead.
 func (*ClusterFinding) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{14}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterFinding) GetKind() string {
@@ -2580,7 +2644,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2592,7 +2656,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[15]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2605,7 +2669,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{15}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MemberStatus) GetMember() *v1.EtcdMember {
@@ -2644,7 +2708,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2720,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[16]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2733,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{16}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatusRequest) GetFresh() bool {
@@ -2758,7 +2822,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2834,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[17]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2847,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{17}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StatusResponse) GetFleet() string {
@@ -2988,7 +3052,7 @@ type Alerting struct {
 
 func (x *Alerting) Reset() {
 	*x = Alerting{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3064,7 @@ func (x *Alerting) String() string {
 func (*Alerting) ProtoMessage() {}
 
 func (x *Alerting) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[18]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +3077,7 @@ func (x *Alerting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alerting.ProtoReflect.Descriptor instead.
 func (*Alerting) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{18}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Alerting) GetNotifies() bool {
@@ -3047,7 +3111,7 @@ type ChangedNetwork struct {
 
 func (x *ChangedNetwork) Reset() {
 	*x = ChangedNetwork{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3059,7 +3123,7 @@ func (x *ChangedNetwork) String() string {
 func (*ChangedNetwork) ProtoMessage() {}
 
 func (x *ChangedNetwork) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[19]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3072,7 +3136,7 @@ func (x *ChangedNetwork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangedNetwork.ProtoReflect.Descriptor instead.
 func (*ChangedNetwork) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{19}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ChangedNetwork) GetName() string {
@@ -3116,7 +3180,7 @@ type SelftestStatus struct {
 
 func (x *SelftestStatus) Reset() {
 	*x = SelftestStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3192,7 @@ func (x *SelftestStatus) String() string {
 func (*SelftestStatus) ProtoMessage() {}
 
 func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[20]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3205,7 @@ func (x *SelftestStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelftestStatus.ProtoReflect.Descriptor instead.
 func (*SelftestStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{20}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SelftestStatus) GetBy() string {
@@ -3167,7 +3231,7 @@ type HoldSelftestRequest struct {
 
 func (x *HoldSelftestRequest) Reset() {
 	*x = HoldSelftestRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3179,7 +3243,7 @@ func (x *HoldSelftestRequest) String() string {
 func (*HoldSelftestRequest) ProtoMessage() {}
 
 func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[21]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3192,7 +3256,7 @@ func (x *HoldSelftestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestRequest.ProtoReflect.Descriptor instead.
 func (*HoldSelftestRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{21}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
 }
 
 // HoldSelftestResponse says that the caller has it.
@@ -3204,7 +3268,7 @@ type HoldSelftestResponse struct {
 
 func (x *HoldSelftestResponse) Reset() {
 	*x = HoldSelftestResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3280,7 @@ func (x *HoldSelftestResponse) String() string {
 func (*HoldSelftestResponse) ProtoMessage() {}
 
 func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[22]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3293,7 @@ func (x *HoldSelftestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSelftestResponse.ProtoReflect.Descriptor instead.
 func (*HoldSelftestResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{22}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
 }
 
 // Advice is what the planner would accept against one problem.
@@ -3243,7 +3307,7 @@ type Advice struct {
 
 func (x *Advice) Reset() {
 	*x = Advice{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3319,7 @@ func (x *Advice) String() string {
 func (*Advice) ProtoMessage() {}
 
 func (x *Advice) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[23]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3332,7 @@ func (x *Advice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advice.ProtoReflect.Descriptor instead.
 func (*Advice) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{23}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Advice) GetWaysOut() []*v1.WayOut {
@@ -3329,7 +3393,7 @@ type SpecState struct {
 
 func (x *SpecState) Reset() {
 	*x = SpecState{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3341,7 +3405,7 @@ func (x *SpecState) String() string {
 func (*SpecState) ProtoMessage() {}
 
 func (x *SpecState) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[24]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3354,7 +3418,7 @@ func (x *SpecState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpecState.ProtoReflect.Descriptor instead.
 func (*SpecState) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{24}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SpecState) GetOneOfSeveral() bool {
@@ -3527,7 +3591,7 @@ type GoalStatus struct {
 
 func (x *GoalStatus) Reset() {
 	*x = GoalStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3603,7 @@ func (x *GoalStatus) String() string {
 func (*GoalStatus) ProtoMessage() {}
 
 func (x *GoalStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[25]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3616,7 @@ func (x *GoalStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GoalStatus.ProtoReflect.Descriptor instead.
 func (*GoalStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{25}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GoalStatus) GetWhat() string {
@@ -3639,7 +3703,7 @@ type ImageStatus struct {
 
 func (x *ImageStatus) Reset() {
 	*x = ImageStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3715,7 @@ func (x *ImageStatus) String() string {
 func (*ImageStatus) ProtoMessage() {}
 
 func (x *ImageStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[26]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3728,7 @@ func (x *ImageStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImageStatus.ProtoReflect.Descriptor instead.
 func (*ImageStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{26}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ImageStatus) GetName() string {
@@ -3792,7 +3856,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3804,7 +3868,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[27]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3817,7 +3881,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{27}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RunRecord) GetRun() int64 {
@@ -3915,7 +3979,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +3991,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[28]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4004,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{28}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListRunsRequest) GetLimit() int32 {
@@ -3961,7 +4025,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4037,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[29]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4050,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{29}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListRunsResponse) GetRuns() []*RunRecord {
@@ -4009,7 +4073,7 @@ type FollowRunRequest struct {
 
 func (x *FollowRunRequest) Reset() {
 	*x = FollowRunRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +4085,7 @@ func (x *FollowRunRequest) String() string {
 func (*FollowRunRequest) ProtoMessage() {}
 
 func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[30]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +4098,7 @@ func (x *FollowRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunRequest.ProtoReflect.Descriptor instead.
 func (*FollowRunRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{30}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FollowRunRequest) GetRun() int64 {
@@ -4067,7 +4131,7 @@ type FollowRunResponse struct {
 
 func (x *FollowRunResponse) Reset() {
 	*x = FollowRunResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4143,7 @@ func (x *FollowRunResponse) String() string {
 func (*FollowRunResponse) ProtoMessage() {}
 
 func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[31]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4156,7 @@ func (x *FollowRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRunResponse.ProtoReflect.Descriptor instead.
 func (*FollowRunResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{31}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FollowRunResponse) GetPart() isFollowRunResponse_Part {
@@ -4153,7 +4217,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4229,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[32]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4242,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{32}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExecRequest) GetGuest() string {
@@ -4219,7 +4283,7 @@ type ExecResponse struct {
 
 func (x *ExecResponse) Reset() {
 	*x = ExecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4295,7 @@ func (x *ExecResponse) String() string {
 func (*ExecResponse) ProtoMessage() {}
 
 func (x *ExecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[33]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4308,7 @@ func (x *ExecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecResponse.ProtoReflect.Descriptor instead.
 func (*ExecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{33}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ExecResponse) GetPart() isExecResponse_Part {
@@ -4315,7 +4379,7 @@ type KubeconfigRequest struct {
 
 func (x *KubeconfigRequest) Reset() {
 	*x = KubeconfigRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4327,7 +4391,7 @@ func (x *KubeconfigRequest) String() string {
 func (*KubeconfigRequest) ProtoMessage() {}
 
 func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[34]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4340,7 +4404,7 @@ func (x *KubeconfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigRequest.ProtoReflect.Descriptor instead.
 func (*KubeconfigRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{34}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
 }
 
 // KubeconfigResponse holds the kubeconfig.
@@ -4358,7 +4422,7 @@ type KubeconfigResponse struct {
 
 func (x *KubeconfigResponse) Reset() {
 	*x = KubeconfigResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4434,7 @@ func (x *KubeconfigResponse) String() string {
 func (*KubeconfigResponse) ProtoMessage() {}
 
 func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[35]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4447,7 @@ func (x *KubeconfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KubeconfigResponse.ProtoReflect.Descriptor instead.
 func (*KubeconfigResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{35}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *KubeconfigResponse) GetKubeconfig() []byte {
@@ -4418,7 +4482,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4494,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[36]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4507,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{36}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *VersionRequest) GetRevocations() int64 {
@@ -4468,7 +4532,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4544,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[37]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4557,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{37}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -4530,7 +4594,7 @@ type WhyRequest struct {
 
 func (x *WhyRequest) Reset() {
 	*x = WhyRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4606,7 @@ func (x *WhyRequest) String() string {
 func (*WhyRequest) ProtoMessage() {}
 
 func (x *WhyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[38]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4619,7 @@ func (x *WhyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyRequest.ProtoReflect.Descriptor instead.
 func (*WhyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{38}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WhyRequest) GetGuest() string {
@@ -4589,7 +4653,7 @@ type WhyEntry struct {
 
 func (x *WhyEntry) Reset() {
 	*x = WhyEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4601,7 +4665,7 @@ func (x *WhyEntry) String() string {
 func (*WhyEntry) ProtoMessage() {}
 
 func (x *WhyEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[39]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4614,7 +4678,7 @@ func (x *WhyEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyEntry.ProtoReflect.Descriptor instead.
 func (*WhyEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{39}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WhyEntry) GetTime() *timestamppb.Timestamp {
@@ -4658,7 +4722,7 @@ type WhyResponse struct {
 
 func (x *WhyResponse) Reset() {
 	*x = WhyResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4670,7 +4734,7 @@ func (x *WhyResponse) String() string {
 func (*WhyResponse) ProtoMessage() {}
 
 func (x *WhyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[40]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4683,7 +4747,7 @@ func (x *WhyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhyResponse.ProtoReflect.Descriptor instead.
 func (*WhyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{40}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WhyResponse) GetEntries() []*WhyEntry {
@@ -4713,7 +4777,7 @@ type PauseRequest struct {
 
 func (x *PauseRequest) Reset() {
 	*x = PauseRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4725,7 +4789,7 @@ func (x *PauseRequest) String() string {
 func (*PauseRequest) ProtoMessage() {}
 
 func (x *PauseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[41]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4738,7 +4802,7 @@ func (x *PauseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseRequest.ProtoReflect.Descriptor instead.
 func (*PauseRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{41}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PauseRequest) GetReason() string {
@@ -4768,7 +4832,7 @@ type PauseResponse struct {
 
 func (x *PauseResponse) Reset() {
 	*x = PauseResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4780,7 +4844,7 @@ func (x *PauseResponse) String() string {
 func (*PauseResponse) ProtoMessage() {}
 
 func (x *PauseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[42]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4793,7 +4857,7 @@ func (x *PauseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseResponse.ProtoReflect.Descriptor instead.
 func (*PauseResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{42}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PauseResponse) GetPaused() string {
@@ -4822,7 +4886,7 @@ type ResumeRequest struct {
 
 func (x *ResumeRequest) Reset() {
 	*x = ResumeRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +4898,7 @@ func (x *ResumeRequest) String() string {
 func (*ResumeRequest) ProtoMessage() {}
 
 func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[43]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +4911,7 @@ func (x *ResumeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeRequest.ProtoReflect.Descriptor instead.
 func (*ResumeRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{43}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ResumeRequest) GetGuest() string {
@@ -4868,7 +4932,7 @@ type ResumeResponse struct {
 
 func (x *ResumeResponse) Reset() {
 	*x = ResumeResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4880,7 +4944,7 @@ func (x *ResumeResponse) String() string {
 func (*ResumeResponse) ProtoMessage() {}
 
 func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[44]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4893,7 +4957,7 @@ func (x *ResumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeResponse.ProtoReflect.Descriptor instead.
 func (*ResumeResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{44}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ResumeResponse) GetText() string {
@@ -4912,7 +4976,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4924,7 +4988,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[45]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4937,7 +5001,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{45}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
 }
 
 // OrphansResponse holds the volumes.
@@ -4957,7 +5021,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4969,7 +5033,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[46]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4982,7 +5046,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{46}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *OrphansResponse) GetOrphans() []*v1.Orphan {
@@ -5034,7 +5098,7 @@ type HolderStatus struct {
 
 func (x *HolderStatus) Reset() {
 	*x = HolderStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5046,7 +5110,7 @@ func (x *HolderStatus) String() string {
 func (*HolderStatus) ProtoMessage() {}
 
 func (x *HolderStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[47]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5059,7 +5123,7 @@ func (x *HolderStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HolderStatus.ProtoReflect.Descriptor instead.
 func (*HolderStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{47}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HolderStatus) GetHost() string {
@@ -5113,7 +5177,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5189,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[48]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5202,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{48}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
 }
 
 // ListSnapshotsResponse holds the snapshots.
@@ -5156,7 +5220,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5232,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[49]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5245,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{49}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
@@ -5216,7 +5280,7 @@ type DeleteSnapshotsRequest struct {
 
 func (x *DeleteSnapshotsRequest) Reset() {
 	*x = DeleteSnapshotsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5292,7 @@ func (x *DeleteSnapshotsRequest) String() string {
 func (*DeleteSnapshotsRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[50]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5305,7 @@ func (x *DeleteSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{50}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteSnapshotsRequest) GetSnapshots() []*v1.Snapshot {
@@ -5264,7 +5328,7 @@ type DeleteSnapshotsResponse struct {
 
 func (x *DeleteSnapshotsResponse) Reset() {
 	*x = DeleteSnapshotsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5276,7 +5340,7 @@ func (x *DeleteSnapshotsResponse) String() string {
 func (*DeleteSnapshotsResponse) ProtoMessage() {}
 
 func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[51]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5289,7 +5353,7 @@ func (x *DeleteSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{51}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DeleteSnapshotsResponse) GetDeleted() []*v1.Snapshot {
@@ -5321,7 +5385,7 @@ type ListAuditRequest struct {
 
 func (x *ListAuditRequest) Reset() {
 	*x = ListAuditRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5397,7 @@ func (x *ListAuditRequest) String() string {
 func (*ListAuditRequest) ProtoMessage() {}
 
 func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[52]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5410,7 @@ func (x *ListAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{52}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListAuditRequest) GetLimit() int32 {
@@ -5381,7 +5445,7 @@ type ListAuditResponse struct {
 
 func (x *ListAuditResponse) Reset() {
 	*x = ListAuditResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5393,7 +5457,7 @@ func (x *ListAuditResponse) String() string {
 func (*ListAuditResponse) ProtoMessage() {}
 
 func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[53]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5406,7 +5470,7 @@ func (x *ListAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{53}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ListAuditResponse) GetEntries() []*AuditEntry {
@@ -5446,7 +5510,7 @@ type AuditEntry struct {
 
 func (x *AuditEntry) Reset() {
 	*x = AuditEntry{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5458,7 +5522,7 @@ func (x *AuditEntry) String() string {
 func (*AuditEntry) ProtoMessage() {}
 
 func (x *AuditEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[54]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5471,7 +5535,7 @@ func (x *AuditEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEntry.ProtoReflect.Descriptor instead.
 func (*AuditEntry) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{54}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AuditEntry) GetTime() *timestamppb.Timestamp {
@@ -5557,7 +5621,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5569,7 +5633,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[55]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5582,7 +5646,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{55}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -5620,7 +5684,7 @@ type RevokeCertificateResponse struct {
 
 func (x *RevokeCertificateResponse) Reset() {
 	*x = RevokeCertificateResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5632,7 +5696,7 @@ func (x *RevokeCertificateResponse) String() string {
 func (*RevokeCertificateResponse) ProtoMessage() {}
 
 func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[56]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5645,7 +5709,7 @@ func (x *RevokeCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{56}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RevokeCertificateResponse) GetSerials() []string {
@@ -5709,7 +5773,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5785,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[57]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5798,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{57}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -5787,7 +5851,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5799,7 +5863,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[58]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5812,7 +5876,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{58}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -5865,7 +5929,7 @@ type TokenStatus struct {
 
 func (x *TokenStatus) Reset() {
 	*x = TokenStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5877,7 +5941,7 @@ func (x *TokenStatus) String() string {
 func (*TokenStatus) ProtoMessage() {}
 
 func (x *TokenStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[59]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5890,7 +5954,7 @@ func (x *TokenStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenStatus.ProtoReflect.Descriptor instead.
 func (*TokenStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{59}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TokenStatus) GetId() string {
@@ -5972,7 +6036,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5984,7 +6048,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[60]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5997,7 +6061,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{60}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
 }
 
 // ListTokensResponse holds the tokens.
@@ -6011,7 +6075,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6087,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[61]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6100,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{61}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListTokensResponse) GetTokens() []*TokenStatus {
@@ -6057,7 +6121,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6133,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[62]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6146,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{62}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -6101,7 +6165,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6113,7 +6177,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[63]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6126,7 +6190,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{63}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
 }
 
 // CreateSessionRequest says who gets access to the web pages.
@@ -6142,7 +6206,7 @@ type CreateSessionRequest struct {
 
 func (x *CreateSessionRequest) Reset() {
 	*x = CreateSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6154,7 +6218,7 @@ func (x *CreateSessionRequest) String() string {
 func (*CreateSessionRequest) ProtoMessage() {}
 
 func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[64]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6167,7 +6231,7 @@ func (x *CreateSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionRequest.ProtoReflect.Descriptor instead.
 func (*CreateSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{64}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CreateSessionRequest) GetRole() string {
@@ -6197,7 +6261,7 @@ type CreateSessionResponse struct {
 
 func (x *CreateSessionResponse) Reset() {
 	*x = CreateSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6209,7 +6273,7 @@ func (x *CreateSessionResponse) String() string {
 func (*CreateSessionResponse) ProtoMessage() {}
 
 func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[65]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6222,7 +6286,7 @@ func (x *CreateSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSessionResponse.ProtoReflect.Descriptor instead.
 func (*CreateSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{65}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CreateSessionResponse) GetUrl() string {
@@ -6262,7 +6326,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6274,7 +6338,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[66]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6287,7 +6351,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{66}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SessionStatus) GetId() string {
@@ -6348,7 +6412,7 @@ type ListSessionsRequest struct {
 
 func (x *ListSessionsRequest) Reset() {
 	*x = ListSessionsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6424,7 @@ func (x *ListSessionsRequest) String() string {
 func (*ListSessionsRequest) ProtoMessage() {}
 
 func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[67]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6437,7 @@ func (x *ListSessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsRequest.ProtoReflect.Descriptor instead.
 func (*ListSessionsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{67}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
 }
 
 // ListSessionsResponse holds the sessions.
@@ -6387,7 +6451,7 @@ type ListSessionsResponse struct {
 
 func (x *ListSessionsResponse) Reset() {
 	*x = ListSessionsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6399,7 +6463,7 @@ func (x *ListSessionsResponse) String() string {
 func (*ListSessionsResponse) ProtoMessage() {}
 
 func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[68]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6412,7 +6476,7 @@ func (x *ListSessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSessionsResponse.ProtoReflect.Descriptor instead.
 func (*ListSessionsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{68}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListSessionsResponse) GetSessions() []*SessionStatus {
@@ -6433,7 +6497,7 @@ type RevokeSessionRequest struct {
 
 func (x *RevokeSessionRequest) Reset() {
 	*x = RevokeSessionRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6445,7 +6509,7 @@ func (x *RevokeSessionRequest) String() string {
 func (*RevokeSessionRequest) ProtoMessage() {}
 
 func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[69]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6458,7 +6522,7 @@ func (x *RevokeSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSessionRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{69}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RevokeSessionRequest) GetId() string {
@@ -6477,7 +6541,7 @@ type RevokeSessionResponse struct {
 
 func (x *RevokeSessionResponse) Reset() {
 	*x = RevokeSessionResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6553,7 @@ func (x *RevokeSessionResponse) String() string {
 func (*RevokeSessionResponse) ProtoMessage() {}
 
 func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[70]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6566,7 @@ func (x *RevokeSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSessionResponse.ProtoReflect.Descriptor instead.
 func (*RevokeSessionResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{70}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
 }
 
 // TrustRequest asks for the certificates of the fleet.
@@ -6514,7 +6578,7 @@ type TrustRequest struct {
 
 func (x *TrustRequest) Reset() {
 	*x = TrustRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6526,7 +6590,7 @@ func (x *TrustRequest) String() string {
 func (*TrustRequest) ProtoMessage() {}
 
 func (x *TrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[71]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6539,7 +6603,7 @@ func (x *TrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustRequest.ProtoReflect.Descriptor instead.
 func (*TrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{71}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
 }
 
 // TrustResponse holds the certificates of the fleet.
@@ -6557,7 +6621,7 @@ type TrustResponse struct {
 
 func (x *TrustResponse) Reset() {
 	*x = TrustResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6569,7 +6633,7 @@ func (x *TrustResponse) String() string {
 func (*TrustResponse) ProtoMessage() {}
 
 func (x *TrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[72]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6582,7 +6646,7 @@ func (x *TrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustResponse.ProtoReflect.Descriptor instead.
 func (*TrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{72}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TrustResponse) GetAuthorities() []*CertificateStatus {
@@ -6635,7 +6699,7 @@ type CertificateStatus struct {
 
 func (x *CertificateStatus) Reset() {
 	*x = CertificateStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6647,7 +6711,7 @@ func (x *CertificateStatus) String() string {
 func (*CertificateStatus) ProtoMessage() {}
 
 func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[73]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6660,7 +6724,7 @@ func (x *CertificateStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateStatus.ProtoReflect.Descriptor instead.
 func (*CertificateStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{73}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CertificateStatus) GetSerial() string {
@@ -6742,7 +6806,7 @@ type RotateGossipRequest struct {
 
 func (x *RotateGossipRequest) Reset() {
 	*x = RotateGossipRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6754,7 +6818,7 @@ func (x *RotateGossipRequest) String() string {
 func (*RotateGossipRequest) ProtoMessage() {}
 
 func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[74]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6767,7 +6831,7 @@ func (x *RotateGossipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipRequest.ProtoReflect.Descriptor instead.
 func (*RotateGossipRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{74}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
 }
 
 // RotateGossipResponse says which hosts do not have the new key yet.
@@ -6781,7 +6845,7 @@ type RotateGossipResponse struct {
 
 func (x *RotateGossipResponse) Reset() {
 	*x = RotateGossipResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +6857,7 @@ func (x *RotateGossipResponse) String() string {
 func (*RotateGossipResponse) ProtoMessage() {}
 
 func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[75]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +6870,7 @@ func (x *RotateGossipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateGossipResponse.ProtoReflect.Descriptor instead.
 func (*RotateGossipResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{75}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RotateGossipResponse) GetLate() []string {
@@ -6832,7 +6896,7 @@ type OfferRootRequest struct {
 
 func (x *OfferRootRequest) Reset() {
 	*x = OfferRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6844,7 +6908,7 @@ func (x *OfferRootRequest) String() string {
 func (*OfferRootRequest) ProtoMessage() {}
 
 func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[76]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6857,7 +6921,7 @@ func (x *OfferRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootRequest.ProtoReflect.Descriptor instead.
 func (*OfferRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{76}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *OfferRootRequest) GetRoot() []byte {
@@ -6894,7 +6958,7 @@ type OfferRootResponse struct {
 
 func (x *OfferRootResponse) Reset() {
 	*x = OfferRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6906,7 +6970,7 @@ func (x *OfferRootResponse) String() string {
 func (*OfferRootResponse) ProtoMessage() {}
 
 func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[77]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6919,7 +6983,7 @@ func (x *OfferRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRootResponse.ProtoReflect.Descriptor instead.
 func (*OfferRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{77}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *OfferRootResponse) GetIssuing() []*IssuingCertificate {
@@ -6949,7 +7013,7 @@ type IssuingCertificate struct {
 
 func (x *IssuingCertificate) Reset() {
 	*x = IssuingCertificate{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6961,7 +7025,7 @@ func (x *IssuingCertificate) String() string {
 func (*IssuingCertificate) ProtoMessage() {}
 
 func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[78]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6974,7 +7038,7 @@ func (x *IssuingCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuingCertificate.ProtoReflect.Descriptor instead.
 func (*IssuingCertificate) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{78}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *IssuingCertificate) GetController() string {
@@ -7005,7 +7069,7 @@ type AddRootRequest struct {
 
 func (x *AddRootRequest) Reset() {
 	*x = AddRootRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7017,7 +7081,7 @@ func (x *AddRootRequest) String() string {
 func (*AddRootRequest) ProtoMessage() {}
 
 func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[79]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7030,7 +7094,7 @@ func (x *AddRootRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootRequest.ProtoReflect.Descriptor instead.
 func (*AddRootRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{79}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AddRootRequest) GetSha256() string {
@@ -7060,7 +7124,7 @@ type AddRootResponse struct {
 
 func (x *AddRootResponse) Reset() {
 	*x = AddRootResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7136,7 @@ func (x *AddRootResponse) String() string {
 func (*AddRootResponse) ProtoMessage() {}
 
 func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[80]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7149,7 @@ func (x *AddRootResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRootResponse.ProtoReflect.Descriptor instead.
 func (*AddRootResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{80}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AddRootResponse) GetRoots() []byte {
@@ -7117,7 +7181,7 @@ type TrustHolder struct {
 
 func (x *TrustHolder) Reset() {
 	*x = TrustHolder{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7193,7 @@ func (x *TrustHolder) String() string {
 func (*TrustHolder) ProtoMessage() {}
 
 func (x *TrustHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[81]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7206,7 @@ func (x *TrustHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrustHolder.ProtoReflect.Descriptor instead.
 func (*TrustHolder) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{81}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TrustHolder) GetHolder() string {
@@ -7180,7 +7244,7 @@ type DropRootsRequest struct {
 
 func (x *DropRootsRequest) Reset() {
 	*x = DropRootsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7192,7 +7256,7 @@ func (x *DropRootsRequest) String() string {
 func (*DropRootsRequest) ProtoMessage() {}
 
 func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[82]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7205,7 +7269,7 @@ func (x *DropRootsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsRequest.ProtoReflect.Descriptor instead.
 func (*DropRootsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{82}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DropRootsRequest) GetSha256() string {
@@ -7238,7 +7302,7 @@ type DropRootsResponse struct {
 
 func (x *DropRootsResponse) Reset() {
 	*x = DropRootsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7250,7 +7314,7 @@ func (x *DropRootsResponse) String() string {
 func (*DropRootsResponse) ProtoMessage() {}
 
 func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[83]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7263,7 +7327,7 @@ func (x *DropRootsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRootsResponse.ProtoReflect.Descriptor instead.
 func (*DropRootsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{83}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DropRootsResponse) GetDropped() bool {
@@ -7296,7 +7360,7 @@ type TestNotificationsRequest struct {
 
 func (x *TestNotificationsRequest) Reset() {
 	*x = TestNotificationsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7372,7 @@ func (x *TestNotificationsRequest) String() string {
 func (*TestNotificationsRequest) ProtoMessage() {}
 
 func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[84]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7385,7 @@ func (x *TestNotificationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsRequest.ProtoReflect.Descriptor instead.
 func (*TestNotificationsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{84}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
 }
 
 // TestNotificationsResponse holds the result for each service.
@@ -7335,7 +7399,7 @@ type TestNotificationsResponse struct {
 
 func (x *TestNotificationsResponse) Reset() {
 	*x = TestNotificationsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7347,7 +7411,7 @@ func (x *TestNotificationsResponse) String() string {
 func (*TestNotificationsResponse) ProtoMessage() {}
 
 func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[85]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7360,7 +7424,7 @@ func (x *TestNotificationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestNotificationsResponse.ProtoReflect.Descriptor instead.
 func (*TestNotificationsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{85}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TestNotificationsResponse) GetResults() []*NotificationResult {
@@ -7383,7 +7447,7 @@ type NotificationResult struct {
 
 func (x *NotificationResult) Reset() {
 	*x = NotificationResult{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7395,7 +7459,7 @@ func (x *NotificationResult) String() string {
 func (*NotificationResult) ProtoMessage() {}
 
 func (x *NotificationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[86]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7408,7 +7472,7 @@ func (x *NotificationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationResult.ProtoReflect.Descriptor instead.
 func (*NotificationResult) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{86}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *NotificationResult) GetService() string {
@@ -7444,7 +7508,7 @@ type NotifyUrl struct {
 
 func (x *NotifyUrl) Reset() {
 	*x = NotifyUrl{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7520,7 @@ func (x *NotifyUrl) String() string {
 func (*NotifyUrl) ProtoMessage() {}
 
 func (x *NotifyUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[87]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7533,7 @@ func (x *NotifyUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotifyUrl.ProtoReflect.Descriptor instead.
 func (*NotifyUrl) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{87}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *NotifyUrl) GetId() string {
@@ -7520,7 +7584,7 @@ type AddNotifyUrlRequest struct {
 
 func (x *AddNotifyUrlRequest) Reset() {
 	*x = AddNotifyUrlRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7532,7 +7596,7 @@ func (x *AddNotifyUrlRequest) String() string {
 func (*AddNotifyUrlRequest) ProtoMessage() {}
 
 func (x *AddNotifyUrlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[88]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7545,7 +7609,7 @@ func (x *AddNotifyUrlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNotifyUrlRequest.ProtoReflect.Descriptor instead.
 func (*AddNotifyUrlRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{88}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddNotifyUrlRequest) GetUrl() string {
@@ -7573,7 +7637,7 @@ type AddNotifyUrlResponse struct {
 
 func (x *AddNotifyUrlResponse) Reset() {
 	*x = AddNotifyUrlResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7585,7 +7649,7 @@ func (x *AddNotifyUrlResponse) String() string {
 func (*AddNotifyUrlResponse) ProtoMessage() {}
 
 func (x *AddNotifyUrlResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[89]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7598,7 +7662,7 @@ func (x *AddNotifyUrlResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNotifyUrlResponse.ProtoReflect.Descriptor instead.
 func (*AddNotifyUrlResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{89}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AddNotifyUrlResponse) GetUrl() *NotifyUrl {
@@ -7617,7 +7681,7 @@ type ListNotifyUrlsRequest struct {
 
 func (x *ListNotifyUrlsRequest) Reset() {
 	*x = ListNotifyUrlsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7629,7 +7693,7 @@ func (x *ListNotifyUrlsRequest) String() string {
 func (*ListNotifyUrlsRequest) ProtoMessage() {}
 
 func (x *ListNotifyUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[90]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7642,7 +7706,7 @@ func (x *ListNotifyUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNotifyUrlsRequest.ProtoReflect.Descriptor instead.
 func (*ListNotifyUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{90}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
 }
 
 // ListNotifyUrlsResponse describes the URLs.
@@ -7656,7 +7720,7 @@ type ListNotifyUrlsResponse struct {
 
 func (x *ListNotifyUrlsResponse) Reset() {
 	*x = ListNotifyUrlsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7668,7 +7732,7 @@ func (x *ListNotifyUrlsResponse) String() string {
 func (*ListNotifyUrlsResponse) ProtoMessage() {}
 
 func (x *ListNotifyUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[91]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7681,7 +7745,7 @@ func (x *ListNotifyUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNotifyUrlsResponse.ProtoReflect.Descriptor instead.
 func (*ListNotifyUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{91}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListNotifyUrlsResponse) GetUrls() []*NotifyUrl {
@@ -7702,7 +7766,7 @@ type RemoveNotifyUrlRequest struct {
 
 func (x *RemoveNotifyUrlRequest) Reset() {
 	*x = RemoveNotifyUrlRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7714,7 +7778,7 @@ func (x *RemoveNotifyUrlRequest) String() string {
 func (*RemoveNotifyUrlRequest) ProtoMessage() {}
 
 func (x *RemoveNotifyUrlRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[92]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7727,7 +7791,7 @@ func (x *RemoveNotifyUrlRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNotifyUrlRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNotifyUrlRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{92}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RemoveNotifyUrlRequest) GetId() string {
@@ -7748,7 +7812,7 @@ type RemoveNotifyUrlResponse struct {
 
 func (x *RemoveNotifyUrlResponse) Reset() {
 	*x = RemoveNotifyUrlResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7824,7 @@ func (x *RemoveNotifyUrlResponse) String() string {
 func (*RemoveNotifyUrlResponse) ProtoMessage() {}
 
 func (x *RemoveNotifyUrlResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[93]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7837,7 @@ func (x *RemoveNotifyUrlResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNotifyUrlResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNotifyUrlResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{93}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RemoveNotifyUrlResponse) GetUrl() *NotifyUrl {
@@ -7796,7 +7860,7 @@ type GetSpecRequest struct {
 
 func (x *GetSpecRequest) Reset() {
 	*x = GetSpecRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7808,7 +7872,7 @@ func (x *GetSpecRequest) String() string {
 func (*GetSpecRequest) ProtoMessage() {}
 
 func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[94]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7821,7 +7885,7 @@ func (x *GetSpecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecRequest.ProtoReflect.Descriptor instead.
 func (*GetSpecRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{94}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetSpecRequest) GetResolved() bool {
@@ -7855,7 +7919,7 @@ type GetSpecResponse struct {
 
 func (x *GetSpecResponse) Reset() {
 	*x = GetSpecResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7867,7 +7931,7 @@ func (x *GetSpecResponse) String() string {
 func (*GetSpecResponse) ProtoMessage() {}
 
 func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[95]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7880,7 +7944,7 @@ func (x *GetSpecResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSpecResponse.ProtoReflect.Descriptor instead.
 func (*GetSpecResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{95}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GetSpecResponse) GetFile() string {
@@ -7934,7 +7998,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7946,7 +8010,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[96]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7959,7 +8023,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{96}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *BackupStatus) GetKind() BackupPlaceKind {
@@ -8020,7 +8084,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8032,7 +8096,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[97]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8045,7 +8109,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{97}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{98}
 }
 
 // CreateBackupResponse describes the new backup.
@@ -8065,7 +8129,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8077,7 +8141,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[98]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8090,7 +8154,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{98}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CreateBackupResponse) GetFile() *v1.BackupFile {
@@ -8132,7 +8196,7 @@ type BackUpGuestsRequest struct {
 
 func (x *BackUpGuestsRequest) Reset() {
 	*x = BackUpGuestsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8144,7 +8208,7 @@ func (x *BackUpGuestsRequest) String() string {
 func (*BackUpGuestsRequest) ProtoMessage() {}
 
 func (x *BackUpGuestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[99]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8157,7 +8221,7 @@ func (x *BackUpGuestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackUpGuestsRequest.ProtoReflect.Descriptor instead.
 func (*BackUpGuestsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{99}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *BackUpGuestsRequest) GetGuests() []string {
@@ -8180,7 +8244,7 @@ type BackUpGuestsResponse struct {
 
 func (x *BackUpGuestsResponse) Reset() {
 	*x = BackUpGuestsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8192,7 +8256,7 @@ func (x *BackUpGuestsResponse) String() string {
 func (*BackUpGuestsResponse) ProtoMessage() {}
 
 func (x *BackUpGuestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8205,7 +8269,7 @@ func (x *BackUpGuestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackUpGuestsResponse.ProtoReflect.Descriptor instead.
 func (*BackUpGuestsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{100}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *BackUpGuestsResponse) GetBackups() []*GuestBackup {
@@ -8237,7 +8301,7 @@ type GuestBackup struct {
 
 func (x *GuestBackup) Reset() {
 	*x = GuestBackup{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8249,7 +8313,7 @@ func (x *GuestBackup) String() string {
 func (*GuestBackup) ProtoMessage() {}
 
 func (x *GuestBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8262,7 +8326,7 @@ func (x *GuestBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GuestBackup.ProtoReflect.Descriptor instead.
 func (*GuestBackup) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{101}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GuestBackup) GetGuest() string {
@@ -8305,7 +8369,7 @@ type TestVolumesRequest struct {
 
 func (x *TestVolumesRequest) Reset() {
 	*x = TestVolumesRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8317,7 +8381,7 @@ func (x *TestVolumesRequest) String() string {
 func (*TestVolumesRequest) ProtoMessage() {}
 
 func (x *TestVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8330,7 +8394,7 @@ func (x *TestVolumesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestVolumesRequest.ProtoReflect.Descriptor instead.
 func (*TestVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{102}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *TestVolumesRequest) GetGuests() []string {
@@ -8383,7 +8447,7 @@ type TestVolumesResponse struct {
 
 func (x *TestVolumesResponse) Reset() {
 	*x = TestVolumesResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8395,7 +8459,7 @@ func (x *TestVolumesResponse) String() string {
 func (*TestVolumesResponse) ProtoMessage() {}
 
 func (x *TestVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8408,7 +8472,7 @@ func (x *TestVolumesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestVolumesResponse.ProtoReflect.Descriptor instead.
 func (*TestVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{103}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *TestVolumesResponse) GetPlan() *v1.Plan {
@@ -8441,7 +8505,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8453,7 +8517,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8466,7 +8530,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{104}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{105}
 }
 
 // BackupCopy is a backup at one destination.
@@ -8484,7 +8548,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8496,7 +8560,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8509,7 +8573,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{105}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -8546,7 +8610,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8558,7 +8622,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8571,7 +8635,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{106}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -8599,7 +8663,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8611,7 +8675,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8624,7 +8688,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{107}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -8645,7 +8709,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8721,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8734,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{108}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -8697,7 +8761,7 @@ type MissingVolume struct {
 
 func (x *MissingVolume) Reset() {
 	*x = MissingVolume{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8709,7 +8773,7 @@ func (x *MissingVolume) String() string {
 func (*MissingVolume) ProtoMessage() {}
 
 func (x *MissingVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8722,7 +8786,7 @@ func (x *MissingVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
 func (*MissingVolume) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{109}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *MissingVolume) GetVolume() *v1.LocalVolume {
@@ -8766,7 +8830,7 @@ type InspectK3SRequest struct {
 
 func (x *InspectK3SRequest) Reset() {
 	*x = InspectK3SRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8778,7 +8842,7 @@ func (x *InspectK3SRequest) String() string {
 func (*InspectK3SRequest) ProtoMessage() {}
 
 func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8791,7 +8855,7 @@ func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
 func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{110}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *InspectK3SRequest) GetHost() string {
@@ -8819,7 +8883,7 @@ type InspectK3SResponse struct {
 
 func (x *InspectK3SResponse) Reset() {
 	*x = InspectK3SResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8831,7 +8895,7 @@ func (x *InspectK3SResponse) String() string {
 func (*InspectK3SResponse) ProtoMessage() {}
 
 func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8844,7 +8908,7 @@ func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
 func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{111}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
@@ -8865,7 +8929,7 @@ type DescribeHostRequest struct {
 
 func (x *DescribeHostRequest) Reset() {
 	*x = DescribeHostRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8877,7 +8941,7 @@ func (x *DescribeHostRequest) String() string {
 func (*DescribeHostRequest) ProtoMessage() {}
 
 func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8890,7 +8954,7 @@ func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
 func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{112}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DescribeHostRequest) GetHost() string {
@@ -8911,7 +8975,7 @@ type DescribeHostResponse struct {
 
 func (x *DescribeHostResponse) Reset() {
 	*x = DescribeHostResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8923,7 +8987,7 @@ func (x *DescribeHostResponse) String() string {
 func (*DescribeHostResponse) ProtoMessage() {}
 
 func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8936,7 +9000,7 @@ func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
 func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{113}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
@@ -8974,14 +9038,19 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
 	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\x12\x15\n" +
 	"\x05vmids\x18\xb6\a \x03(\x05R\x05vmids\x12:\n" +
-	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\"\xd6\x01\n" +
+	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\"\x8d\x02\n" +
 	"\fFilesRequest\x12\x18\n" +
 	"\atargets\x18\x01 \x03(\tR\atargets\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x122\n" +
 	"\x06before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x18\n" +
 	"\astorage\x18\x05 \x01(\tR\astorage\x12\x12\n" +
-	"\x04undo\x18\x06 \x01(\bR\x04undo\"\xde\x02\n" +
+	"\x04undo\x18\x06 \x01(\bR\x04undo\x125\n" +
+	"\x04zone\x18\a \x03(\v2!.homelab.controller.v1.ZonePeriodR\x04zone\"V\n" +
+	"\n" +
+	"ZonePeriod\x120\n" +
+	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x05R\x06offset\"\xde\x02\n" +
 	"\vPlanRequest\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\fR\x04spec\x12\x1b\n" +
 	"\tspec_name\x18\x02 \x01(\tR\bspecName\x12>\n" +
@@ -9727,7 +9796,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -9735,423 +9804,426 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(BackupPlaceKind)(0),              // 3: homelab.controller.v1.BackupPlaceKind
 	(*Operation)(nil),                 // 4: homelab.controller.v1.Operation
 	(*FilesRequest)(nil),              // 5: homelab.controller.v1.FilesRequest
-	(*PlanRequest)(nil),               // 6: homelab.controller.v1.PlanRequest
-	(*PlanResponse)(nil),              // 7: homelab.controller.v1.PlanResponse
-	(*ApplyRequest)(nil),              // 8: homelab.controller.v1.ApplyRequest
-	(*StopGoalRequest)(nil),           // 9: homelab.controller.v1.StopGoalRequest
-	(*StopGoalResponse)(nil),          // 10: homelab.controller.v1.StopGoalResponse
-	(*ApplyResponse)(nil),             // 11: homelab.controller.v1.ApplyResponse
-	(*GuestStatus)(nil),               // 12: homelab.controller.v1.GuestStatus
-	(*GuestCopy)(nil),                 // 13: homelab.controller.v1.GuestCopy
-	(*OldVm)(nil),                     // 14: homelab.controller.v1.OldVm
-	(*ClusterStatus)(nil),             // 15: homelab.controller.v1.ClusterStatus
-	(*RestoreRehearsal)(nil),          // 16: homelab.controller.v1.RestoreRehearsal
-	(*VoterCount)(nil),                // 17: homelab.controller.v1.VoterCount
-	(*ClusterFinding)(nil),            // 18: homelab.controller.v1.ClusterFinding
-	(*MemberStatus)(nil),              // 19: homelab.controller.v1.MemberStatus
-	(*StatusRequest)(nil),             // 20: homelab.controller.v1.StatusRequest
-	(*StatusResponse)(nil),            // 21: homelab.controller.v1.StatusResponse
-	(*Alerting)(nil),                  // 22: homelab.controller.v1.Alerting
-	(*ChangedNetwork)(nil),            // 23: homelab.controller.v1.ChangedNetwork
-	(*SelftestStatus)(nil),            // 24: homelab.controller.v1.SelftestStatus
-	(*HoldSelftestRequest)(nil),       // 25: homelab.controller.v1.HoldSelftestRequest
-	(*HoldSelftestResponse)(nil),      // 26: homelab.controller.v1.HoldSelftestResponse
-	(*Advice)(nil),                    // 27: homelab.controller.v1.Advice
-	(*SpecState)(nil),                 // 28: homelab.controller.v1.SpecState
-	(*GoalStatus)(nil),                // 29: homelab.controller.v1.GoalStatus
-	(*ImageStatus)(nil),               // 30: homelab.controller.v1.ImageStatus
-	(*RunRecord)(nil),                 // 31: homelab.controller.v1.RunRecord
-	(*ListRunsRequest)(nil),           // 32: homelab.controller.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),          // 33: homelab.controller.v1.ListRunsResponse
-	(*FollowRunRequest)(nil),          // 34: homelab.controller.v1.FollowRunRequest
-	(*FollowRunResponse)(nil),         // 35: homelab.controller.v1.FollowRunResponse
-	(*ExecRequest)(nil),               // 36: homelab.controller.v1.ExecRequest
-	(*ExecResponse)(nil),              // 37: homelab.controller.v1.ExecResponse
-	(*KubeconfigRequest)(nil),         // 38: homelab.controller.v1.KubeconfigRequest
-	(*KubeconfigResponse)(nil),        // 39: homelab.controller.v1.KubeconfigResponse
-	(*VersionRequest)(nil),            // 40: homelab.controller.v1.VersionRequest
-	(*VersionResponse)(nil),           // 41: homelab.controller.v1.VersionResponse
-	(*WhyRequest)(nil),                // 42: homelab.controller.v1.WhyRequest
-	(*WhyEntry)(nil),                  // 43: homelab.controller.v1.WhyEntry
-	(*WhyResponse)(nil),               // 44: homelab.controller.v1.WhyResponse
-	(*PauseRequest)(nil),              // 45: homelab.controller.v1.PauseRequest
-	(*PauseResponse)(nil),             // 46: homelab.controller.v1.PauseResponse
-	(*ResumeRequest)(nil),             // 47: homelab.controller.v1.ResumeRequest
-	(*ResumeResponse)(nil),            // 48: homelab.controller.v1.ResumeResponse
-	(*OrphansRequest)(nil),            // 49: homelab.controller.v1.OrphansRequest
-	(*OrphansResponse)(nil),           // 50: homelab.controller.v1.OrphansResponse
-	(*HolderStatus)(nil),              // 51: homelab.controller.v1.HolderStatus
-	(*ListSnapshotsRequest)(nil),      // 52: homelab.controller.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),     // 53: homelab.controller.v1.ListSnapshotsResponse
-	(*DeleteSnapshotsRequest)(nil),    // 54: homelab.controller.v1.DeleteSnapshotsRequest
-	(*DeleteSnapshotsResponse)(nil),   // 55: homelab.controller.v1.DeleteSnapshotsResponse
-	(*ListAuditRequest)(nil),          // 56: homelab.controller.v1.ListAuditRequest
-	(*ListAuditResponse)(nil),         // 57: homelab.controller.v1.ListAuditResponse
-	(*AuditEntry)(nil),                // 58: homelab.controller.v1.AuditEntry
-	(*RevokeCertificateRequest)(nil),  // 59: homelab.controller.v1.RevokeCertificateRequest
-	(*RevokeCertificateResponse)(nil), // 60: homelab.controller.v1.RevokeCertificateResponse
-	(*CreateTokenRequest)(nil),        // 61: homelab.controller.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),       // 62: homelab.controller.v1.CreateTokenResponse
-	(*TokenStatus)(nil),               // 63: homelab.controller.v1.TokenStatus
-	(*ListTokensRequest)(nil),         // 64: homelab.controller.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),        // 65: homelab.controller.v1.ListTokensResponse
-	(*RevokeTokenRequest)(nil),        // 66: homelab.controller.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),       // 67: homelab.controller.v1.RevokeTokenResponse
-	(*CreateSessionRequest)(nil),      // 68: homelab.controller.v1.CreateSessionRequest
-	(*CreateSessionResponse)(nil),     // 69: homelab.controller.v1.CreateSessionResponse
-	(*SessionStatus)(nil),             // 70: homelab.controller.v1.SessionStatus
-	(*ListSessionsRequest)(nil),       // 71: homelab.controller.v1.ListSessionsRequest
-	(*ListSessionsResponse)(nil),      // 72: homelab.controller.v1.ListSessionsResponse
-	(*RevokeSessionRequest)(nil),      // 73: homelab.controller.v1.RevokeSessionRequest
-	(*RevokeSessionResponse)(nil),     // 74: homelab.controller.v1.RevokeSessionResponse
-	(*TrustRequest)(nil),              // 75: homelab.controller.v1.TrustRequest
-	(*TrustResponse)(nil),             // 76: homelab.controller.v1.TrustResponse
-	(*CertificateStatus)(nil),         // 77: homelab.controller.v1.CertificateStatus
-	(*RotateGossipRequest)(nil),       // 78: homelab.controller.v1.RotateGossipRequest
-	(*RotateGossipResponse)(nil),      // 79: homelab.controller.v1.RotateGossipResponse
-	(*OfferRootRequest)(nil),          // 80: homelab.controller.v1.OfferRootRequest
-	(*OfferRootResponse)(nil),         // 81: homelab.controller.v1.OfferRootResponse
-	(*IssuingCertificate)(nil),        // 82: homelab.controller.v1.IssuingCertificate
-	(*AddRootRequest)(nil),            // 83: homelab.controller.v1.AddRootRequest
-	(*AddRootResponse)(nil),           // 84: homelab.controller.v1.AddRootResponse
-	(*TrustHolder)(nil),               // 85: homelab.controller.v1.TrustHolder
-	(*DropRootsRequest)(nil),          // 86: homelab.controller.v1.DropRootsRequest
-	(*DropRootsResponse)(nil),         // 87: homelab.controller.v1.DropRootsResponse
-	(*TestNotificationsRequest)(nil),  // 88: homelab.controller.v1.TestNotificationsRequest
-	(*TestNotificationsResponse)(nil), // 89: homelab.controller.v1.TestNotificationsResponse
-	(*NotificationResult)(nil),        // 90: homelab.controller.v1.NotificationResult
-	(*NotifyUrl)(nil),                 // 91: homelab.controller.v1.NotifyUrl
-	(*AddNotifyUrlRequest)(nil),       // 92: homelab.controller.v1.AddNotifyUrlRequest
-	(*AddNotifyUrlResponse)(nil),      // 93: homelab.controller.v1.AddNotifyUrlResponse
-	(*ListNotifyUrlsRequest)(nil),     // 94: homelab.controller.v1.ListNotifyUrlsRequest
-	(*ListNotifyUrlsResponse)(nil),    // 95: homelab.controller.v1.ListNotifyUrlsResponse
-	(*RemoveNotifyUrlRequest)(nil),    // 96: homelab.controller.v1.RemoveNotifyUrlRequest
-	(*RemoveNotifyUrlResponse)(nil),   // 97: homelab.controller.v1.RemoveNotifyUrlResponse
-	(*GetSpecRequest)(nil),            // 98: homelab.controller.v1.GetSpecRequest
-	(*GetSpecResponse)(nil),           // 99: homelab.controller.v1.GetSpecResponse
-	(*BackupStatus)(nil),              // 100: homelab.controller.v1.BackupStatus
-	(*CreateBackupRequest)(nil),       // 101: homelab.controller.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil),      // 102: homelab.controller.v1.CreateBackupResponse
-	(*BackUpGuestsRequest)(nil),       // 103: homelab.controller.v1.BackUpGuestsRequest
-	(*BackUpGuestsResponse)(nil),      // 104: homelab.controller.v1.BackUpGuestsResponse
-	(*GuestBackup)(nil),               // 105: homelab.controller.v1.GuestBackup
-	(*TestVolumesRequest)(nil),        // 106: homelab.controller.v1.TestVolumesRequest
-	(*TestVolumesResponse)(nil),       // 107: homelab.controller.v1.TestVolumesResponse
-	(*ListBackupsRequest)(nil),        // 108: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 109: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 110: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 111: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 112: homelab.controller.v1.GetBackupResponse
-	(*MissingVolume)(nil),             // 113: homelab.controller.v1.MissingVolume
-	(*InspectK3SRequest)(nil),         // 114: homelab.controller.v1.InspectK3sRequest
-	(*InspectK3SResponse)(nil),        // 115: homelab.controller.v1.InspectK3sResponse
-	(*DescribeHostRequest)(nil),       // 116: homelab.controller.v1.DescribeHostRequest
-	(*DescribeHostResponse)(nil),      // 117: homelab.controller.v1.DescribeHostResponse
-	nil,                               // 118: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 119: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 120: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 121: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 122: homelab.controller.v1.StatusResponse.NotifyFailuresEntry
-	nil,                               // 123: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 124: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*timestamppb.Timestamp)(nil),     // 125: google.protobuf.Timestamp
-	(*v1.Plan)(nil),                   // 126: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 127: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 128: homelab.v1.Event
-	(*v1.Summary)(nil),                // 129: homelab.v1.Summary
-	(v1.Power)(0),                     // 130: homelab.v1.Power
-	(v1.Role)(0),                      // 131: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 132: homelab.v1.GuestLook
-	(*v1.Hardware)(nil),               // 133: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 134: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 135: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 136: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 137: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 138: homelab.v1.Note
-	(*v1.VolumeStatus)(nil),           // 139: homelab.v1.VolumeStatus
-	(*v1.FailedBackup)(nil),           // 140: homelab.v1.FailedBackup
-	(*v1.SetAsideFiles)(nil),          // 141: homelab.v1.SetAsideFiles
-	(*v1.VolumeTest)(nil),             // 142: homelab.v1.VolumeTest
-	(*v1.Fact)(nil),                   // 143: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 144: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 145: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 146: homelab.v1.Datastore
-	(*v1.AddOnFault)(nil),             // 147: homelab.v1.AddOnFault
-	(*v1.Application)(nil),            // 148: homelab.v1.Application
-	(*v1.EtcdMember)(nil),             // 149: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 150: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 151: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 152: homelab.v1.PodFindings
-	(*v1.BackupSpace)(nil),            // 153: homelab.v1.BackupSpace
-	(*v1.UnprunedArchive)(nil),        // 154: homelab.v1.UnprunedArchive
-	(*v1.JobHandover)(nil),            // 155: homelab.v1.JobHandover
-	(v1.ImageType)(0),                 // 156: homelab.v1.ImageType
-	(v1.Verification)(0),              // 157: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 158: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 159: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 160: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 161: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 162: homelab.v1.BackupFile
-	(*v1.Evidence)(nil),               // 163: homelab.v1.Evidence
-	(*v1.K3SLook)(nil),                // 164: homelab.v1.K3sLook
+	(*ZonePeriod)(nil),                // 6: homelab.controller.v1.ZonePeriod
+	(*PlanRequest)(nil),               // 7: homelab.controller.v1.PlanRequest
+	(*PlanResponse)(nil),              // 8: homelab.controller.v1.PlanResponse
+	(*ApplyRequest)(nil),              // 9: homelab.controller.v1.ApplyRequest
+	(*StopGoalRequest)(nil),           // 10: homelab.controller.v1.StopGoalRequest
+	(*StopGoalResponse)(nil),          // 11: homelab.controller.v1.StopGoalResponse
+	(*ApplyResponse)(nil),             // 12: homelab.controller.v1.ApplyResponse
+	(*GuestStatus)(nil),               // 13: homelab.controller.v1.GuestStatus
+	(*GuestCopy)(nil),                 // 14: homelab.controller.v1.GuestCopy
+	(*OldVm)(nil),                     // 15: homelab.controller.v1.OldVm
+	(*ClusterStatus)(nil),             // 16: homelab.controller.v1.ClusterStatus
+	(*RestoreRehearsal)(nil),          // 17: homelab.controller.v1.RestoreRehearsal
+	(*VoterCount)(nil),                // 18: homelab.controller.v1.VoterCount
+	(*ClusterFinding)(nil),            // 19: homelab.controller.v1.ClusterFinding
+	(*MemberStatus)(nil),              // 20: homelab.controller.v1.MemberStatus
+	(*StatusRequest)(nil),             // 21: homelab.controller.v1.StatusRequest
+	(*StatusResponse)(nil),            // 22: homelab.controller.v1.StatusResponse
+	(*Alerting)(nil),                  // 23: homelab.controller.v1.Alerting
+	(*ChangedNetwork)(nil),            // 24: homelab.controller.v1.ChangedNetwork
+	(*SelftestStatus)(nil),            // 25: homelab.controller.v1.SelftestStatus
+	(*HoldSelftestRequest)(nil),       // 26: homelab.controller.v1.HoldSelftestRequest
+	(*HoldSelftestResponse)(nil),      // 27: homelab.controller.v1.HoldSelftestResponse
+	(*Advice)(nil),                    // 28: homelab.controller.v1.Advice
+	(*SpecState)(nil),                 // 29: homelab.controller.v1.SpecState
+	(*GoalStatus)(nil),                // 30: homelab.controller.v1.GoalStatus
+	(*ImageStatus)(nil),               // 31: homelab.controller.v1.ImageStatus
+	(*RunRecord)(nil),                 // 32: homelab.controller.v1.RunRecord
+	(*ListRunsRequest)(nil),           // 33: homelab.controller.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),          // 34: homelab.controller.v1.ListRunsResponse
+	(*FollowRunRequest)(nil),          // 35: homelab.controller.v1.FollowRunRequest
+	(*FollowRunResponse)(nil),         // 36: homelab.controller.v1.FollowRunResponse
+	(*ExecRequest)(nil),               // 37: homelab.controller.v1.ExecRequest
+	(*ExecResponse)(nil),              // 38: homelab.controller.v1.ExecResponse
+	(*KubeconfigRequest)(nil),         // 39: homelab.controller.v1.KubeconfigRequest
+	(*KubeconfigResponse)(nil),        // 40: homelab.controller.v1.KubeconfigResponse
+	(*VersionRequest)(nil),            // 41: homelab.controller.v1.VersionRequest
+	(*VersionResponse)(nil),           // 42: homelab.controller.v1.VersionResponse
+	(*WhyRequest)(nil),                // 43: homelab.controller.v1.WhyRequest
+	(*WhyEntry)(nil),                  // 44: homelab.controller.v1.WhyEntry
+	(*WhyResponse)(nil),               // 45: homelab.controller.v1.WhyResponse
+	(*PauseRequest)(nil),              // 46: homelab.controller.v1.PauseRequest
+	(*PauseResponse)(nil),             // 47: homelab.controller.v1.PauseResponse
+	(*ResumeRequest)(nil),             // 48: homelab.controller.v1.ResumeRequest
+	(*ResumeResponse)(nil),            // 49: homelab.controller.v1.ResumeResponse
+	(*OrphansRequest)(nil),            // 50: homelab.controller.v1.OrphansRequest
+	(*OrphansResponse)(nil),           // 51: homelab.controller.v1.OrphansResponse
+	(*HolderStatus)(nil),              // 52: homelab.controller.v1.HolderStatus
+	(*ListSnapshotsRequest)(nil),      // 53: homelab.controller.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),     // 54: homelab.controller.v1.ListSnapshotsResponse
+	(*DeleteSnapshotsRequest)(nil),    // 55: homelab.controller.v1.DeleteSnapshotsRequest
+	(*DeleteSnapshotsResponse)(nil),   // 56: homelab.controller.v1.DeleteSnapshotsResponse
+	(*ListAuditRequest)(nil),          // 57: homelab.controller.v1.ListAuditRequest
+	(*ListAuditResponse)(nil),         // 58: homelab.controller.v1.ListAuditResponse
+	(*AuditEntry)(nil),                // 59: homelab.controller.v1.AuditEntry
+	(*RevokeCertificateRequest)(nil),  // 60: homelab.controller.v1.RevokeCertificateRequest
+	(*RevokeCertificateResponse)(nil), // 61: homelab.controller.v1.RevokeCertificateResponse
+	(*CreateTokenRequest)(nil),        // 62: homelab.controller.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),       // 63: homelab.controller.v1.CreateTokenResponse
+	(*TokenStatus)(nil),               // 64: homelab.controller.v1.TokenStatus
+	(*ListTokensRequest)(nil),         // 65: homelab.controller.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),        // 66: homelab.controller.v1.ListTokensResponse
+	(*RevokeTokenRequest)(nil),        // 67: homelab.controller.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),       // 68: homelab.controller.v1.RevokeTokenResponse
+	(*CreateSessionRequest)(nil),      // 69: homelab.controller.v1.CreateSessionRequest
+	(*CreateSessionResponse)(nil),     // 70: homelab.controller.v1.CreateSessionResponse
+	(*SessionStatus)(nil),             // 71: homelab.controller.v1.SessionStatus
+	(*ListSessionsRequest)(nil),       // 72: homelab.controller.v1.ListSessionsRequest
+	(*ListSessionsResponse)(nil),      // 73: homelab.controller.v1.ListSessionsResponse
+	(*RevokeSessionRequest)(nil),      // 74: homelab.controller.v1.RevokeSessionRequest
+	(*RevokeSessionResponse)(nil),     // 75: homelab.controller.v1.RevokeSessionResponse
+	(*TrustRequest)(nil),              // 76: homelab.controller.v1.TrustRequest
+	(*TrustResponse)(nil),             // 77: homelab.controller.v1.TrustResponse
+	(*CertificateStatus)(nil),         // 78: homelab.controller.v1.CertificateStatus
+	(*RotateGossipRequest)(nil),       // 79: homelab.controller.v1.RotateGossipRequest
+	(*RotateGossipResponse)(nil),      // 80: homelab.controller.v1.RotateGossipResponse
+	(*OfferRootRequest)(nil),          // 81: homelab.controller.v1.OfferRootRequest
+	(*OfferRootResponse)(nil),         // 82: homelab.controller.v1.OfferRootResponse
+	(*IssuingCertificate)(nil),        // 83: homelab.controller.v1.IssuingCertificate
+	(*AddRootRequest)(nil),            // 84: homelab.controller.v1.AddRootRequest
+	(*AddRootResponse)(nil),           // 85: homelab.controller.v1.AddRootResponse
+	(*TrustHolder)(nil),               // 86: homelab.controller.v1.TrustHolder
+	(*DropRootsRequest)(nil),          // 87: homelab.controller.v1.DropRootsRequest
+	(*DropRootsResponse)(nil),         // 88: homelab.controller.v1.DropRootsResponse
+	(*TestNotificationsRequest)(nil),  // 89: homelab.controller.v1.TestNotificationsRequest
+	(*TestNotificationsResponse)(nil), // 90: homelab.controller.v1.TestNotificationsResponse
+	(*NotificationResult)(nil),        // 91: homelab.controller.v1.NotificationResult
+	(*NotifyUrl)(nil),                 // 92: homelab.controller.v1.NotifyUrl
+	(*AddNotifyUrlRequest)(nil),       // 93: homelab.controller.v1.AddNotifyUrlRequest
+	(*AddNotifyUrlResponse)(nil),      // 94: homelab.controller.v1.AddNotifyUrlResponse
+	(*ListNotifyUrlsRequest)(nil),     // 95: homelab.controller.v1.ListNotifyUrlsRequest
+	(*ListNotifyUrlsResponse)(nil),    // 96: homelab.controller.v1.ListNotifyUrlsResponse
+	(*RemoveNotifyUrlRequest)(nil),    // 97: homelab.controller.v1.RemoveNotifyUrlRequest
+	(*RemoveNotifyUrlResponse)(nil),   // 98: homelab.controller.v1.RemoveNotifyUrlResponse
+	(*GetSpecRequest)(nil),            // 99: homelab.controller.v1.GetSpecRequest
+	(*GetSpecResponse)(nil),           // 100: homelab.controller.v1.GetSpecResponse
+	(*BackupStatus)(nil),              // 101: homelab.controller.v1.BackupStatus
+	(*CreateBackupRequest)(nil),       // 102: homelab.controller.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil),      // 103: homelab.controller.v1.CreateBackupResponse
+	(*BackUpGuestsRequest)(nil),       // 104: homelab.controller.v1.BackUpGuestsRequest
+	(*BackUpGuestsResponse)(nil),      // 105: homelab.controller.v1.BackUpGuestsResponse
+	(*GuestBackup)(nil),               // 106: homelab.controller.v1.GuestBackup
+	(*TestVolumesRequest)(nil),        // 107: homelab.controller.v1.TestVolumesRequest
+	(*TestVolumesResponse)(nil),       // 108: homelab.controller.v1.TestVolumesResponse
+	(*ListBackupsRequest)(nil),        // 109: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 110: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 111: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 112: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 113: homelab.controller.v1.GetBackupResponse
+	(*MissingVolume)(nil),             // 114: homelab.controller.v1.MissingVolume
+	(*InspectK3SRequest)(nil),         // 115: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 116: homelab.controller.v1.InspectK3sResponse
+	(*DescribeHostRequest)(nil),       // 117: homelab.controller.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),      // 118: homelab.controller.v1.DescribeHostResponse
+	nil,                               // 119: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 120: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 121: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 122: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 123: homelab.controller.v1.StatusResponse.NotifyFailuresEntry
+	nil,                               // 124: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 125: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*timestamppb.Timestamp)(nil),     // 126: google.protobuf.Timestamp
+	(*v1.Plan)(nil),                   // 127: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 128: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 129: homelab.v1.Event
+	(*v1.Summary)(nil),                // 130: homelab.v1.Summary
+	(v1.Power)(0),                     // 131: homelab.v1.Power
+	(v1.Role)(0),                      // 132: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 133: homelab.v1.GuestLook
+	(*v1.Hardware)(nil),               // 134: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 135: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 136: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 137: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 138: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 139: homelab.v1.Note
+	(*v1.VolumeStatus)(nil),           // 140: homelab.v1.VolumeStatus
+	(*v1.FailedBackup)(nil),           // 141: homelab.v1.FailedBackup
+	(*v1.SetAsideFiles)(nil),          // 142: homelab.v1.SetAsideFiles
+	(*v1.VolumeTest)(nil),             // 143: homelab.v1.VolumeTest
+	(*v1.Fact)(nil),                   // 144: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 145: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 146: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 147: homelab.v1.Datastore
+	(*v1.AddOnFault)(nil),             // 148: homelab.v1.AddOnFault
+	(*v1.Application)(nil),            // 149: homelab.v1.Application
+	(*v1.EtcdMember)(nil),             // 150: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 151: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 152: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 153: homelab.v1.PodFindings
+	(*v1.BackupSpace)(nil),            // 154: homelab.v1.BackupSpace
+	(*v1.UnprunedArchive)(nil),        // 155: homelab.v1.UnprunedArchive
+	(*v1.JobHandover)(nil),            // 156: homelab.v1.JobHandover
+	(v1.ImageType)(0),                 // 157: homelab.v1.ImageType
+	(v1.Verification)(0),              // 158: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 159: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 160: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 161: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 162: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 163: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 164: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 165: homelab.v1.K3sLook
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	5,   // 1: homelab.controller.v1.Operation.files:type_name -> homelab.controller.v1.FilesRequest
-	125, // 2: homelab.controller.v1.FilesRequest.since:type_name -> google.protobuf.Timestamp
-	125, // 3: homelab.controller.v1.FilesRequest.before:type_name -> google.protobuf.Timestamp
-	4,   // 4: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	126, // 5: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	127, // 6: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
-	12,  // 7: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	4,   // 8: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	128, // 9: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	126, // 10: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	129, // 11: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	126, // 12: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	130, // 13: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
-	1,   // 14: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	131, // 15: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	132, // 16: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	125, // 17: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	125, // 18: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	133, // 19: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
-	14,  // 20: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	134, // 21: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	135, // 22: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	135, // 23: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	136, // 24: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	137, // 25: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	138, // 26: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	139, // 27: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	138, // 28: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
-	135, // 29: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
-	138, // 30: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
-	139, // 31: homelab.controller.v1.GuestStatus.data_disks:type_name -> homelab.v1.VolumeStatus
-	140, // 32: homelab.controller.v1.GuestStatus.failed_backup:type_name -> homelab.v1.FailedBackup
-	141, // 33: homelab.controller.v1.GuestStatus.set_aside:type_name -> homelab.v1.SetAsideFiles
-	13,  // 34: homelab.controller.v1.GuestStatus.copies:type_name -> homelab.controller.v1.GuestCopy
-	142, // 35: homelab.controller.v1.GuestStatus.tests:type_name -> homelab.v1.VolumeTest
-	143, // 36: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	144, // 37: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	143, // 38: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	19,  // 39: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	18,  // 40: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	125, // 41: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	145, // 42: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	143, // 43: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	17,  // 44: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	113, // 45: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	146, // 46: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	16,  // 47: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	139, // 48: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	125, // 49: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	138, // 50: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	138, // 51: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	147, // 52: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	148, // 53: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
-	139, // 54: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
-	138, // 55: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	138, // 56: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	135, // 57: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	149, // 58: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	127, // 59: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	12,  // 60: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	15,  // 61: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	125, // 62: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	30,  // 63: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	77,  // 64: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	150, // 65: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	12,  // 66: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	118, // 67: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	119, // 68: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	100, // 69: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	28,  // 70: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	21,  // 71: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	120, // 72: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	24,  // 73: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	121, // 74: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	23,  // 75: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	22,  // 76: homelab.controller.v1.StatusResponse.alerting:type_name -> homelab.controller.v1.Alerting
-	122, // 77: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
-	138, // 78: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	125, // 79: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	135, // 80: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	29,  // 81: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	151, // 82: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	29,  // 83: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	152, // 84: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	153, // 85: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
-	154, // 86: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
-	155, // 87: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
-	125, // 88: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	135, // 89: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	156, // 90: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	157, // 91: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	125, // 92: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	125, // 93: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	129, // 94: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	31,  // 95: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	128, // 96: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	31,  // 97: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	125, // 98: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	43,  // 99: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	12,  // 100: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	29,  // 101: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	158, // 102: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	138, // 103: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	51,  // 104: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	150, // 105: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	159, // 106: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	160, // 107: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	138, // 108: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	123, // 109: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	160, // 110: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	160, // 111: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	138, // 112: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	125, // 113: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	58,  // 114: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	125, // 115: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	125, // 116: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	70,  // 117: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	63,  // 118: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	161, // 119: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	63,  // 120: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	125, // 121: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	125, // 122: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	125, // 123: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	63,  // 124: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	70,  // 125: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	125, // 126: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	125, // 127: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	125, // 128: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	70,  // 129: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	77,  // 130: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	77,  // 131: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	125, // 132: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	125, // 133: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	125, // 134: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	82,  // 135: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	82,  // 136: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	85,  // 137: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 138: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	125, // 139: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	85,  // 140: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	90,  // 141: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	125, // 142: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
-	91,  // 143: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	91,  // 144: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
-	91,  // 145: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	125, // 146: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 147: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	125, // 148: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	162, // 149: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	100, // 150: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	160, // 151: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	105, // 152: homelab.controller.v1.BackUpGuestsResponse.backups:type_name -> homelab.controller.v1.GuestBackup
-	128, // 153: homelab.controller.v1.BackUpGuestsResponse.event:type_name -> homelab.v1.Event
-	126, // 154: homelab.controller.v1.TestVolumesResponse.plan:type_name -> homelab.v1.Plan
-	128, // 155: homelab.controller.v1.TestVolumesResponse.event:type_name -> homelab.v1.Event
-	142, // 156: homelab.controller.v1.TestVolumesResponse.results:type_name -> homelab.v1.VolumeTest
-	162, // 157: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 158: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	109, // 159: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	138, // 160: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	136, // 161: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	124, // 162: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	163, // 163: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	125, // 164: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	125, // 165: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	27,  // 166: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	137, // 167: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	164, // 168: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	6,   // 169: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	8,   // 170: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	9,   // 171: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	20,  // 172: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	25,  // 173: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	32,  // 174: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	34,  // 175: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	116, // 176: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	36,  // 177: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	38,  // 178: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	40,  // 179: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	42,  // 180: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	45,  // 181: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	47,  // 182: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	49,  // 183: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	52,  // 184: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	54,  // 185: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	98,  // 186: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	101, // 187: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	103, // 188: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
-	106, // 189: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
-	108, // 190: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	111, // 191: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	56,  // 192: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	59,  // 193: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	61,  // 194: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	64,  // 195: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	66,  // 196: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	68,  // 197: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	71,  // 198: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	73,  // 199: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	75,  // 200: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	78,  // 201: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	80,  // 202: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	83,  // 203: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	86,  // 204: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	88,  // 205: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	92,  // 206: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
-	94,  // 207: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
-	96,  // 208: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
-	114, // 209: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	7,   // 210: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	11,  // 211: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	10,  // 212: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	21,  // 213: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	26,  // 214: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	33,  // 215: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	35,  // 216: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	117, // 217: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	37,  // 218: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	39,  // 219: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	41,  // 220: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	44,  // 221: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	46,  // 222: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	48,  // 223: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	50,  // 224: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	53,  // 225: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	55,  // 226: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	99,  // 227: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	102, // 228: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	104, // 229: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
-	107, // 230: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
-	110, // 231: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	112, // 232: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	57,  // 233: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	60,  // 234: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	62,  // 235: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	65,  // 236: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	67,  // 237: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	69,  // 238: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	72,  // 239: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	74,  // 240: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	76,  // 241: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	79,  // 242: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	81,  // 243: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	84,  // 244: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	87,  // 245: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	89,  // 246: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	93,  // 247: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
-	95,  // 248: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
-	97,  // 249: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
-	115, // 250: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	210, // [210:251] is the sub-list for method output_type
-	169, // [169:210] is the sub-list for method input_type
-	169, // [169:169] is the sub-list for extension type_name
-	169, // [169:169] is the sub-list for extension extendee
-	0,   // [0:169] is the sub-list for field type_name
+	126, // 2: homelab.controller.v1.FilesRequest.since:type_name -> google.protobuf.Timestamp
+	126, // 3: homelab.controller.v1.FilesRequest.before:type_name -> google.protobuf.Timestamp
+	6,   // 4: homelab.controller.v1.FilesRequest.zone:type_name -> homelab.controller.v1.ZonePeriod
+	126, // 5: homelab.controller.v1.ZonePeriod.since:type_name -> google.protobuf.Timestamp
+	4,   // 6: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
+	127, // 7: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	128, // 8: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	13,  // 9: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	4,   // 10: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
+	129, // 11: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	127, // 12: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	130, // 13: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	127, // 14: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	131, // 15: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	1,   // 16: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
+	132, // 17: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	133, // 18: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	126, // 19: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	126, // 20: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	134, // 21: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	15,  // 22: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
+	135, // 23: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	136, // 24: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	136, // 25: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	137, // 26: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	138, // 27: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	139, // 28: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	140, // 29: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	139, // 30: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	136, // 31: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	139, // 32: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
+	140, // 33: homelab.controller.v1.GuestStatus.data_disks:type_name -> homelab.v1.VolumeStatus
+	141, // 34: homelab.controller.v1.GuestStatus.failed_backup:type_name -> homelab.v1.FailedBackup
+	142, // 35: homelab.controller.v1.GuestStatus.set_aside:type_name -> homelab.v1.SetAsideFiles
+	14,  // 36: homelab.controller.v1.GuestStatus.copies:type_name -> homelab.controller.v1.GuestCopy
+	143, // 37: homelab.controller.v1.GuestStatus.tests:type_name -> homelab.v1.VolumeTest
+	144, // 38: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	145, // 39: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	144, // 40: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	20,  // 41: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	19,  // 42: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	126, // 43: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	146, // 44: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	144, // 45: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	18,  // 46: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	114, // 47: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	147, // 48: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	17,  // 49: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
+	140, // 50: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	126, // 51: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	139, // 52: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	139, // 53: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	148, // 54: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	149, // 55: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
+	140, // 56: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
+	139, // 57: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	139, // 58: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	136, // 59: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	150, // 60: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	128, // 61: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	13,  // 62: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	16,  // 63: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	126, // 64: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	31,  // 65: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	78,  // 66: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	151, // 67: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	13,  // 68: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	119, // 69: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	120, // 70: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	101, // 71: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	29,  // 72: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	22,  // 73: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	121, // 74: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	25,  // 75: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	122, // 76: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	24,  // 77: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
+	23,  // 78: homelab.controller.v1.StatusResponse.alerting:type_name -> homelab.controller.v1.Alerting
+	123, // 79: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
+	139, // 80: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	126, // 81: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	136, // 82: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	30,  // 83: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	152, // 84: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	30,  // 85: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	153, // 86: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	154, // 87: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
+	155, // 88: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
+	156, // 89: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
+	126, // 90: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	136, // 91: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	157, // 92: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	158, // 93: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	126, // 94: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	126, // 95: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	130, // 96: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	32,  // 97: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	129, // 98: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	32,  // 99: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	126, // 100: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	44,  // 101: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	13,  // 102: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	30,  // 103: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	159, // 104: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	139, // 105: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	52,  // 106: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	151, // 107: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	160, // 108: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	161, // 109: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	139, // 110: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	124, // 111: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	161, // 112: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	161, // 113: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	139, // 114: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	126, // 115: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	59,  // 116: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	126, // 117: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	126, // 118: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	71,  // 119: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	64,  // 120: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	162, // 121: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	64,  // 122: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	126, // 123: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	126, // 124: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	126, // 125: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	64,  // 126: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	71,  // 127: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	126, // 128: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	126, // 129: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	126, // 130: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	71,  // 131: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	78,  // 132: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	78,  // 133: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	126, // 134: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	126, // 135: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	126, // 136: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	83,  // 137: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	83,  // 138: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	86,  // 139: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 140: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	126, // 141: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	86,  // 142: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	91,  // 143: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	126, // 144: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
+	92,  // 145: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	92,  // 146: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
+	92,  // 147: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	126, // 148: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 149: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	126, // 150: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	163, // 151: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	101, // 152: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	161, // 153: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	106, // 154: homelab.controller.v1.BackUpGuestsResponse.backups:type_name -> homelab.controller.v1.GuestBackup
+	129, // 155: homelab.controller.v1.BackUpGuestsResponse.event:type_name -> homelab.v1.Event
+	127, // 156: homelab.controller.v1.TestVolumesResponse.plan:type_name -> homelab.v1.Plan
+	129, // 157: homelab.controller.v1.TestVolumesResponse.event:type_name -> homelab.v1.Event
+	143, // 158: homelab.controller.v1.TestVolumesResponse.results:type_name -> homelab.v1.VolumeTest
+	163, // 159: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 160: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	110, // 161: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	139, // 162: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	137, // 163: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	125, // 164: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	164, // 165: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	126, // 166: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	126, // 167: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	28,  // 168: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	138, // 169: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	165, // 170: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	7,   // 171: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	9,   // 172: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	10,  // 173: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	21,  // 174: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	26,  // 175: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	33,  // 176: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	35,  // 177: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	117, // 178: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	37,  // 179: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	39,  // 180: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	41,  // 181: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	43,  // 182: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	46,  // 183: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	48,  // 184: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	50,  // 185: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	53,  // 186: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	55,  // 187: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	99,  // 188: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	102, // 189: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	104, // 190: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
+	107, // 191: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
+	109, // 192: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	112, // 193: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	57,  // 194: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	60,  // 195: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	62,  // 196: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	65,  // 197: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	67,  // 198: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	69,  // 199: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	72,  // 200: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	74,  // 201: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	76,  // 202: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	79,  // 203: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	81,  // 204: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	84,  // 205: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	87,  // 206: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	89,  // 207: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	93,  // 208: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	95,  // 209: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	97,  // 210: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	115, // 211: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	8,   // 212: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	12,  // 213: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	11,  // 214: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	22,  // 215: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	27,  // 216: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	34,  // 217: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	36,  // 218: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	118, // 219: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	38,  // 220: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	40,  // 221: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	42,  // 222: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	45,  // 223: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	47,  // 224: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	49,  // 225: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	51,  // 226: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	54,  // 227: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	56,  // 228: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	100, // 229: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	103, // 230: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	105, // 231: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
+	108, // 232: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
+	111, // 233: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	113, // 234: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	58,  // 235: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	61,  // 236: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	63,  // 237: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	66,  // 238: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	68,  // 239: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	70,  // 240: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	73,  // 241: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	75,  // 242: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	77,  // 243: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	80,  // 244: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	82,  // 245: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	85,  // 246: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	88,  // 247: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	90,  // 248: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	94,  // 249: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	96,  // 250: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	98,  // 251: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	116, // 252: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	212, // [212:253] is the sub-list for method output_type
+	171, // [171:212] is the sub-list for method input_type
+	171, // [171:171] is the sub-list for extension type_name
+	171, // [171:171] is the sub-list for extension extendee
+	0,   // [0:171] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -10159,18 +10231,18 @@ func file_homelab_controller_v1_controller_proto_init() {
 	if File_homelab_controller_v1_controller_proto != nil {
 		return
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[7].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[8].OneofWrappers = []any{
 		(*ApplyResponse_Event)(nil),
 		(*ApplyResponse_ChangedPlan)(nil),
 		(*ApplyResponse_Summary)(nil),
 		(*ApplyResponse_Plan)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[8].OneofWrappers = []any{}
-	file_homelab_controller_v1_controller_proto_msgTypes[31].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[9].OneofWrappers = []any{}
+	file_homelab_controller_v1_controller_proto_msgTypes[32].OneofWrappers = []any{
 		(*FollowRunResponse_Event)(nil),
 		(*FollowRunResponse_Record)(nil),
 	}
-	file_homelab_controller_v1_controller_proto_msgTypes[33].OneofWrappers = []any{
+	file_homelab_controller_v1_controller_proto_msgTypes[34].OneofWrappers = []any{
 		(*ExecResponse_Stdout)(nil),
 		(*ExecResponse_Stderr)(nil),
 		(*ExecResponse_Exit)(nil),
@@ -10181,7 +10253,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   121,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
