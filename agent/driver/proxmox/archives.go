@@ -43,7 +43,7 @@ func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesReq
 
 	backups, err := d.listBackups(ctx, storages[i])
 	if err != nil {
-		return &driverv1.ListArchivesResponse{Failure: err.Error()}, nil //nolint:nilerr // the failure is the answer
+		return &driverv1.ListArchivesResponse{Failure: err.Error()}, nil
 	}
 
 	known := d.openArchiveCache(req.GetStorage(), backups)
