@@ -159,7 +159,7 @@ func TestBackupStorageGetsTheGuestsAndOurBackupsForRecover(t *testing.T) {
 	expect.Equal(t, "archives", len(archives), 2)
 
 	l.fault("storage-full", "pve2/nas")
-	l.mustPrint(3, "backup create", "Backup of VM 202 failed", "1 done, 1 failed")
+	l.mustPrint(3, "backup create", "No space left on device", "1 done, 1 failed")
 	l.fault("storage-full", "pve2/nas", "off")
 
 	// A destination that has worked fails no apply.
