@@ -272,6 +272,13 @@ func TestDoctorAccountsForAllArchives(t *testing.T) {
 	expect.Error(t, st.CheckRoomForBackups([]string{"worker-1"}), errdefs.ErrRefused)
 	expect.Contains(t, st.Handovers()[0].GetRisk(), earlier.GetVolid())
 
+	want := w.Desired()
+	for key, list := range want.Archives {
+		list.Failure = "not mounted"
+		want.Archives[key] = list
+	}
+	expect.NoError(t, "room on an absent storage", assess.Of(want, w.Observed(), w.Now).CheckRoomForBackups([]string{"worker-1"}))
+
 	w.Archives = w.Archives[:1]
 	st = assess.Of(w.Desired(), w.Observed(), w.Now)
 	expect.Equal(t, "risk with only our archives", st.Handovers()[0].GetRisk(), "")

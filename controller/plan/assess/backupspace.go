@@ -159,7 +159,9 @@ func addRetention(space *homelabv1.BackupSpace, own GuestArchives, limit int, ea
 func (st *State) CheckRoomForBackups(guests []string) error {
 	manual := map[string]int64{}
 	for _, g := range st.Guests {
-		if s := backupStorage(st, cmp.Or(g.Host, &inventory.Host{}), st.Spec.BackupStorage()); slices.Contains(guests, g.Name) && !s.isBackupServer() {
+		s := backupStorage(st, cmp.Or(g.Host, &inventory.Host{}), st.Spec.BackupStorage())
+		isAbsent := s.list.Failure != "" // its last known space proves nothing, and Proxmox reports the cause
+		if slices.Contains(guests, g.Name) && !s.isBackupServer() && !isAbsent {
 			manual[s.key] += s.nextArchiveBytes(g)
 		}
 	}
