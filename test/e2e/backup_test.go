@@ -158,13 +158,11 @@ func TestBackupStorageGetsTheGuestsAndOurBackupsForRecover(t *testing.T) {
 	archives, _ := filepath.Glob(nas + "/dump/*.vma.zst")
 	expect.Equal(t, "archives", len(archives), 2)
 
-	l.fault("storage-full", "pve2/nas")
-	l.mustPrint(3, "backup create", "No space left on device", "1 done, 1 failed")
-	l.fault("storage-full", "pve2/nas", "off")
+	l.fault("storage-off", "pve2/nas")
+	l.mustPrint(3, "backup create", "k3s-2 pve2 failed", "1 done, 1 failed")
 
 	// A destination that has worked fails no apply.
 	l.fault("storage-off", "pve1/nas")
-	l.fault("storage-off", "pve2/nas")
 	l.mustPrint(3, "backup create", "storage nas is not mounted")
 	expect.Absent(t, l.hlctl("apply", "-f", l.spec, "--yes").stdout, "cannot be written")
 	written, _ := filepath.Glob(l.path("hosts", "*", "root/mnt/pve/nas/homelab"))
