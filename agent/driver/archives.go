@@ -20,9 +20,7 @@ func (s *server) ListArchives(ctx context.Context, req *driverv1.ListArchivesReq
 
 func (c *client) DeleteArchive(ctx context.Context, req *driverv1.DeleteArchiveRequest, report Report) error {
 	resp, err := c.service.DeleteArchive(ctx, req)
-	for _, e := range resp.GetEvents() {
-		report(e)
-	}
+	report.replay(resp.GetEvents())
 	return fromStatus(ctx, err)
 }
 

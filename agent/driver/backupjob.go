@@ -10,9 +10,7 @@ import (
 
 func (c *client) SetBackupJob(ctx context.Context, req *driverv1.SetBackupJobRequest, report Report) error {
 	resp, err := c.service.SetBackupJob(ctx, req)
-	for _, e := range resp.GetEvents() {
-		report(e)
-	}
+	report.replay(resp.GetEvents())
 	return fromStatus(ctx, err)
 }
 

@@ -22,6 +22,13 @@ import (
 // call.
 type Report func(*homelabv1.Event)
 
+// replay reports the events that a call has returned in its response.
+func (r Report) replay(events []*homelabv1.Event) {
+	for _, e := range events {
+		r(e)
+	}
+}
+
 // Driver manages the VMs of one host.
 //
 // Immediately before it changes anything, a mutating call compares the request's identity with the VM. If another VM

@@ -26,9 +26,7 @@ func (s *server) SetCloudInit(req *driverv1.SetCloudInitRequest, stream driverv1
 
 func (c *client) AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report Report) error {
 	resp, err := c.service.AllowContent(ctx, req)
-	for _, e := range resp.GetEvents() {
-		report(e)
-	}
+	report.replay(resp.GetEvents())
 	return fromStatus(ctx, err)
 }
 
