@@ -62,8 +62,8 @@ if [ "${1:-}" = kubernetes ]; then
 	exit 0
 fi
 
-debian bzip2 chromium gcc iproute2 libc6-dev lintian mmdebstrap mosquitto mosquitto-clients mount openssh-client \
-	perl procps prometheus python3 qemu-user-static shellcheck systemd systemd-container xz-utils
+debian bzip2 chromium gcc iproute2 libc6-dev lintian lzop mmdebstrap mosquitto mosquitto-clients mount openssh-client \
+	perl procps prometheus python3 qemu-user-static shellcheck systemd systemd-container xz-utils zstd
 
 # The base image for the tests with systemd and for the tests of the .deb.
 if [ ! -f "$deps/debian.tar" ]; then

@@ -4,6 +4,8 @@
 package stall
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -33,10 +35,15 @@ var overdue sync.Map
 
 // Call returns the result of access, or ErrHangs after the timeout. access then continues, so it must write to nothing that the
 // caller uses. While an earlier call for the folder hangs, the timeout counts from the start of that call.
-func Call[T any](folder string, timeout time.Duration, access func() (T, error)) (none T, _ error) {
+func Call[T any](folder string, timeout time.Duration, access func() (T, error)) (T, error) {
+	return CallContext(context.Background(), folder, timeout, access)
+}
+
+// CallContext is like Call, but also returns when ctx ends.
+func CallContext[T any](ctx context.Context, folder string, timeout time.Duration, access func() (T, error)) (none T, _ error) {
 	if earlier, ok := overdue.Load(folder); ok {
-		if !earlier.(*call).endsWithin(timeout) {
-			return none, hangError(folder)
+		if !earlier.(*call).endsWithin(ctx, timeout) {
+			return none, cmp.Or(context.Cause(ctx), hangError(folder))
 		}
 		overdue.CompareAndDelete(folder, earlier)
 	}
@@ -49,11 +56,14 @@ func Call[T any](folder string, timeout time.Duration, access func() (T, error))
 		value, err = access()
 	}()
 
-	if !c.endsWithin(timeout) {
-		overdue.Store(folder, c)
-		return none, hangError(folder)
+	if c.endsWithin(ctx, timeout) {
+		return value, err
 	}
-	return value, err
+	if ctx.Err() != nil {
+		return none, context.Cause(ctx)
+	}
+	overdue.Store(folder, c)
+	return none, hangError(folder)
 }
 
 // Do is Call for an access without a result.
@@ -66,9 +76,10 @@ func hangError(folder string) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "%s %w", folder, ErrHangs)
 }
 
-func (c *call) endsWithin(timeout time.Duration) bool {
+func (c *call) endsWithin(ctx context.Context, timeout time.Duration) bool {
 	select {
 	case <-c.done:
+	case <-ctx.Done():
 	case <-time.After(time.Until(c.began.Add(timeout))):
 	}
 	select {
