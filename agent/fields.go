@@ -143,6 +143,9 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.FileRestore.archive":                 address,
 	"homelab.v1.RestoreTarget.earlier_archive":       line, // it is only displayed
 
+	"homelab.agent.v1.SavedPath.path":              line, // it is only compared
+	"homelab.agent.v1.SearchFileListsRequest.path": line, // find gets it as an absolute path
+
 	"homelab.v1.BackupJob.schedule":  schedule,
 	"homelab.v1.BackupJob.retention": retention,
 	// These are arguments of their own.

@@ -280,6 +280,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.EndCopy(t.Context(), m.(*agentv1.EndCopyRequest))
 			return err
 		},
+		"SearchFileLists": func(m proto.Message) error {
+			_, err := w.svc.SearchFileLists(t.Context(), m.(*agentv1.SearchFileListsRequest))
+			return err
+		},
 		"ProtectArchive": func(m proto.Message) error {
 			_, err := w.svc.ProtectArchive(t.Context(), m.(*agentv1.ProtectArchiveRequest))
 			return err

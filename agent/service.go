@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/agent/cluster"
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/evidence"
+	"github.com/homeiac/homelab/agent/filelist"
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
@@ -44,6 +45,7 @@ type Service struct {
 	guests     *guest.Finder
 	cluster    *cluster.Steps
 	restorer   *restore.Restorer
+	fileLists  *filelist.Lists
 	updater    *osupdate.Updater
 	evidence   *evidence.Collector
 	handlers   map[homelabv1.Action]step.Handler
@@ -81,6 +83,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	}
 	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
+	s.fileLists = &filelist.Lists{Dir: filepath.Join(cfg.State, "file-lists"), Host: s.host, Run: s.runOverSSH, Now: s.now, Log: log}
 	s.evidence = &evidence.Collector{Host: s.host, Guests: s.guests}
 	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
 	s.cluster = &cluster.Steps{

@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func volumesRestoreCommand(env *command.Env) *cobra.Command {
@@ -31,9 +32,9 @@ is one of these:
   NAMESPACE/CLAIM/PATH   a file or folder, from the top of the claim; nothing restarts
   GUEST:/PATH            a file or folder on a data disk of any guest
 
-restore takes the newest backup. If that lacks the path, restore changes nothing, and
-prints the command for the backup before. To choose one for --from, list the backups:
-hlctl volumes ls TARGET
+restore takes the newest version that a backup has, also of a file that was deleted days
+ago. If the backup lacks the path, restore changes nothing. To choose another version
+for --from, list them: hlctl volumes ls TARGET
 
 Nothing is overwritten or deleted. What restore replaces is set aside, and --undo brings
 it back. Several targets come from the backups of the same night. If you have deleted an
@@ -121,21 +122,16 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 		deleted bool
 	}
 	var all []backup
-	known := false
 	for _, s := range problem.Specs(resp) {
 		deleted := s.GetCluster().GetDeletedVolumes()
 		for _, v := range slices.Concat(words.AllData(s), deleted) {
 			if !strings.HasPrefix(target+"/", words.TargetOf(v)+"/") && !strings.HasPrefix(target+"/", v.GetGuest()+":"+v.GetPath()+"/") {
 				continue
 			}
-			known = true
 			for _, a := range v.GetArchives() {
 				all = append(all, backup{a, slices.Contains(deleted, v)})
 			}
 		}
-	}
-	if !known {
-		return fmt.Errorf("%s is in no claim and on no data disk; see: hlctl volumes", target)
 	}
 	slices.SortStableFunc(all, func(a, b backup) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
 
@@ -155,6 +151,6 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 			return
 		}
 		env.PrintTable([]string{"TIME", "ARCHIVE", ""}, rows)
-		env.Println("\nThese backups have the volume. Only a restore shows which files they have.")
+		env.Println("\nTo see their files: " + env.CommandLine(remediation.ListBackups, target+"/"))
 	})
 }

@@ -99,11 +99,15 @@ Exit code 0, whatever it shows.`,
 
 func volumesListCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "ls [TARGET]", Aliases: []string{"list"}, Short: "List the volumes, or all backups of one", Args: cobra.MaximumNArgs(1),
-		Long: `ls without an argument is the same as hlctl volumes. With a target, such as a claim, it
-lists the backups that have the target's volume, newest first. Those of an earlier claim
-with the same name are included.`,
-		Example: "  hlctl volumes ls apps/photos\n  hlctl volumes ls docker:/var/lib/docker",
+		Use: "ls [TARGET]", Aliases: []string{"list"}, Short: "List the volumes, their backups, or the files in them", Args: cobra.MaximumNArgs(1),
+		Long: `ls without an argument is the same as hlctl volumes. With a claim or a data disk, it
+lists the backups that have that volume, newest first. Those of an earlier claim with
+the same name are included.
+
+With the path of a file, ls shows its versions. With the path of a folder, it shows the
+entries, including deleted ones. For the top folder of a volume, end with a slash. Only
+admins may list files.`,
+		Example: "  hlctl volumes ls apps/photos\n  hlctl volumes ls apps/photos/\n  hlctl volumes ls docker:/var/lib/docker",
 		RunE:    func(cmd *cobra.Command, args []string) error { return listVolumes(cmd.Context(), env, args) },
 	}
 }
@@ -113,10 +117,21 @@ func listVolumes(ctx context.Context, env *command.Env, targets []string) error 
 	switch {
 	case err != nil:
 		return err
-	case len(targets) > 0:
+	case len(targets) == 0:
+		return printVolumes(env, resp)
+	case isVolume(resp, targets[0]):
 		return printBackupsOf(env, resp, targets[0])
 	}
-	return printVolumes(env, resp)
+	return listFiles(ctx, env, targets[0])
+}
+
+// isVolume reports whether a target names a present or deleted volume itself.
+func isVolume(resp *controllerv1.StatusResponse, target string) bool {
+	return slices.ContainsFunc(problem.Specs(resp), func(s *controllerv1.StatusResponse) bool {
+		return slices.ContainsFunc(slices.Concat(words.AllData(s), s.GetCluster().GetDeletedVolumes()), func(v *homelabv1.VolumeStatus) bool {
+			return target == words.TargetOf(v) || target == v.GetGuest()+":"+v.GetPath()
+		})
+	})
 }
 
 func printVolumes(env *command.Env, resp *controllerv1.StatusResponse) error {

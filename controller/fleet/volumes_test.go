@@ -30,7 +30,9 @@ func fleetWithNAS(t *testing.T, list func() *agentv1.ListArchivesResponse) *Flee
 	t.Cleanup(func() { st.Close() })
 
 	answer := func(_ context.Context, _ string, _, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
-		proto.Merge(reply.(proto.Message), list())
+		if listing, ok := reply.(*agentv1.ListArchivesResponse); ok {
+			proto.Merge(listing, list())
+		}
 		return nil
 	}
 	conn, err := grpc.NewClient("passthrough:unused", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(answer))

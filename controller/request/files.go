@@ -32,6 +32,32 @@ type FileCopy struct {
 	Contents []*homelabv1.VolumeContent
 }
 
+// searchFileLists adds to a restore of files what the lists of the backups say about its targets. It asks once, so that all plans
+// of a request choose the same backups.
+func (pl *Planner) searchFileLists(ctx context.Context, req Request, w fleet.State) {
+	if !req.Is(assess.OpRestoreFiles) {
+		return
+	}
+	files := req.Options.Op.Files
+	if files.Undo || files.Listed != nil {
+		return
+	}
+
+	files.Listed = map[assess.SavedPath]*homelabv1.ListedFile{}
+	st := pl.fleet.Assess(req.Spec, w)
+	for _, name := range files.Targets {
+		t, reason := st.FindFileTarget(name)
+		if reason.Blocks() { // the plan says why
+			continue
+		}
+
+		history, _ := pl.fleet.SearchFileLists(ctx, t, nil) // a restore needs no list
+		for i, listed := range history.GetBackups() {
+			files.Listed[t.Backups[i].Saved] = listed
+		}
+	}
+}
+
 // checkFilesTimeout limits a question about a restore of files. The guest lists all files of a folder for it.
 const checkFilesTimeout = 90 * time.Second
 

@@ -41,6 +41,7 @@ func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, flee
 	if err := CheckNames(req.Spec, w); ctx.Err() == nil && err != nil {
 		return nil, w, err
 	}
+	pl.searchFileLists(ctx, req, w)
 	p := pl.WithWorkloadData(ctx, req, &w, pl.Make(req.Spec, w))
 	p = pl.WithArchives(ctx, req, &w, p, 0)
 	pl.Complete(ctx, req, w, p, true)

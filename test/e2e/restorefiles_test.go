@@ -38,6 +38,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	messages := l.receiveNotifications("has failed its test") // for all stages, because an undelivered notification is a problem
 	l.stage("a test keeps the last good backup", func(l *lab) { lastGoodBackupIsKept(l, messages) })
 	l.stage("a file, a folder and a claim come back, and are undone", filesComeBack)
+	l.stage("a file that the newest backup lacks is listed, and comes back", deletedFileComesBack)
 	l.stage("an interrupted copy leaves nothing", interruptedCopyLeavesNothing)
 	l.stage("a repair does not wait for a copy", func(l *lab) {
 		restore := l.startHangingRestore()
@@ -52,7 +53,8 @@ func filesComeBack(l *lab) {
 	l.inGuest("k3s-1", "cd "+restoredFolder+" && rm data && echo newer >other")
 	l.mustDo(0, "volumes", "restore", "apps/photos/data")
 	l.mustAnswer("k3s-1", "cd "+restoredFolder+" && cat data other", "rows\nnewer")
-	l.mustSay(l.hlctl("volumes", "restore", "apps/photos/date", "--yes"), 3, "in apps/photos, it has: data")
+	newest := regexp.MustCompile(`vzdump-\S+`).FindString(l.hlctl("volumes", "ls", "apps/photos").stdout)
+	l.mustSay(l.hlctl("volumes", "restore", "apps/photos/date", "--from", "/mnt/pve/nas/dump/"+newest, "--yes"), 3, "in apps/photos, it has: data")
 
 	l.inGuest("web", `echo new >"/srv/www/it's a page"`)
 	l.mustDo(0, "volumes", "restore", "apps/photos", "web:/srv/www")

@@ -31,6 +31,8 @@ type FilesRequest struct {
 	Copied []string
 	// Zone is the user's time zone, with the newest period first.
 	Zone []ZonePeriod
+	// Listed is what the file lists of the backups say about the targets.
+	Listed map[SavedPath]*homelabv1.ListedFile
 }
 
 // RestoreIDLayout formats the time of a request as its ID.
@@ -64,15 +66,22 @@ type FileTarget struct {
 	// Backups are sorted newest first. Doubt says why there may be more.
 	Backups []FileBackup
 	Doubt   string
+	// Lacking are the backups that a plan has removed from Backups, because their file lists lack the target.
+	Lacking []FileBackup
 }
 
-// FileBackup is a backup that is proven to have a target's volume.
+// FileBackup is a backup that has a target's volume.
 type FileBackup struct {
 	*homelabv1.VolumeBackup
 	// Slot is the disk in the backup, and Folder the volume on that disk, without a leading slash.
 	Slot, Folder string
 	// OfDeleted is true if the volume is that of an earlier claim with the same name.
 	OfDeleted bool
+	// Unproven is true if only --from says that the backup has the volume.
+	Unproven bool
+	// Saved is where the target was, and Listed what the backup's file list says about it. A plan fills Listed.
+	Saved  SavedPath
+	Listed *homelabv1.ListedFile
 }
 
 // At returns when the backup began.
@@ -190,7 +199,8 @@ func (t *FileTarget) addBackups(st *State, v records.Volume, ofDeleted bool) {
 			return other.Volid() == b.GetArchive().GetVolid() && other.Folder == folder
 		}
 		if !slices.ContainsFunc(t.Backups, isSame) {
-			t.Backups = append(t.Backups, FileBackup{b, v.Disk.Slot, folder, ofDeleted})
+			saved := SavedPath{b.GetArchive().GetVolid(), path.Join(v.Path, t.Path)}
+			t.Backups = append(t.Backups, FileBackup{VolumeBackup: b, Slot: v.Disk.Slot, Folder: folder, OfDeleted: ofDeleted, Saved: saved})
 		}
 	}
 	slices.SortStableFunc(t.Backups, func(a, b FileBackup) int { return b.At().Compare(a.At()) })

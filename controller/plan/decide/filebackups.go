@@ -25,6 +25,9 @@ const sameNight = 8 * time.Hour
 func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.FileTarget) ([]fileWork, blocker.Reason) {
 	var candidates []assess.FileBackup
 	for _, t := range targets {
+		if reason := selectBackups(p, req, t); reason.Blocks() {
+			return nil, reason
+		}
 		if reason := checkHasBackups(p, req, t); reason.Blocks() {
 			return nil, reason
 		}
@@ -32,6 +35,7 @@ func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.F
 	}
 	slices.SortStableFunc(candidates, func(a, b assess.FileBackup) int { return b.At().Compare(a.At()) })
 
+	var choices [][]fileWork
 	for _, anchor := range candidates {
 		var work []fileWork
 		for i, t := range targets {
@@ -42,8 +46,11 @@ func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.F
 			}
 		}
 		if len(work) == len(targets) {
-			return work, blocker.Reason{}
+			choices = append(choices, work)
 		}
+	}
+	if len(choices) > 0 {
+		return preferIndexed(req, choices), blocker.Reason{}
 	}
 
 	text := "no backup matches --from"
@@ -53,7 +60,7 @@ func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.F
 	for _, t := range targets {
 		text += "\n" + t.Name + " has backups from " + listBackupTimes(p, t.Backups)
 	}
-	return nil, blocker.Refused(text).With(remediation.ListBackups.To("to see their archives", targets[0].Name))
+	return nil, blocker.Refused(text).With(remediation.ListBackups.To("to see the backups", targets[0].Name))
 }
 
 func isRequested(req *assess.FilesRequest, b assess.FileBackup) bool {
@@ -95,14 +102,16 @@ func listBackupTimes(p *planner, backups []assess.FileBackup) string {
 	return human.Abbreviate(times, most)
 }
 
-// noteOtherBackups says how to choose another backup, and whether a newer one may exist.
+// noteOtherBackups says why each backup was chosen, and whether a newer one may exist.
 func noteOtherBackups(p *planner, req *assess.FilesRequest, work []fileWork) {
 	for _, w := range work {
 		if w.Doubt != "" && !hasFrom(req) {
 			p.note(w.Guest, blocker.Warning("there may be a newer backup of "+w.Name+": "+w.Doubt))
 		}
-		if len(w.Backups) > 1 && !hasFrom(req) {
-			p.note(w.Guest, blocker.Info(fmt.Sprintf("%d backups have the volume of %s; only a restore shows which files they have", len(w.Backups), w.Name)).With(remediation.ListBackups.To("to choose another one for --from", w.Name)))
+		if hasFrom(req) {
+			warnOfMissingTarget(p, w)
+		} else {
+			noteVersion(p, w)
 		}
 	}
 }

@@ -121,6 +121,10 @@ var Rules = map[string]Rule{
 
 	agentv1.AgentService_ProtectArchive_FullMethodName: controllerChanges,
 
+	controllerv1.ControllerService_ListFiles_FullMethodName: adminReads,
+	agentv1.AgentService_SearchFileLists_FullMethodName:     controllerReads,
+	agentv1.AgentService_PruneFileLists_FullMethodName:      controllerReads, // a list is only a cache
+
 	agentv1.AgentService_ListBackups_FullMethodName: frozen(controllerReads),
 	agentv1.AgentService_GetBackup_FullMethodName:   frozen(controllerReads),
 }

@@ -17,7 +17,7 @@ var processTools = map[string]Tool{
 	"sync":  func(context.Context, *Call) int { return 0 },
 	"sh":    sh, "bash": sh, "dash": sh, "env": env, "printenv": printenv, "sleep": sleep, "timeout": timeout,
 	"id": withOptions("u g n G r", id), "whoami": whoami, "echo": echo, "printf": asBuiltin("printf"), "test": asBuiltin("test"), "[": asBuiltin("["),
-	"flock": flock, "nohup": runRemainingArgs, "nice": runRemainingArgs, "setsid": setsid, "exec": runRemainingArgs, "which": which, "pwd": pwd, "kill": kill,
+	"flock": flock, "nohup": runRemainingArgs, "nice": runRemainingArgs, "ionice": runRemainingArgs, "setsid": setsid, "exec": runRemainingArgs, "which": which, "pwd": pwd, "kill": kill,
 	"logger": func(context.Context, *Call) int { return 0 },
 }
 
@@ -284,7 +284,7 @@ func pwd(_ context.Context, c *Call) int { c.Printf("%s\n", c.Dir); return 0 }
 func runRemainingArgs(ctx context.Context, c *Call) int {
 	args := c.Argv[1:]
 	for len(args) > 0 && strings.HasPrefix(args[0], "-") {
-		if args[0] == "-n" && len(args) > 1 {
+		if (args[0] == "-n" || args[0] == "-c") && len(args) > 1 {
 			args = args[1:]
 		}
 		args = args[1:]

@@ -4386,7 +4386,7 @@ var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
-	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\x91\x02\n" +
+	"\x1chomelab/agent/v1/agent.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a homelab/agent/v1/filelists.proto\x1a\x1chomelab/trust/v1/trust.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x19homelab/v1/workload.proto\"\x91\x02\n" +
 	"\vLookRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\bR\acluster\x12\x10\n" +
@@ -4698,7 +4698,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
-	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\xb6\x14\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\x83\x16\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -4710,7 +4710,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\rReadWorkloads\x12&.homelab.agent.v1.ReadWorkloadsRequest\x1a'.homelab.agent.v1.ReadWorkloadsResponse\x12]\n" +
 	"\fCheckCluster\x12%.homelab.agent.v1.CheckClusterRequest\x1a&.homelab.agent.v1.CheckClusterResponse\x12]\n" +
 	"\fDescribeHost\x12%.homelab.agent.v1.DescribeHostRequest\x1a&.homelab.agent.v1.DescribeHostResponse\x12]\n" +
-	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12c\n" +
+	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12f\n" +
+	"\x0fSearchFileLists\x12(.homelab.agent.v1.SearchFileListsRequest\x1a).homelab.agent.v1.SearchFileListsResponse\x12c\n" +
+	"\x0ePruneFileLists\x12'.homelab.agent.v1.PruneFileListsRequest\x1a(.homelab.agent.v1.PruneFileListsResponse\x12c\n" +
 	"\x0eProtectArchive\x12'.homelab.agent.v1.ProtectArchiveRequest\x1a(.homelab.agent.v1.ProtectArchiveResponse\x12]\n" +
 	"\fCheckRestore\x12%.homelab.agent.v1.CheckRestoreRequest\x1a&.homelab.agent.v1.CheckRestoreResponse\x12V\n" +
 	"\tCopyFiles\x12\".homelab.agent.v1.CopyFilesRequest\x1a#.homelab.agent.v1.CopyFilesResponse0\x01\x12N\n" +
@@ -4746,113 +4748,117 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
-	(CredentialsKind)(0),           // 0: homelab.agent.v1.CredentialsKind
-	(*LookRequest)(nil),            // 1: homelab.agent.v1.LookRequest
-	(*ObserveRequest)(nil),         // 2: homelab.agent.v1.ObserveRequest
-	(*ObserveResponse)(nil),        // 3: homelab.agent.v1.ObserveResponse
-	(*InspectRequest)(nil),         // 4: homelab.agent.v1.InspectRequest
-	(*InspectResponse)(nil),        // 5: homelab.agent.v1.InspectResponse
-	(*PrepareRequest)(nil),         // 6: homelab.agent.v1.PrepareRequest
-	(*PrepareResponse)(nil),        // 7: homelab.agent.v1.PrepareResponse
-	(*RunRequest)(nil),             // 8: homelab.agent.v1.RunRequest
-	(*ImagePeer)(nil),              // 9: homelab.agent.v1.ImagePeer
-	(*StorageNeed)(nil),            // 10: homelab.agent.v1.StorageNeed
-	(*Learned)(nil),                // 11: homelab.agent.v1.Learned
-	(*StepResult)(nil),             // 12: homelab.agent.v1.StepResult
-	(*RunResponse)(nil),            // 13: homelab.agent.v1.RunResponse
-	(*ExecRequest)(nil),            // 14: homelab.agent.v1.ExecRequest
-	(*ExecResponse)(nil),           // 15: homelab.agent.v1.ExecResponse
-	(*CredentialsRequest)(nil),     // 16: homelab.agent.v1.CredentialsRequest
-	(*CredentialsResponse)(nil),    // 17: homelab.agent.v1.CredentialsResponse
-	(*MayLeaveRequest)(nil),        // 18: homelab.agent.v1.MayLeaveRequest
-	(*MayLeaveResponse)(nil),       // 19: homelab.agent.v1.MayLeaveResponse
-	(*OrphansRequest)(nil),         // 20: homelab.agent.v1.OrphansRequest
-	(*OrphansResponse)(nil),        // 21: homelab.agent.v1.OrphansResponse
-	(*ResolveImageRequest)(nil),    // 22: homelab.agent.v1.ResolveImageRequest
-	(*ResolveImageResponse)(nil),   // 23: homelab.agent.v1.ResolveImageResponse
-	(*ResolveChannelRequest)(nil),  // 24: homelab.agent.v1.ResolveChannelRequest
-	(*ResolveChannelResponse)(nil), // 25: homelab.agent.v1.ResolveChannelResponse
-	(*ListSnapshotsRequest)(nil),   // 26: homelab.agent.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),  // 27: homelab.agent.v1.ListSnapshotsResponse
-	(*DeleteSnapshotRequest)(nil),  // 28: homelab.agent.v1.DeleteSnapshotRequest
-	(*DeleteSnapshotResponse)(nil), // 29: homelab.agent.v1.DeleteSnapshotResponse
-	(*HandoverRequest)(nil),        // 30: homelab.agent.v1.HandoverRequest
-	(*HandoverResponse)(nil),       // 31: homelab.agent.v1.HandoverResponse
-	(*GetSnapshotRequest)(nil),     // 32: homelab.agent.v1.GetSnapshotRequest
-	(*GetSnapshotResponse)(nil),    // 33: homelab.agent.v1.GetSnapshotResponse
-	(*PutSnapshotRequest)(nil),     // 34: homelab.agent.v1.PutSnapshotRequest
-	(*PutSnapshotResponse)(nil),    // 35: homelab.agent.v1.PutSnapshotResponse
-	(*BackUpGuestRequest)(nil),     // 36: homelab.agent.v1.BackUpGuestRequest
-	(*BackUpGuestResponse)(nil),    // 37: homelab.agent.v1.BackUpGuestResponse
-	(*KeepBackupRequest)(nil),      // 38: homelab.agent.v1.KeepBackupRequest
-	(*KeepBackupResponse)(nil),     // 39: homelab.agent.v1.KeepBackupResponse
-	(*ListBackupsRequest)(nil),     // 40: homelab.agent.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),    // 41: homelab.agent.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),       // 42: homelab.agent.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),      // 43: homelab.agent.v1.GetBackupResponse
-	(*ProbeAddressesRequest)(nil),  // 44: homelab.agent.v1.ProbeAddressesRequest
-	(*ProbeAddressesResponse)(nil), // 45: homelab.agent.v1.ProbeAddressesResponse
-	(*AddressInUse)(nil),           // 46: homelab.agent.v1.AddressInUse
-	(*SetTrustRequest)(nil),        // 47: homelab.agent.v1.SetTrustRequest
-	(*SetTrustResponse)(nil),       // 48: homelab.agent.v1.SetTrustResponse
-	(*ReadWorkloadsRequest)(nil),   // 49: homelab.agent.v1.ReadWorkloadsRequest
-	(*ReadWorkloadsResponse)(nil),  // 50: homelab.agent.v1.ReadWorkloadsResponse
-	(*ListArchivesRequest)(nil),    // 51: homelab.agent.v1.ListArchivesRequest
-	(*ListArchivesResponse)(nil),   // 52: homelab.agent.v1.ListArchivesResponse
-	(*CheckClusterRequest)(nil),    // 53: homelab.agent.v1.CheckClusterRequest
-	(*CheckClusterResponse)(nil),   // 54: homelab.agent.v1.CheckClusterResponse
-	(*DescribeHostRequest)(nil),    // 55: homelab.agent.v1.DescribeHostRequest
-	(*DescribeHostResponse)(nil),   // 56: homelab.agent.v1.DescribeHostResponse
-	(*CheckRestoreRequest)(nil),    // 57: homelab.agent.v1.CheckRestoreRequest
-	(*CheckRestoreResponse)(nil),   // 58: homelab.agent.v1.CheckRestoreResponse
-	(*CopyFilesRequest)(nil),       // 59: homelab.agent.v1.CopyFilesRequest
-	(*CopyFilesResponse)(nil),      // 60: homelab.agent.v1.CopyFilesResponse
-	(*EndCopyRequest)(nil),         // 61: homelab.agent.v1.EndCopyRequest
-	(*EndCopyResponse)(nil),        // 62: homelab.agent.v1.EndCopyResponse
-	(*ProtectArchiveRequest)(nil),  // 63: homelab.agent.v1.ProtectArchiveRequest
-	(*ProtectArchiveResponse)(nil), // 64: homelab.agent.v1.ProtectArchiveResponse
-	nil,                            // 65: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                            // 66: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                            // 67: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),           // 68: homelab.v1.GuestWant
-	(*v1.Observation)(nil),         // 69: homelab.v1.Observation
-	(*v1.HostInspection)(nil),      // 70: homelab.v1.HostInspection
-	(*v1.Fence)(nil),               // 71: homelab.v1.Fence
-	(*v1.Step)(nil),                // 72: homelab.v1.Step
-	(*v1.ImageSource)(nil),         // 73: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),             // 74: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),           // 75: homelab.v1.MemberRef
-	(*v1.Identity)(nil),            // 76: homelab.v1.Identity
-	(*v1.Disk)(nil),                // 77: homelab.v1.Disk
-	(*durationpb.Duration)(nil),    // 78: google.protobuf.Duration
-	(*v1.Destination)(nil),         // 79: homelab.v1.Destination
-	(*v1.Snapshot)(nil),            // 80: homelab.v1.Snapshot
-	(*v1.Workload)(nil),            // 81: homelab.v1.Workload
-	(*v1.Outage)(nil),              // 82: homelab.v1.Outage
-	(*v1.Volume)(nil),              // 83: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),           // 84: homelab.v1.ImageCopy
-	(*v1.Override)(nil),            // 85: homelab.v1.Override
-	(*v1.Event)(nil),               // 86: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),  // 87: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),           // 88: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),             // 89: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                // 90: homelab.v1.Fact
-	(*v1.Orphan)(nil),              // 91: homelab.v1.Orphan
-	(*v11.Trust)(nil),              // 92: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),  // 93: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),          // 94: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),         // 95: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),              // 96: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),       // 97: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),         // 98: homelab.v1.PodFindings
-	(*v1.Archive)(nil),             // 99: homelab.v1.Archive
-	(*v1.AddOnFault)(nil),          // 100: homelab.v1.AddOnFault
-	(*v1.HostPathData)(nil),        // 101: homelab.v1.HostPathData
-	(*v1.Application)(nil),         // 102: homelab.v1.Application
-	(*v1.Evidence)(nil),            // 103: homelab.v1.Evidence
-	(*v1.FileRestore)(nil),         // 104: homelab.v1.FileRestore
-	(*v1.VolumeContent)(nil),       // 105: homelab.v1.VolumeContent
-	(*v1.Packages)(nil),            // 106: homelab.v1.Packages
+	(CredentialsKind)(0),            // 0: homelab.agent.v1.CredentialsKind
+	(*LookRequest)(nil),             // 1: homelab.agent.v1.LookRequest
+	(*ObserveRequest)(nil),          // 2: homelab.agent.v1.ObserveRequest
+	(*ObserveResponse)(nil),         // 3: homelab.agent.v1.ObserveResponse
+	(*InspectRequest)(nil),          // 4: homelab.agent.v1.InspectRequest
+	(*InspectResponse)(nil),         // 5: homelab.agent.v1.InspectResponse
+	(*PrepareRequest)(nil),          // 6: homelab.agent.v1.PrepareRequest
+	(*PrepareResponse)(nil),         // 7: homelab.agent.v1.PrepareResponse
+	(*RunRequest)(nil),              // 8: homelab.agent.v1.RunRequest
+	(*ImagePeer)(nil),               // 9: homelab.agent.v1.ImagePeer
+	(*StorageNeed)(nil),             // 10: homelab.agent.v1.StorageNeed
+	(*Learned)(nil),                 // 11: homelab.agent.v1.Learned
+	(*StepResult)(nil),              // 12: homelab.agent.v1.StepResult
+	(*RunResponse)(nil),             // 13: homelab.agent.v1.RunResponse
+	(*ExecRequest)(nil),             // 14: homelab.agent.v1.ExecRequest
+	(*ExecResponse)(nil),            // 15: homelab.agent.v1.ExecResponse
+	(*CredentialsRequest)(nil),      // 16: homelab.agent.v1.CredentialsRequest
+	(*CredentialsResponse)(nil),     // 17: homelab.agent.v1.CredentialsResponse
+	(*MayLeaveRequest)(nil),         // 18: homelab.agent.v1.MayLeaveRequest
+	(*MayLeaveResponse)(nil),        // 19: homelab.agent.v1.MayLeaveResponse
+	(*OrphansRequest)(nil),          // 20: homelab.agent.v1.OrphansRequest
+	(*OrphansResponse)(nil),         // 21: homelab.agent.v1.OrphansResponse
+	(*ResolveImageRequest)(nil),     // 22: homelab.agent.v1.ResolveImageRequest
+	(*ResolveImageResponse)(nil),    // 23: homelab.agent.v1.ResolveImageResponse
+	(*ResolveChannelRequest)(nil),   // 24: homelab.agent.v1.ResolveChannelRequest
+	(*ResolveChannelResponse)(nil),  // 25: homelab.agent.v1.ResolveChannelResponse
+	(*ListSnapshotsRequest)(nil),    // 26: homelab.agent.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),   // 27: homelab.agent.v1.ListSnapshotsResponse
+	(*DeleteSnapshotRequest)(nil),   // 28: homelab.agent.v1.DeleteSnapshotRequest
+	(*DeleteSnapshotResponse)(nil),  // 29: homelab.agent.v1.DeleteSnapshotResponse
+	(*HandoverRequest)(nil),         // 30: homelab.agent.v1.HandoverRequest
+	(*HandoverResponse)(nil),        // 31: homelab.agent.v1.HandoverResponse
+	(*GetSnapshotRequest)(nil),      // 32: homelab.agent.v1.GetSnapshotRequest
+	(*GetSnapshotResponse)(nil),     // 33: homelab.agent.v1.GetSnapshotResponse
+	(*PutSnapshotRequest)(nil),      // 34: homelab.agent.v1.PutSnapshotRequest
+	(*PutSnapshotResponse)(nil),     // 35: homelab.agent.v1.PutSnapshotResponse
+	(*BackUpGuestRequest)(nil),      // 36: homelab.agent.v1.BackUpGuestRequest
+	(*BackUpGuestResponse)(nil),     // 37: homelab.agent.v1.BackUpGuestResponse
+	(*KeepBackupRequest)(nil),       // 38: homelab.agent.v1.KeepBackupRequest
+	(*KeepBackupResponse)(nil),      // 39: homelab.agent.v1.KeepBackupResponse
+	(*ListBackupsRequest)(nil),      // 40: homelab.agent.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),     // 41: homelab.agent.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),        // 42: homelab.agent.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),       // 43: homelab.agent.v1.GetBackupResponse
+	(*ProbeAddressesRequest)(nil),   // 44: homelab.agent.v1.ProbeAddressesRequest
+	(*ProbeAddressesResponse)(nil),  // 45: homelab.agent.v1.ProbeAddressesResponse
+	(*AddressInUse)(nil),            // 46: homelab.agent.v1.AddressInUse
+	(*SetTrustRequest)(nil),         // 47: homelab.agent.v1.SetTrustRequest
+	(*SetTrustResponse)(nil),        // 48: homelab.agent.v1.SetTrustResponse
+	(*ReadWorkloadsRequest)(nil),    // 49: homelab.agent.v1.ReadWorkloadsRequest
+	(*ReadWorkloadsResponse)(nil),   // 50: homelab.agent.v1.ReadWorkloadsResponse
+	(*ListArchivesRequest)(nil),     // 51: homelab.agent.v1.ListArchivesRequest
+	(*ListArchivesResponse)(nil),    // 52: homelab.agent.v1.ListArchivesResponse
+	(*CheckClusterRequest)(nil),     // 53: homelab.agent.v1.CheckClusterRequest
+	(*CheckClusterResponse)(nil),    // 54: homelab.agent.v1.CheckClusterResponse
+	(*DescribeHostRequest)(nil),     // 55: homelab.agent.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),    // 56: homelab.agent.v1.DescribeHostResponse
+	(*CheckRestoreRequest)(nil),     // 57: homelab.agent.v1.CheckRestoreRequest
+	(*CheckRestoreResponse)(nil),    // 58: homelab.agent.v1.CheckRestoreResponse
+	(*CopyFilesRequest)(nil),        // 59: homelab.agent.v1.CopyFilesRequest
+	(*CopyFilesResponse)(nil),       // 60: homelab.agent.v1.CopyFilesResponse
+	(*EndCopyRequest)(nil),          // 61: homelab.agent.v1.EndCopyRequest
+	(*EndCopyResponse)(nil),         // 62: homelab.agent.v1.EndCopyResponse
+	(*ProtectArchiveRequest)(nil),   // 63: homelab.agent.v1.ProtectArchiveRequest
+	(*ProtectArchiveResponse)(nil),  // 64: homelab.agent.v1.ProtectArchiveResponse
+	nil,                             // 65: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                             // 66: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                             // 67: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),            // 68: homelab.v1.GuestWant
+	(*v1.Observation)(nil),          // 69: homelab.v1.Observation
+	(*v1.HostInspection)(nil),       // 70: homelab.v1.HostInspection
+	(*v1.Fence)(nil),                // 71: homelab.v1.Fence
+	(*v1.Step)(nil),                 // 72: homelab.v1.Step
+	(*v1.ImageSource)(nil),          // 73: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),              // 74: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),            // 75: homelab.v1.MemberRef
+	(*v1.Identity)(nil),             // 76: homelab.v1.Identity
+	(*v1.Disk)(nil),                 // 77: homelab.v1.Disk
+	(*durationpb.Duration)(nil),     // 78: google.protobuf.Duration
+	(*v1.Destination)(nil),          // 79: homelab.v1.Destination
+	(*v1.Snapshot)(nil),             // 80: homelab.v1.Snapshot
+	(*v1.Workload)(nil),             // 81: homelab.v1.Workload
+	(*v1.Outage)(nil),               // 82: homelab.v1.Outage
+	(*v1.Volume)(nil),               // 83: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),            // 84: homelab.v1.ImageCopy
+	(*v1.Override)(nil),             // 85: homelab.v1.Override
+	(*v1.Event)(nil),                // 86: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),   // 87: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),            // 88: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),              // 89: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                 // 90: homelab.v1.Fact
+	(*v1.Orphan)(nil),               // 91: homelab.v1.Orphan
+	(*v11.Trust)(nil),               // 92: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),   // 93: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),           // 94: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),          // 95: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),               // 96: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),        // 97: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),          // 98: homelab.v1.PodFindings
+	(*v1.Archive)(nil),              // 99: homelab.v1.Archive
+	(*v1.AddOnFault)(nil),           // 100: homelab.v1.AddOnFault
+	(*v1.HostPathData)(nil),         // 101: homelab.v1.HostPathData
+	(*v1.Application)(nil),          // 102: homelab.v1.Application
+	(*v1.Evidence)(nil),             // 103: homelab.v1.Evidence
+	(*v1.FileRestore)(nil),          // 104: homelab.v1.FileRestore
+	(*v1.VolumeContent)(nil),        // 105: homelab.v1.VolumeContent
+	(*v1.Packages)(nil),             // 106: homelab.v1.Packages
+	(*SearchFileListsRequest)(nil),  // 107: homelab.agent.v1.SearchFileListsRequest
+	(*PruneFileListsRequest)(nil),   // 108: homelab.agent.v1.PruneFileListsRequest
+	(*SearchFileListsResponse)(nil), // 109: homelab.agent.v1.SearchFileListsResponse
+	(*PruneFileListsResponse)(nil),  // 110: homelab.agent.v1.PruneFileListsResponse
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	68,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
@@ -4952,55 +4958,59 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	53,  // 94: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
 	55,  // 95: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
 	51,  // 96: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	63,  // 97: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
-	57,  // 98: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
-	59,  // 99: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
-	61,  // 100: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
-	36,  // 101: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
-	20,  // 102: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26,  // 103: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32,  // 104: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34,  // 105: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28,  // 106: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	38,  // 107: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	40,  // 108: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	42,  // 109: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22,  // 110: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24,  // 111: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	44,  // 112: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	47,  // 113: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30,  // 114: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,   // 115: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13,  // 116: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,   // 117: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15,  // 118: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17,  // 119: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19,  // 120: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,   // 121: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	50,  // 122: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	54,  // 123: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	56,  // 124: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
-	52,  // 125: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	64,  // 126: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
-	58,  // 127: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
-	60,  // 128: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
-	62,  // 129: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
-	37,  // 130: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
-	21,  // 131: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27,  // 132: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33,  // 133: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35,  // 134: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29,  // 135: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	39,  // 136: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	41,  // 137: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	43,  // 138: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23,  // 139: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25,  // 140: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	45,  // 141: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	48,  // 142: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31,  // 143: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	115, // [115:144] is the sub-list for method output_type
-	86,  // [86:115] is the sub-list for method input_type
+	107, // 97: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
+	108, // 98: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	63,  // 99: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
+	57,  // 100: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
+	59,  // 101: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
+	61,  // 102: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
+	36,  // 103: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
+	20,  // 104: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26,  // 105: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32,  // 106: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34,  // 107: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28,  // 108: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	38,  // 109: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	40,  // 110: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	42,  // 111: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22,  // 112: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24,  // 113: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	44,  // 114: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	47,  // 115: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30,  // 116: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,   // 117: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13,  // 118: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,   // 119: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15,  // 120: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17,  // 121: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19,  // 122: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,   // 123: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	50,  // 124: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	54,  // 125: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	56,  // 126: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	52,  // 127: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	109, // 128: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	110, // 129: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	64,  // 130: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
+	58,  // 131: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
+	60,  // 132: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
+	62,  // 133: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
+	37,  // 134: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
+	21,  // 135: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27,  // 136: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33,  // 137: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35,  // 138: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29,  // 139: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	39,  // 140: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	41,  // 141: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	43,  // 142: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23,  // 143: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25,  // 144: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	45,  // 145: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	48,  // 146: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31,  // 147: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	117, // [117:148] is the sub-list for method output_type
+	86,  // [86:117] is the sub-list for method input_type
 	86,  // [86:86] is the sub-list for extension type_name
 	86,  // [86:86] is the sub-list for extension extendee
 	0,   // [0:86] is the sub-list for field type_name
@@ -5011,6 +5021,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 	if File_homelab_agent_v1_agent_proto != nil {
 		return
 	}
+	file_homelab_agent_v1_filelists_proto_init()
 	file_homelab_agent_v1_agent_proto_msgTypes[12].OneofWrappers = []any{
 		(*RunResponse_Event)(nil),
 		(*RunResponse_Result)(nil),

@@ -21,35 +21,37 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AgentService_Observe_FullMethodName        = "/homelab.agent.v1.AgentService/Observe"
-	AgentService_Run_FullMethodName            = "/homelab.agent.v1.AgentService/Run"
-	AgentService_Prepare_FullMethodName        = "/homelab.agent.v1.AgentService/Prepare"
-	AgentService_Exec_FullMethodName           = "/homelab.agent.v1.AgentService/Exec"
-	AgentService_Credentials_FullMethodName    = "/homelab.agent.v1.AgentService/Credentials"
-	AgentService_MayLeave_FullMethodName       = "/homelab.agent.v1.AgentService/MayLeave"
-	AgentService_Inspect_FullMethodName        = "/homelab.agent.v1.AgentService/Inspect"
-	AgentService_ReadWorkloads_FullMethodName  = "/homelab.agent.v1.AgentService/ReadWorkloads"
-	AgentService_CheckCluster_FullMethodName   = "/homelab.agent.v1.AgentService/CheckCluster"
-	AgentService_DescribeHost_FullMethodName   = "/homelab.agent.v1.AgentService/DescribeHost"
-	AgentService_ListArchives_FullMethodName   = "/homelab.agent.v1.AgentService/ListArchives"
-	AgentService_ProtectArchive_FullMethodName = "/homelab.agent.v1.AgentService/ProtectArchive"
-	AgentService_CheckRestore_FullMethodName   = "/homelab.agent.v1.AgentService/CheckRestore"
-	AgentService_CopyFiles_FullMethodName      = "/homelab.agent.v1.AgentService/CopyFiles"
-	AgentService_EndCopy_FullMethodName        = "/homelab.agent.v1.AgentService/EndCopy"
-	AgentService_BackUpGuest_FullMethodName    = "/homelab.agent.v1.AgentService/BackUpGuest"
-	AgentService_Orphans_FullMethodName        = "/homelab.agent.v1.AgentService/Orphans"
-	AgentService_ListSnapshots_FullMethodName  = "/homelab.agent.v1.AgentService/ListSnapshots"
-	AgentService_GetSnapshot_FullMethodName    = "/homelab.agent.v1.AgentService/GetSnapshot"
-	AgentService_PutSnapshot_FullMethodName    = "/homelab.agent.v1.AgentService/PutSnapshot"
-	AgentService_DeleteSnapshot_FullMethodName = "/homelab.agent.v1.AgentService/DeleteSnapshot"
-	AgentService_KeepBackup_FullMethodName     = "/homelab.agent.v1.AgentService/KeepBackup"
-	AgentService_ListBackups_FullMethodName    = "/homelab.agent.v1.AgentService/ListBackups"
-	AgentService_GetBackup_FullMethodName      = "/homelab.agent.v1.AgentService/GetBackup"
-	AgentService_ResolveImage_FullMethodName   = "/homelab.agent.v1.AgentService/ResolveImage"
-	AgentService_ResolveChannel_FullMethodName = "/homelab.agent.v1.AgentService/ResolveChannel"
-	AgentService_ProbeAddresses_FullMethodName = "/homelab.agent.v1.AgentService/ProbeAddresses"
-	AgentService_SetTrust_FullMethodName       = "/homelab.agent.v1.AgentService/SetTrust"
-	AgentService_Handover_FullMethodName       = "/homelab.agent.v1.AgentService/Handover"
+	AgentService_Observe_FullMethodName         = "/homelab.agent.v1.AgentService/Observe"
+	AgentService_Run_FullMethodName             = "/homelab.agent.v1.AgentService/Run"
+	AgentService_Prepare_FullMethodName         = "/homelab.agent.v1.AgentService/Prepare"
+	AgentService_Exec_FullMethodName            = "/homelab.agent.v1.AgentService/Exec"
+	AgentService_Credentials_FullMethodName     = "/homelab.agent.v1.AgentService/Credentials"
+	AgentService_MayLeave_FullMethodName        = "/homelab.agent.v1.AgentService/MayLeave"
+	AgentService_Inspect_FullMethodName         = "/homelab.agent.v1.AgentService/Inspect"
+	AgentService_ReadWorkloads_FullMethodName   = "/homelab.agent.v1.AgentService/ReadWorkloads"
+	AgentService_CheckCluster_FullMethodName    = "/homelab.agent.v1.AgentService/CheckCluster"
+	AgentService_DescribeHost_FullMethodName    = "/homelab.agent.v1.AgentService/DescribeHost"
+	AgentService_ListArchives_FullMethodName    = "/homelab.agent.v1.AgentService/ListArchives"
+	AgentService_SearchFileLists_FullMethodName = "/homelab.agent.v1.AgentService/SearchFileLists"
+	AgentService_PruneFileLists_FullMethodName  = "/homelab.agent.v1.AgentService/PruneFileLists"
+	AgentService_ProtectArchive_FullMethodName  = "/homelab.agent.v1.AgentService/ProtectArchive"
+	AgentService_CheckRestore_FullMethodName    = "/homelab.agent.v1.AgentService/CheckRestore"
+	AgentService_CopyFiles_FullMethodName       = "/homelab.agent.v1.AgentService/CopyFiles"
+	AgentService_EndCopy_FullMethodName         = "/homelab.agent.v1.AgentService/EndCopy"
+	AgentService_BackUpGuest_FullMethodName     = "/homelab.agent.v1.AgentService/BackUpGuest"
+	AgentService_Orphans_FullMethodName         = "/homelab.agent.v1.AgentService/Orphans"
+	AgentService_ListSnapshots_FullMethodName   = "/homelab.agent.v1.AgentService/ListSnapshots"
+	AgentService_GetSnapshot_FullMethodName     = "/homelab.agent.v1.AgentService/GetSnapshot"
+	AgentService_PutSnapshot_FullMethodName     = "/homelab.agent.v1.AgentService/PutSnapshot"
+	AgentService_DeleteSnapshot_FullMethodName  = "/homelab.agent.v1.AgentService/DeleteSnapshot"
+	AgentService_KeepBackup_FullMethodName      = "/homelab.agent.v1.AgentService/KeepBackup"
+	AgentService_ListBackups_FullMethodName     = "/homelab.agent.v1.AgentService/ListBackups"
+	AgentService_GetBackup_FullMethodName       = "/homelab.agent.v1.AgentService/GetBackup"
+	AgentService_ResolveImage_FullMethodName    = "/homelab.agent.v1.AgentService/ResolveImage"
+	AgentService_ResolveChannel_FullMethodName  = "/homelab.agent.v1.AgentService/ResolveChannel"
+	AgentService_ProbeAddresses_FullMethodName  = "/homelab.agent.v1.AgentService/ProbeAddresses"
+	AgentService_SetTrust_FullMethodName        = "/homelab.agent.v1.AgentService/SetTrust"
+	AgentService_Handover_FullMethodName        = "/homelab.agent.v1.AgentService/Handover"
 )
 
 // AgentServiceClient is the client API for AgentService service.
@@ -85,6 +87,10 @@ type AgentServiceClient interface {
 	DescribeHost(ctx context.Context, in *DescribeHostRequest, opts ...grpc.CallOption) (*DescribeHostResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
+	// SearchFileLists looks for a path in the lists of files that this host has made for backups.
+	SearchFileLists(ctx context.Context, in *SearchFileListsRequest, opts ...grpc.CallOption) (*SearchFileListsResponse, error)
+	// PruneFileLists deletes the lists whose backups are gone or have failed.
+	PruneFileLists(ctx context.Context, in *PruneFileListsRequest, opts ...grpc.CallOption) (*PruneFileListsResponse, error)
 	// ProtectArchive protects the backup of a VM from pruning, or ends that protection.
 	ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error)
 	// CheckRestore returns Refused if files cannot be replaced now. It changes nothing.
@@ -259,6 +265,26 @@ func (c *agentServiceClient) ListArchives(ctx context.Context, in *ListArchivesR
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListArchivesResponse)
 	err := c.cc.Invoke(ctx, AgentService_ListArchives_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) SearchFileLists(ctx context.Context, in *SearchFileListsRequest, opts ...grpc.CallOption) (*SearchFileListsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchFileListsResponse)
+	err := c.cc.Invoke(ctx, AgentService_SearchFileLists_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) PruneFileLists(ctx context.Context, in *PruneFileListsRequest, opts ...grpc.CallOption) (*PruneFileListsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PruneFileListsResponse)
+	err := c.cc.Invoke(ctx, AgentService_PruneFileLists_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -520,6 +546,10 @@ type AgentServiceServer interface {
 	DescribeHost(context.Context, *DescribeHostRequest) (*DescribeHostResponse, error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
+	// SearchFileLists looks for a path in the lists of files that this host has made for backups.
+	SearchFileLists(context.Context, *SearchFileListsRequest) (*SearchFileListsResponse, error)
+	// PruneFileLists deletes the lists whose backups are gone or have failed.
+	PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error)
 	// ProtectArchive protects the backup of a VM from pruning, or ends that protection.
 	ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error)
 	// CheckRestore returns Refused if files cannot be replaced now. It changes nothing.
@@ -604,6 +634,12 @@ func (UnimplementedAgentServiceServer) DescribeHost(context.Context, *DescribeHo
 }
 func (UnimplementedAgentServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
+}
+func (UnimplementedAgentServiceServer) SearchFileLists(context.Context, *SearchFileListsRequest) (*SearchFileListsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchFileLists not implemented")
+}
+func (UnimplementedAgentServiceServer) PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PruneFileLists not implemented")
 }
 func (UnimplementedAgentServiceServer) ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ProtectArchive not implemented")
@@ -860,6 +896,42 @@ func _AgentService_ListArchives_Handler(srv interface{}, ctx context.Context, de
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).ListArchives(ctx, req.(*ListArchivesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_SearchFileLists_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchFileListsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).SearchFileLists(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_SearchFileLists_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).SearchFileLists(ctx, req.(*SearchFileListsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_PruneFileLists_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PruneFileListsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).PruneFileLists(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_PruneFileLists_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).PruneFileLists(ctx, req.(*PruneFileListsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1180,6 +1252,14 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListArchives",
 			Handler:    _AgentService_ListArchives_Handler,
+		},
+		{
+			MethodName: "SearchFileLists",
+			Handler:    _AgentService_SearchFileLists_Handler,
+		},
+		{
+			MethodName: "PruneFileLists",
+			Handler:    _AgentService_PruneFileLists_Handler,
 		},
 		{
 			MethodName: "ProtectArchive",

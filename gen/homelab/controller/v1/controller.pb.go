@@ -9014,7 +9014,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xdd\x04\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!homelab/controller/v1/files.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xdd\x04\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -9736,7 +9736,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xe4\x1f\n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xc4 \n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -9759,7 +9759,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aGetSpec\x12%.homelab.controller.v1.GetSpecRequest\x1a&.homelab.controller.v1.GetSpecResponse\x12g\n" +
 	"\fCreateBackup\x12*.homelab.controller.v1.CreateBackupRequest\x1a+.homelab.controller.v1.CreateBackupResponse\x12i\n" +
 	"\fBackUpGuests\x12*.homelab.controller.v1.BackUpGuestsRequest\x1a+.homelab.controller.v1.BackUpGuestsResponse0\x01\x12f\n" +
-	"\vTestVolumes\x12).homelab.controller.v1.TestVolumesRequest\x1a*.homelab.controller.v1.TestVolumesResponse0\x01\x12d\n" +
+	"\vTestVolumes\x12).homelab.controller.v1.TestVolumesRequest\x1a*.homelab.controller.v1.TestVolumesResponse0\x01\x12^\n" +
+	"\tListFiles\x12'.homelab.controller.v1.ListFilesRequest\x1a(.homelab.controller.v1.ListFilesResponse\x12d\n" +
 	"\vListBackups\x12).homelab.controller.v1.ListBackupsRequest\x1a*.homelab.controller.v1.ListBackupsResponse\x12`\n" +
 	"\tGetBackup\x12'.homelab.controller.v1.GetBackupRequest\x1a(.homelab.controller.v1.GetBackupResponse0\x01\x12^\n" +
 	"\tListAudit\x12'.homelab.controller.v1.ListAuditRequest\x1a(.homelab.controller.v1.ListAuditResponse\x12v\n" +
@@ -9964,6 +9965,8 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.BackupFile)(nil),             // 163: homelab.v1.BackupFile
 	(*v1.Evidence)(nil),               // 164: homelab.v1.Evidence
 	(*v1.K3SLook)(nil),                // 165: homelab.v1.K3sLook
+	(*ListFilesRequest)(nil),          // 166: homelab.controller.v1.ListFilesRequest
+	(*ListFilesResponse)(nil),         // 167: homelab.controller.v1.ListFilesResponse
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -10158,69 +10161,71 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	102, // 189: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
 	104, // 190: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
 	107, // 191: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
-	109, // 192: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	112, // 193: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	57,  // 194: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	60,  // 195: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	62,  // 196: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	65,  // 197: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	67,  // 198: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	69,  // 199: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	72,  // 200: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	74,  // 201: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	76,  // 202: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	79,  // 203: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	81,  // 204: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	84,  // 205: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	87,  // 206: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	89,  // 207: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	93,  // 208: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
-	95,  // 209: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
-	97,  // 210: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
-	115, // 211: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	8,   // 212: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	12,  // 213: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	11,  // 214: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	22,  // 215: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	27,  // 216: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	34,  // 217: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	36,  // 218: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	118, // 219: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	38,  // 220: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	40,  // 221: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	42,  // 222: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	45,  // 223: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	47,  // 224: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	49,  // 225: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	51,  // 226: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	54,  // 227: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	56,  // 228: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	100, // 229: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	103, // 230: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	105, // 231: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
-	108, // 232: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
-	111, // 233: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	113, // 234: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	58,  // 235: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	61,  // 236: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	63,  // 237: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	66,  // 238: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	68,  // 239: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	70,  // 240: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	73,  // 241: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	75,  // 242: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	77,  // 243: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	80,  // 244: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	82,  // 245: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	85,  // 246: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	88,  // 247: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	90,  // 248: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	94,  // 249: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
-	96,  // 250: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
-	98,  // 251: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
-	116, // 252: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	212, // [212:253] is the sub-list for method output_type
-	171, // [171:212] is the sub-list for method input_type
+	166, // 192: homelab.controller.v1.ControllerService.ListFiles:input_type -> homelab.controller.v1.ListFilesRequest
+	109, // 193: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	112, // 194: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	57,  // 195: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	60,  // 196: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	62,  // 197: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	65,  // 198: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	67,  // 199: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	69,  // 200: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	72,  // 201: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	74,  // 202: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	76,  // 203: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	79,  // 204: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	81,  // 205: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	84,  // 206: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	87,  // 207: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	89,  // 208: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	93,  // 209: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	95,  // 210: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	97,  // 211: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	115, // 212: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	8,   // 213: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	12,  // 214: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	11,  // 215: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	22,  // 216: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	27,  // 217: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	34,  // 218: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	36,  // 219: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	118, // 220: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	38,  // 221: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	40,  // 222: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	42,  // 223: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	45,  // 224: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	47,  // 225: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	49,  // 226: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	51,  // 227: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	54,  // 228: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	56,  // 229: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	100, // 230: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	103, // 231: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	105, // 232: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
+	108, // 233: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
+	167, // 234: homelab.controller.v1.ControllerService.ListFiles:output_type -> homelab.controller.v1.ListFilesResponse
+	111, // 235: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	113, // 236: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	58,  // 237: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	61,  // 238: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	63,  // 239: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	66,  // 240: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	68,  // 241: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	70,  // 242: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	73,  // 243: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	75,  // 244: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	77,  // 245: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	80,  // 246: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	82,  // 247: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	85,  // 248: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	88,  // 249: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	90,  // 250: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	94,  // 251: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	96,  // 252: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	98,  // 253: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	116, // 254: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	213, // [213:255] is the sub-list for method output_type
+	171, // [171:213] is the sub-list for method input_type
 	171, // [171:171] is the sub-list for extension type_name
 	171, // [171:171] is the sub-list for extension extendee
 	0,   // [0:171] is the sub-list for field type_name
@@ -10231,6 +10236,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 	if File_homelab_controller_v1_controller_proto != nil {
 		return
 	}
+	file_homelab_controller_v1_files_proto_init()
 	file_homelab_controller_v1_controller_proto_msgTypes[8].OneofWrappers = []any{
 		(*ApplyResponse_Event)(nil),
 		(*ApplyResponse_ChangedPlan)(nil),

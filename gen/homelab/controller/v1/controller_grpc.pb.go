@@ -42,6 +42,7 @@ const (
 	ControllerService_CreateBackup_FullMethodName      = "/homelab.controller.v1.ControllerService/CreateBackup"
 	ControllerService_BackUpGuests_FullMethodName      = "/homelab.controller.v1.ControllerService/BackUpGuests"
 	ControllerService_TestVolumes_FullMethodName       = "/homelab.controller.v1.ControllerService/TestVolumes"
+	ControllerService_ListFiles_FullMethodName         = "/homelab.controller.v1.ControllerService/ListFiles"
 	ControllerService_ListBackups_FullMethodName       = "/homelab.controller.v1.ControllerService/ListBackups"
 	ControllerService_GetBackup_FullMethodName         = "/homelab.controller.v1.ControllerService/GetBackup"
 	ControllerService_ListAudit_FullMethodName         = "/homelab.controller.v1.ControllerService/ListAudit"
@@ -120,6 +121,8 @@ type ControllerServiceClient interface {
 	BackUpGuests(ctx context.Context, in *BackUpGuestsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpGuestsResponse], error)
 	// TestVolumes tests the newest backups of guests, one after the other.
 	TestVolumes(ctx context.Context, in *TestVolumesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TestVolumesResponse], error)
+	// ListFiles says which backups have a file or folder. It reads no archive.
+	ListFiles(ctx context.Context, in *ListFilesRequest, opts ...grpc.CallOption) (*ListFilesResponse, error)
 	// ListBackups lists the backups of the fleet at all destinations.
 	ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error)
 	// GetBackup returns one backup, from the nearest destination that has it.
@@ -444,6 +447,16 @@ func (c *controllerServiceClient) TestVolumes(ctx context.Context, in *TestVolum
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_TestVolumesClient = grpc.ServerStreamingClient[TestVolumesResponse]
 
+func (c *controllerServiceClient) ListFiles(ctx context.Context, in *ListFilesRequest, opts ...grpc.CallOption) (*ListFilesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListFilesResponse)
+	err := c.cc.Invoke(ctx, ControllerService_ListFiles_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *controllerServiceClient) ListBackups(ctx context.Context, in *ListBackupsRequest, opts ...grpc.CallOption) (*ListBackupsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListBackupsResponse)
@@ -709,6 +722,8 @@ type ControllerServiceServer interface {
 	BackUpGuests(*BackUpGuestsRequest, grpc.ServerStreamingServer[BackUpGuestsResponse]) error
 	// TestVolumes tests the newest backups of guests, one after the other.
 	TestVolumes(*TestVolumesRequest, grpc.ServerStreamingServer[TestVolumesResponse]) error
+	// ListFiles says which backups have a file or folder. It reads no archive.
+	ListFiles(context.Context, *ListFilesRequest) (*ListFilesResponse, error)
 	// ListBackups lists the backups of the fleet at all destinations.
 	ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error)
 	// GetBackup returns one backup, from the nearest destination that has it.
@@ -831,6 +846,9 @@ func (UnimplementedControllerServiceServer) BackUpGuests(*BackUpGuestsRequest, g
 }
 func (UnimplementedControllerServiceServer) TestVolumes(*TestVolumesRequest, grpc.ServerStreamingServer[TestVolumesResponse]) error {
 	return status.Error(codes.Unimplemented, "method TestVolumes not implemented")
+}
+func (UnimplementedControllerServiceServer) ListFiles(context.Context, *ListFilesRequest) (*ListFilesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListFiles not implemented")
 }
 func (UnimplementedControllerServiceServer) ListBackups(context.Context, *ListBackupsRequest) (*ListBackupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListBackups not implemented")
@@ -1248,6 +1266,24 @@ func _ControllerService_TestVolumes_Handler(srv interface{}, stream grpc.ServerS
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type ControllerService_TestVolumesServer = grpc.ServerStreamingServer[TestVolumesResponse]
+
+func _ControllerService_ListFiles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListFilesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControllerServiceServer).ListFiles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ControllerService_ListFiles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControllerServiceServer).ListFiles(ctx, req.(*ListFilesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
 
 func _ControllerService_ListBackups_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListBackupsRequest)
@@ -1668,6 +1704,10 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateBackup",
 			Handler:    _ControllerService_CreateBackup_Handler,
+		},
+		{
+			MethodName: "ListFiles",
+			Handler:    _ControllerService_ListFiles_Handler,
 		},
 		{
 			MethodName: "ListBackups",

@@ -1,0 +1,43 @@
+package agent
+
+import (
+	"context"
+	"io"
+	"path"
+
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+)
+
+// SearchFileLists looks for a path in the file lists of backups.
+func (s *Service) SearchFileLists(ctx context.Context, req *agentv1.SearchFileListsRequest) (*agentv1.SearchFileListsResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+	if req.GetWant() != nil && !path.IsAbs(req.GetPath()) {
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "%s is not an absolute path", quoteForError(req.GetPath()))
+	}
+
+	history, err := s.fileLists.Search(ctx, req)
+	return &agentv1.SearchFileListsResponse{History: history}, err
+}
+
+// PruneFileLists deletes the file lists of backups that do not exist.
+func (s *Service) PruneFileLists(_ context.Context, req *agentv1.PruneFileListsRequest) (*agentv1.PruneFileListsResponse, error) {
+	return &agentv1.PruneFileListsResponse{}, s.fileLists.Prune(req)
+}
+
+// runOverSSH streams the output of a command in a guest. Through the QEMU guest agent, all of it would be stored in the guest's memory.
+func (s *Service) runOverSSH(ctx context.Context, want *homelabv1.GuestWant, argv []string, stdout io.Writer) (exit int, err error) {
+	shell, err := s.guests.Open(ctx, want)
+	if err != nil {
+		return 0, err
+	}
+	defer shell.Close()
+
+	if err := shell.SSHError(); err != nil {
+		return 0, err
+	}
+	return shell.RunCommand(ctx, argv, nil, stdout, io.Discard) // errors have file names, which must stay out of the log
+}

@@ -1,0 +1,102 @@
+package decide
+
+import (
+	"fmt"
+	"path"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+)
+
+// selectBackups leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it.
+func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
+	for i, b := range t.Backups {
+		t.Backups[i].Listed = req.Listed[b.Saved]
+	}
+
+	if hasFrom(req) {
+		if !slices.ContainsFunc(t.Backups, func(b assess.FileBackup) bool { return isRequested(req, b) }) {
+			p.AddUnprovenBackups(t)
+		}
+		return blocker.Reason{}
+	}
+
+	for _, b := range t.Backups {
+		if b.Lacks() {
+			t.Lacking = append(t.Lacking, b)
+		}
+	}
+	t.Backups = slices.DeleteFunc(t.Backups, assess.FileBackup.Lacks)
+	if len(t.Backups) > 0 || len(t.Lacking) == 0 {
+		return blocker.Reason{}
+	}
+
+	return blocker.Refused(human.Join("; ", "no backup has "+t.Name+" in its list of files", t.Doubt)).With(
+		remediation.ListBackups.To("to see what its folder has and had", path.Dir(t.Name)+"/"),
+		remediation.RestoreFiles.To("to search the newest backup anyway", t.Name, "--from", path.Base(t.Lacking[0].Volid())))
+}
+
+// preferIndexed returns the first of the choices, or a later one that has the same files and can be read faster.
+func preferIndexed(req *assess.FilesRequest, choices [][]fileWork) []fileWork {
+	newest := choices[0]
+	if hasFrom(req) {
+		return newest
+	}
+
+	isAsGood := func(w, than fileWork) bool {
+		return w.backup.GetArchive().GetIndexed() && hasSameVersion(w.backup, than.backup)
+	}
+	for _, choice := range choices {
+		if slices.EqualFunc(choice, newest, isAsGood) {
+			return choice
+		}
+	}
+	return newest
+}
+
+// hasSameVersion reports whether an earlier backup has the target as a later one has it. A list is made after its backup's snapshot,
+// so it proves nothing about a file that has changed in between.
+func hasSameVersion(earlier, later assess.FileBackup) bool {
+	return earlier.Has() && proto.Equal(earlier.Listed, later.Listed) && earlier.Listed.GetChanged().AsTime().Before(earlier.At())
+}
+
+// noteVersion says what the file lists know about the backup that was chosen for a target.
+func noteVersion(p *planner, w fileWork) {
+	b := w.backup
+	newest := w.Backups[0]
+	when := p.FormatTime(b.At())
+
+	listed := slices.IndexFunc(w.Backups, assess.FileBackup.Has)
+	switch {
+	case b.Has() && b.Volid() == newest.Volid():
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the newest version of %s (%s)", when, w.Name, human.Size(b.Listed.GetBytes()))))
+	case hasSameVersion(b, newest) && b.GetArchive().GetIndexed():
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the same version of %s as that of %s, and is faster to read because it is indexed",
+			when, w.Name, p.FormatTime(newest.At()))))
+	case !b.Has() && listed >= 0:
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("it is unknown whether the backup of %s has %s", when, w.Name)).With(
+			remediation.RestoreFiles.To("to use the newest backup that is known to have it", w.Name, "--from", path.Base(w.Backups[listed].Volid()))))
+	case len(w.Backups) > 1:
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("%d backups may have %s", len(w.Backups), w.Name)).With(remediation.ListBackups.To("to choose another one for --from", w.Name)))
+	}
+
+	if len(w.Lacking) > 0 && w.Lacking[0].At().After(newest.At()) {
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backups after %s do not have %s", p.FormatTime(newest.At()), w.Name)))
+	}
+}
+
+// warnOfMissingTarget warns if the backup that --from has chosen may not have the target.
+func warnOfMissingTarget(p *planner, w fileWork) {
+	seeOthers := remediation.ListBackups.To("to see which backups have it", w.Name)
+	switch {
+	case w.backup.Lacks():
+		p.note(w.Guest, blocker.Warning("the backup's list of files does not have "+w.Name).With(seeOthers))
+	case w.backup.Unproven:
+		p.note(w.Guest, blocker.Warning("the backup is not known to have the volume of "+w.Name).With(seeOthers))
+	}
+}
