@@ -187,6 +187,8 @@ fuzz:
 	$(call fuzz_one,internal/k3s,FuzzParseProbe,6000)
 	$(call fuzz_one,internal/k3s,FuzzGuestTexts,4000)
 	$(call fuzz_one,internal/pve/mark,FuzzMark,15000)
+	$(call fuzz_one,internal/pve/vma,FuzzArchive,500)
+	$(call fuzz_one,internal/pve/vma,FuzzIndex,1500)
 	$(call fuzz_one,internal/link/pki,FuzzParseToken,6000)
 	$(call fuzz_one,internal/link/rpc,FuzzTrust,4000)
 
@@ -268,7 +270,7 @@ vulncheck: $(GOVULNCHECK)
 # Print one line per benchmark, and fail if a result exceeds its bound. RUN=PATTERN selects tests.
 bench: build
 	go test -tags grpcnotrace,bench,e2e -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
-		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox
+		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox ./agent/archive
 
 soak: soak-random soak-life
 

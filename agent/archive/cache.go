@@ -6,8 +6,8 @@ const cacheSize = 64 << 20
 
 // cache holds the parts of an archive that were used last. A part is a piece of a file, or a chunk of a Backup Server.
 type cache struct {
-	partSize int
-	parts    []part // the one used last is at the end
+	size, partSize int
+	parts          []part // the one used last is at the end
 }
 
 type part struct {
@@ -28,7 +28,7 @@ func (c *cache) find(number int) []byte {
 
 // takeBuffer returns a buffer for a new part. If the cache is full, it evicts the part that was used longest ago.
 func (c *cache) takeBuffer() []byte {
-	if len(c.parts) < cacheSize/c.partSize {
+	if len(c.parts) < c.size/c.partSize {
 		return make([]byte, c.partSize)
 	}
 	oldest := c.parts[0]

@@ -3,12 +3,16 @@ package archive
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/homeiac/homelab/internal/pve/vma/vmatest"
 	"github.com/homeiac/homelab/test/expect"
@@ -114,7 +118,7 @@ func newNoise(seed uint64) *rand.ChaCha8 {
 
 // phrases returns compressible data, in which each piece depends on its history.
 func phrases(seed uint64, size, phraseSize int) []byte {
-	dictionary := noise(1, 64<<10)
+	dictionary := noise(1, 40<<10)
 	random := rand.New(newNoise(seed))
 	data := make([]byte, 0, size+phraseSize)
 	for len(data) < size {
@@ -122,4 +126,57 @@ func phrases(seed uint64, size, phraseSize int) []byte {
 		data = append(data, dictionary[start:start+phraseSize]...)
 	}
 	return data[:size]
+}
+
+func fileSize(t *testing.T, path string) int64 {
+	t.Helper()
+	info, err := os.Stat(path)
+	expect.NoError(t, "stat", err)
+	return info.Size()
+}
+
+// indexPath returns a file with the index of an archive.
+func (s *site) indexPath(at Location) string {
+	s.t.Helper()
+	entries, err := s.list()
+	expect.NoError(s.t, "list the indexes", err)
+	i := slices.IndexFunc(entries, func(e entry) bool { return e.volid == at.Volid })
+	if i < 0 {
+		s.t.Fatalf("%s has no index", at.Volid)
+	}
+	return entries[i].path
+}
+
+// overwrite changes a file as a failing disk does: its time stays.
+func overwrite(t *testing.T, path string, change func([]byte) []byte) {
+	t.Helper()
+	info, err := os.Stat(path)
+	expect.NoError(t, "stat", err)
+	data, err := os.ReadFile(path)
+	expect.NoError(t, "read", err)
+	expect.NoError(t, "write", os.WriteFile(path, change(data), 0o600))
+	expect.NoError(t, "set the time", os.Chtimes(path, info.ModTime(), info.ModTime()))
+}
+
+func flipAt(offset int) func([]byte) []byte {
+	return func(data []byte) []byte {
+		data[(offset+len(data))%len(data)] ^= 1
+		return data
+	}
+}
+
+// setFree makes each folder part of a file system of 1 GiB, with that many free bytes above its reserve.
+func (s *site) setFree(free func(folder string) int64) {
+	s.statfs = func(folder string, st *unix.Statfs_t) error {
+		*st = unix.Statfs_t{Bsize: 1, Blocks: 1 << 30, Bavail: uint64(1<<30/10 + free(folder))}
+		return nil
+	}
+}
+
+func wantOtherError(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	if err == nil || errors.Is(err, ErrDamaged) {
+		t.Fatalf("got %v, want an error that is not ErrDamaged", err)
+	}
+	expect.Contains(t, err.Error(), parts...)
 }

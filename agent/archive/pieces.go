@@ -24,15 +24,15 @@ type pieceReader struct {
 	decoded map[int]bool
 	repeats int
 	// kept has the offsets of pieces in the temporary file overflow.
-	kept       map[int]int64
-	overflow   *file
-	mayNotKeep bool
+	kept      map[int]int64
+	overflow  *file
+	hasNoRoom bool
 }
 
 func newPieceReader(s *Store, f *file, key string) *pieceReader {
 	return &pieceReader{
 		store: s, file: f, key: key,
-		cache: cache{partSize: vma.PieceSize}, history: make([]byte, vma.HistorySize),
+		cache: cache{size: cacheSize, partSize: vma.PieceSize}, history: make([]byte, vma.HistorySize),
 		decoded: make(map[int]bool), kept: make(map[int]int64),
 	}
 }
@@ -142,7 +142,7 @@ func (r *pieceReader) decode(ctx context.Context, number int) ([]byte, error) {
 // An ordinary restore returns to a few pieces too, and should write nothing, so some repeats are free.
 func (r *pieceReader) keepIfScattered(ctx context.Context, number int, data []byte) {
 	r.repeats++
-	if r.mayNotKeep || r.repeats <= 8+len(r.decoded)/5 {
+	if r.hasNoRoom || r.repeats <= 8+len(r.decoded)/5 {
 		return
 	}
 
@@ -154,7 +154,7 @@ func (r *pieceReader) keepIfScattered(ctx context.Context, number int, data []by
 		err = r.overflow.append(ctx, data)
 	}
 	if err != nil {
-		r.mayNotKeep = true // on a full or read-only storage, reading only takes longer
+		r.hasNoRoom = true // on a full or read-only storage, reading only takes longer
 		return
 	}
 	r.kept[number] = r.overflow.size - int64(len(data))

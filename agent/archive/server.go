@@ -2,7 +2,9 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // chunkSize is the unit in which a Backup Server stores a disk.
@@ -90,7 +93,7 @@ func (s *snapshot) openDisk(ctx context.Context, name string) (int64, readFunc, 
 
 func (s *snapshot) startExport(ctx context.Context, disk, socket string) *export {
 	ctx, kill := context.WithCancel(ctx)
-	e := &export{cache: cache{partSize: chunkSize}, kill: kill, ended: make(chan struct{})}
+	e := &export{cache: cache{size: cacheSize, partSize: chunkSize}, kill: kill, ended: make(chan struct{})}
 
 	cmd := s.store.command(ctx, "qemu-nbd", "--read-only", "--socket", socket, "--image-opts", s.server.imageOptions(disk))
 	cmd.Env = append(cmd.Env, "PBS_PASSWORD="+s.server.Password)
@@ -111,7 +114,7 @@ func (e *export) connect(ctx context.Context, socket string) error {
 	wait.Until(ctx, 10*time.Millisecond, accessTimeout, func() bool {
 		select {
 		case <-e.ended:
-			err = fmt.Errorf("the program has ended: %w", e.runErr)
+			err = cmp.Or(e.runErr, errors.New("the program has ended"))
 			return true
 		default:
 			e.client.conn, err = net.Dial("unix", socket)
@@ -145,10 +148,8 @@ func (e *export) fail(ctx context.Context, err error) error {
 		e.err = fmt.Errorf("%w: %s", ErrDamaged, reason)
 	case strings.Contains(reason, "open_image failed") && strings.Contains(reason, "No such file or directory"):
 		e.err = errdefs.Errorf(errdefs.ErrNotFound, "the archive has no such disk: %s", reason)
-	case reason != "":
-		e.err = errdefs.Errorf(errdefs.ErrUnavailable, "%s", reason)
-	default:
-		e.err = errdefs.Errorf(errdefs.ErrUnavailable, "qemu-nbd: %v", err) // not wrapped, because io.EOF would mean the disk's end
+	default: // err is not wrapped, because io.EOF would mean the end of the disk
+		e.err = errdefs.Errorf(errdefs.ErrUnavailable, "%s", human.Join(": ", "qemu-nbd", err.Error(), reason))
 	}
 	return e.err
 }

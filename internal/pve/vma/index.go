@@ -116,9 +116,6 @@ func (x *Index) readClusters(d disk, found func(cluster)) error {
 	return nil
 }
 
-// CountPieces returns the number of the archive's pieces.
-func (x *Index) CountPieces() int { return len(x.dir.Pieces) }
-
 // FindPiece returns where piece n is stored in the archive's file.
 func (x *Index) FindPiece(n int) (offset int64, length int) {
 	return x.dir.Pieces[n].Offset, int(x.dir.Pieces[n].Length)
