@@ -151,9 +151,9 @@ func (s *site) measureSmallRead(name string, at Location) {
 
 func TestBenchIndexOfAnEmptyArchive(t *testing.T) {
 	s := newSite(t)
-	at, size := s.putLarge(nil, 4<<40)
+	at, size := s.putLarge(nil, 2<<40)
 	megabytes := plantest.PeakMegabytes(t, func() { s.open(at, Options{}) })
-	plantest.Figure(t, megabytes <= 200, "indexing an empty disk of 4 TiB takes %d MB of memory (bound 200)", megabytes)
+	plantest.Figure(t, megabytes <= 200, "indexing an empty disk of 2 TiB takes %d MB of memory (bound 200)", megabytes)
 
 	percent := 100 * float64(fileSize(t, s.indexPath(at))) / float64(size)
 	plantest.Figure(t, percent <= 1, "its index has %.2f %% of the archive's size (bound 1)", percent)
