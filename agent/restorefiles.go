@@ -9,7 +9,6 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
 // CheckRestore refuses files that cannot be replaced now, or claims whose pods cannot.
@@ -29,12 +28,8 @@ func (s *Service) CheckRestore(ctx context.Context, req *agentv1.CheckRestoreReq
 
 // CopyFiles copies files from a backup into a guest, or tests them there, and streams the progress.
 func (s *Service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
-	guest := req.GetWant().GetIdentity()
-	if err := cmp.Or(checkFields(req), checkTargets(req.GetFiles()), s.checkIdentity(nil, guest), s.checkIdentity(nil, req.GetSpare())); err != nil {
+	if err := cmp.Or(checkFields(req), checkTargets(req.GetFiles()), s.checkIdentity(nil, req.GetWant().GetIdentity())); err != nil {
 		return err
-	}
-	if req.GetSpare().GetGuest() != mark.SpareName(guest.GetGuest()) || req.GetSpare().GetVmid() == guest.GetVmid() {
-		return errdefs.Errorf(errdefs.ErrInvalid, "VM %d is not a spare VM of guest %s", req.GetSpare().GetVmid(), guest.GetGuest())
 	}
 	if why := s.whyPaused(); why != "" {
 		return errdefs.Errorf(errdefs.ErrRefused, "host %s is paused: %s", s.name, why)
@@ -43,10 +38,15 @@ func (s *Service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentS
 	ctx, cancel := s.running.withShutdownCancel(stream.Context())
 	defer cancel()
 	send := func(e *homelabv1.Event) { _ = stream.Send(&agentv1.CopyFilesResponse{Event: e}) } // without a caller, ctx ends
-	done := func(contents []*homelabv1.VolumeContent) {
-		_ = stream.Send(&agentv1.CopyFilesResponse{Contents: contents})
+	if !req.GetTests() {
+		return s.restorer.Copy(ctx, req, send, func() { send(nil) })
 	}
-	return s.restorer.Copy(ctx, req, send, done)
+
+	contents, err := s.restorer.Test(ctx, req, send)
+	if err != nil {
+		return err
+	}
+	return stream.Send(&agentv1.CopyFilesResponse{Contents: contents})
 }
 
 // EndCopy ends a CopyFiles, and waits for its clean-up.
@@ -54,7 +54,7 @@ func (s *Service) EndCopy(ctx context.Context, req *agentv1.EndCopyRequest) (*ag
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}
-	return &agentv1.EndCopyResponse{}, s.restorer.End(ctx, req.GetSpare())
+	return &agentv1.EndCopyResponse{}, s.restorer.End(ctx, req.GetId())
 }
 
 // checkTargets refuses a path that could leave its volume, and a volume that is not on its disk.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path"
 	"path/filepath"
@@ -9,12 +10,12 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/testing/protocmp"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -57,17 +58,14 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 	l.runInGuest(1, "mkdir /srv/data/new && touch /srv/data/photos/later && find /srv/data >/root/files")
 	config := l.config()
 
-	spare := l.guest(9).GetIdentity()
-	spare.Guest = mark.SpareName("k3s-1")
-	spare.Mark = strings.Replace(spare.GetMark(), "k3s-9", spare.GetGuest(), 1)
-	files := &homelabv1.FileRestore{Archive: l.newestArchive().GetVolid(), Storage: "local", Bandwidth: 50 << 20}
+	files := &homelabv1.FileRestore{Archive: l.newestArchive().GetVolid(), Bandwidth: 50 << 20}
 	for _, source := range []string{"photos", "sonarr", "empty", "new", "outside", ""} {
 		volume := path.Join("/srv/data", source)
 		files.Targets = append(files.Targets, &homelabv1.RestoreTarget{Name: volume, Mount: "/srv/data", Volume: volume, SourceSlot: "scsi1", Source: source, Entry: "test"})
 	}
 	out := &copyStream{ctx: t.Context()}
 
-	expect.NoError(t, "CopyFiles", l.agents[0].CopyFiles(&agentv1.CopyFilesRequest{Want: l.guest(1), Files: files, Spare: spare, Tests: true}, out))
+	expect.NoError(t, "CopyFiles", l.agents[0].CopyFiles(&agentv1.CopyFilesRequest{Want: l.guest(1), Files: files, Tests: true}, out))
 
 	want := &agentv1.CopyFilesResponse{Contents: []*homelabv1.VolumeContent{
 		{Files: 2, IntactDatabases: 1},
@@ -84,11 +82,33 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 
 	l.runInGuest(1, `[ "$(find /srv/data)" = "$(cat /root/files)" ]`)
 	expect.Equal(t, "configuration", l.config(), config)
-	expect.Absent(t, strings.Join(l.inventory(), " "), "209.conf", "vm-209-")
 	records, _ := os.ReadDir(l.agents[0].restorer.Dir)
 	expect.Equal(t, "records", len(records), 0)
+}
 
-	calls, err := os.ReadFile(filepath.Join(l.dir, "calls.jsonl"))
-	expect.NoError(t, "ReadFile", err)
-	expect.Contains(t, string(calls), `"--bwlimit","51200"`)
+// releasedRecord is what d8e9ef2 writes before it unpacks an archive into VM 209.
+const releasedRecord = `{"want": %s, "spare": {"guest": "restore@k3s-1", "vmid": 209, "uuid": %q, "mark": %q},
+"files": {"archive": "local:backup/a.vma", "storage": "local", "spareVmid": 209, "bandwidth": "41943040"}, "tests": true}`
+
+func TestUpgradeRemovesTheSpareVMOfARelease(t *testing.T) {
+	t.Parallel()
+	l := lossLab{lab: newLab(t, 1)}
+	l.mustRun(1, fetchStep)
+	l.mustRun(1, createStep)
+	config := l.config()
+	spare := l.guest(9).GetIdentity()
+	l.runOnHost("qm", "create", "209", "--scsi0", "local:1", "--smbios1", "uuid="+spare.GetUuid(), "--description", spare.GetMark())
+	l.runOnHost("qm", "set", "201", "--scsi20", "local:209/vm-209-disk-0.raw,backup=0")
+	restorer := l.agents[0].restorer
+	record := filepath.Join(restorer.Dir, "209.json")
+	expect.NoError(t, "MkdirAll", os.MkdirAll(restorer.Dir, 0o700))
+	expect.NoError(t, "WriteFile", os.WriteFile(record, fmt.Appendf(nil, releasedRecord, protojson.Format(l.guest(1)), spare.GetUuid(), spare.GetMark()), 0o600))
+
+	restorer.RemoveLeftoversOnce(t.Context())
+
+	expect.Equal(t, "leftover", restorer.Leftover(), "")
+	expect.Equal(t, "configuration", l.config(), config)
+	expect.Absent(t, strings.Join(l.inventory(), " "), "209.conf", "vm-209-")
+	records, _ := os.ReadDir(restorer.Dir)
+	expect.Equal(t, "records", len(records), 0)
 }

@@ -44,8 +44,8 @@ application with its claim, install it again first.` + operationExits,
   hlctl volumes restore apps/photos --undo
   hlctl volumes restore docker:/srv/paperless`,
 		RunE: func(cmd *cobra.Command, targets []string) error {
-			if files.GetUndo() && from+files.GetStorage() != "" {
-				return errors.New("--undo reads no backup, so it takes neither --from nor --storage")
+			if files.GetUndo() && from != "" {
+				return errors.New("--undo reads no backup, so it takes no --from")
 			}
 			if err := parseFrom(from, env.Now(), files); err != nil {
 				return err
@@ -61,7 +61,6 @@ application with its claim, install it again first.` + operationExits,
 
 	addApplyFlags(cmd, &o)
 	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is yesterday, 2026-11-20, '2026-11-20 14:00', 14:00, a name or a path")
-	cmd.Flags().StringVar(&files.Storage, "storage", "", "the Proxmox `STORAGE` for the temporary disks (default: that of the guest)")
 	cmd.Flags().BoolVar(&files.Undo, "undo", false, "bring back what the last restore of each target has replaced")
 	return cmd
 }

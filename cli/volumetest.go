@@ -62,10 +62,9 @@ func volumesTestCommand(env *command.Env) *cobra.Command {
 	req := &controllerv1.TestVolumesRequest{}
 	cmd := &cobra.Command{
 		Use: "test [GUEST...]", Short: "Check that the newest backups hold the files",
-		Long: `test restores each guest's newest backup beside the guest, and checks its data disks. It
-counts the files of each volume, and checks the integrity of each SQLite database. Of
-other files, it shows only that they were restored. No live file changes, and nothing
-restarts.
+		Long: `test reads each guest's newest backup in full, and checks its data disks. It counts the
+files of each volume, and checks the integrity of each SQLite database. No live file
+changes, and nothing restarts.
 
 A volume fails if a database is damaged, or if it had files at the last test and is now
 empty or missing. The newest backup that has passed is protected from pruning. It stays
@@ -81,7 +80,6 @@ Exit code 0 if all volumes have passed, and 3 if one has failed or was not teste
 
 	addRunFlags(cmd, &o)
 	cmd.Flags().BoolVar(&req.Accept, "accept", false, "accept what has failed the last test as the new state, and test again")
-	cmd.Flags().StringVar(&req.Storage, "storage", "", "the Proxmox `STORAGE` for the temporary disks (default: that of the guest)")
 	return cmd
 }
 

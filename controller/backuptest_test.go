@@ -177,7 +177,7 @@ func TestNoTestRunsUnattendedByDefault(t *testing.T) {
 	expect.Equal(t, "tests", f.countTests(), 0)
 }
 
-func TestUnattendedTestWithoutRoomIsRetriedDailyAndBecomesOverdue(t *testing.T) {
+func TestUnattendedTestThatFailsIsRetriedDailyAndBecomesOverdue(t *testing.T) {
 	t.Parallel()
 	f := newFleetWithBackup(t)
 	attempts := 0
@@ -186,7 +186,7 @@ func TestUnattendedTestWithoutRoomIsRetriedDailyAndBecomesOverdue(t *testing.T) 
 			return do()
 		}
 		f.withLock(func() { attempts++ })
-		return errdefs.Errorf(errdefs.ErrRefused, "local has no room")
+		return errdefs.Errorf(errdefs.ErrRefused, "the NAS does not respond")
 	}))
 	f.enableWeeklyTests()
 
@@ -195,7 +195,7 @@ func TestUnattendedTestWithoutRoomIsRetriedDailyAndBecomesOverdue(t *testing.T) 
 		f.clock.advance(day/2 + time.Minute)
 	}
 	expect.Equal(t, "attempts", attempts, 3)
-	expect.Contains(t, f.mustExit(0, "status"), "is overdue", "local has no room")
+	expect.Contains(t, f.mustExit(0, "status"), "is overdue", "the NAS does not respond")
 	f.mustProtect("")
 }
 

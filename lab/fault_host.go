@@ -3,11 +3,13 @@ package lab
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/lab/guest/system"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/lab/pve/qm"
@@ -65,6 +67,16 @@ func (l *Lab) faultQMHang(target string, values []string) error {
 	h, off, err := l.openFaultTarget(target, values)
 	if err != nil {
 		return err
+	}
+
+	slow := filepath.Join(l.hostDir(target), system.SlowArchives)
+	if err := os.RemoveAll(slow); err != nil {
+		return err
+	}
+	if unpacking {
+		if err := os.WriteFile(slow, nil, 0o644); err != nil {
+			return err
+		}
 	}
 	return h.Update(func(c *node.Config) {
 		c.Faults.Hang = !off && !unpacking

@@ -48,7 +48,7 @@ guest_image() {
 
 # make e2e-kubernetes needs only this: the guests' image, the add-ons, and the two versions that test/kubernetes/cluster_test.go names.
 if [ "${1:-}" = kubernetes ]; then
-	debian busybox-static iproute2 iptables mmdebstrap mount openssh-client systemd-container
+	debian busybox-static iproute2 iptables mmdebstrap mount openssh-client systemd-container zstd
 	guest_image
 	conda coredns coredns
 	conda traefik traefik
@@ -62,7 +62,7 @@ if [ "${1:-}" = kubernetes ]; then
 	exit 0
 fi
 
-debian bzip2 chromium gcc iproute2 libc6-dev lintian lzop mmdebstrap mosquitto mosquitto-clients mount openssh-client \
+debian bzip2 chromium fdisk gcc iproute2 libc6-dev lintian lzop mmdebstrap mosquitto mosquitto-clients mount openssh-client \
 	perl procps prometheus python3 qemu-user-static shellcheck systemd systemd-container xz-utils zstd
 
 # The base image for the tests with systemd and for the tests of the .deb.

@@ -59,16 +59,12 @@ type Optional interface {
 	// exceed its limit. The copy ends with ctx. A driver with it sets VirtualMachine.template_disk.
 	CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// RestoreArchive restores a backup as a stopped VM. If that VM has another identity or more access to its host than the request
-	// allows, the call removes the VM and is Refused. After any other failure, DetachArchive removes what is left.
+	// allows, the call removes the VM and is Refused. After any other failure, DiscardRestore removes what is left.
 	RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// ProtectArchive protects a backup from pruning, or ends that protection. It is safe to repeat.
 	ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error
-	// AttachArchive unpacks a backup into a spare VM that never starts, and plugs disks of that VM into a running VM. Whether it
-	// succeeds or not, DetachArchive must follow.
-	AttachArchive(ctx context.Context, req *driverv1.AttachArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// DetachArchive stops the unpacking, unplugs the disks, and destroys the spare VM. It leaves another VM with that VMID alone. It is
-	// safe to repeat.
-	DetachArchive(ctx context.Context, req *driverv1.DetachArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
+	// DiscardRestore stops a restore, and removes its stub and its volumes. It leaves another VM with that VMID alone. It is safe to repeat.
+	DiscardRestore(ctx context.Context, req *driverv1.DiscardRestoreRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// AllowContent adds a content type to those that a storage allows, and removes none. If the storage allows it
 	// already, it changes nothing. No such storage: NotFound. A driver with it sets ObserveResponse.allows_content.
 	AllowContent(ctx context.Context, req *driverv1.AllowContentRequest, report Report) error
@@ -170,13 +166,8 @@ func (Unimplemented) ProtectArchive(context.Context, *driverv1.ProtectArchiveReq
 	return errUnsupported
 }
 
-// AttachArchive implements Optional.
-func (Unimplemented) AttachArchive(context.Context, *driverv1.AttachArchiveRequest, Report) (*homelabv1.VirtualMachine, error) {
-	return nil, errUnsupported
-}
-
-// DetachArchive implements Optional.
-func (Unimplemented) DetachArchive(context.Context, *driverv1.DetachArchiveRequest, Report) (*homelabv1.VirtualMachine, error) {
+// DiscardRestore implements Optional.
+func (Unimplemented) DiscardRestore(context.Context, *driverv1.DiscardRestoreRequest, Report) (*homelabv1.VirtualMachine, error) {
 	return nil, errUnsupported
 }
 

@@ -24,3 +24,11 @@ func (c *client) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiv
 func (s *server) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) (*driverv1.ProtectArchiveResponse, error) {
 	return &driverv1.ProtectArchiveResponse{}, rpc.ToStatus(optionalMethods(s.driver).ProtectArchive(ctx, req))
 }
+
+func (c *client) DiscardRestore(ctx context.Context, req *driverv1.DiscardRestoreRequest, report Report) (*homelabv1.VirtualMachine, error) {
+	return followCall(ctx, req, c.service.DiscardRestore, report)
+}
+
+func (s *server) DiscardRestore(req *driverv1.DiscardRestoreRequest, stream driverv1.DriverService_DiscardRestoreServer) error {
+	return streamCall(req, stream, optionalMethods(s.driver).DiscardRestore)
+}

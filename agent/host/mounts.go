@@ -57,20 +57,36 @@ func (m mountPoints) findUnexpected(s parse.StorageConfig) (innermost string) {
 // MountedBackupStorage returns the folder of a storage for backups, as a path for this process. It returns ErrRefused unless
 // the storage is mounted, because files in an empty mount point would fill the system disk and be lost with it.
 func (h *Host) MountedBackupStorage(name string) (string, error) {
+	s, err := h.findBackupStorage(name)
+	switch {
+	case err != nil:
+		return "", err
+	case s.Path == "":
+		return "", errNoBackupFolder(name)
+	case !h.readMountPoints().isMounted(s):
+		return "", errdefs.Errorf(errdefs.ErrRefused, "storage %s is not mounted; connect its server or mount its disk, then check it: pvesm status --storage %[1]s", name)
+	}
+	return h.Path(s.Path), nil
+}
+
+// findBackupStorage returns an enabled storage for backups.
+func (h *Host) findBackupStorage(name string) (none parse.StorageConfig, _ error) {
 	text, err := h.readOptionalFile("etc/pve/storage.cfg")
 	if err != nil {
-		return "", errdefs.Errorf(errdefs.ErrRefused, "%v", err)
+		return none, errdefs.Errorf(errdefs.ErrRefused, "%v", err)
 	}
 
 	all := parse.Storages(text)
 	i := slices.IndexFunc(all, func(s parse.StorageConfig) bool { return s.Name == name })
 	switch {
-	case i < 0 || all[i].Path == "" || !all[i].Allows("backup"):
-		return "", errdefs.Errorf(errdefs.ErrRefused, "there is no storage %s with a folder for backups", name)
+	case i < 0 || !all[i].Allows("backup"):
+		return none, errNoBackupFolder(name)
 	case all[i].Disabled:
-		return "", errdefs.Errorf(errdefs.ErrRefused, "storage %s is disabled; to enable it: pvesm set %[1]s --disable 0", name)
-	case !h.readMountPoints().isMounted(all[i]):
-		return "", errdefs.Errorf(errdefs.ErrRefused, "storage %s is not mounted; connect its server or mount its disk, then check it: pvesm status --storage %[1]s", name)
+		return none, errdefs.Errorf(errdefs.ErrRefused, "storage %s is disabled; to enable it: pvesm set %[1]s --disable 0", name)
 	}
-	return h.Path(all[i].Path), nil
+	return all[i], nil
+}
+
+func errNoBackupFolder(name string) error {
+	return errdefs.Errorf(errdefs.ErrRefused, "there is no storage %s with a folder for backups", name)
 }

@@ -2,21 +2,17 @@ package restore
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"encoding/json"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/homeiac/homelab/agent/driver"
-	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -30,46 +26,43 @@ import (
 
 const (
 	cleanUpTimeout = 30 * time.Minute
-	// guestTimeout limits the wait for a guest that may hang. The unplugging is then tried anyway, and repeated until the guest runs.
-	guestTimeout  = 30 * time.Second
-	retryInterval = 15 * time.Second
+	retryInterval  = 15 * time.Second
 )
 
-// activeCopy is a copy, or a clean-up, that is in progress.
-type activeCopy struct {
-	uuid   string // of its spare VM
+// activeRestore is a restore, or a clean-up, that is in progress.
+type activeRestore struct {
 	cancel context.CancelCauseFunc
 	ended  chan struct{}
 }
 
-// claim reserves a spare VMID until release is called.
-func (r *Restorer) claim(vmid int32, uuid string, cancel context.CancelCauseFunc) (release func(), err error) {
+// claim reserves the name of a record until release is called.
+func (r *Restorer) claim(record string, cancel context.CancelCauseFunc) (release func(), err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.active[vmid] != nil {
-		return nil, errdefs.Errorf(errdefs.ErrBusy, "another restore is using VM %d; try again when it has ended", vmid)
+	if r.active[record] != nil {
+		return nil, errdefs.Errorf(errdefs.ErrBusy, "an earlier attempt of this restore is still active; try again when it has ended")
 	}
 	if r.active == nil {
-		r.active = map[int32]*activeCopy{}
-		r.leftovers = map[int32]string{}
+		r.active = map[string]*activeRestore{}
+		r.leftovers = map[string]string{}
 	}
 
-	c := &activeCopy{uuid, cancel, make(chan struct{})}
-	r.active[vmid] = c
+	c := &activeRestore{cancel, make(chan struct{})}
+	r.active[record] = c
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		delete(r.active, vmid)
+		delete(r.active, record)
 		close(c.ended)
 	}, nil
 }
 
-// End ends the copy with a spare VM, and waits for its clean-up.
-func (r *Restorer) End(ctx context.Context, spare *homelabv1.Identity) error {
+// End ends a copy, and waits for its clean-up.
+func (r *Restorer) End(ctx context.Context, id string) error {
 	r.mu.Lock()
-	c := r.active[spare.GetVmid()]
+	c := r.active[id+copyRecordSuffix]
 	r.mu.Unlock()
-	if c == nil || c.uuid != spare.GetUuid() {
+	if c == nil {
 		return nil
 	}
 
@@ -92,108 +85,100 @@ func (r *Restorer) Leftover() string {
 // RemoveLeftovers cleans up after the restores that have not, until ctx ends.
 func (r *Restorer) RemoveLeftovers(ctx context.Context) {
 	for more := true; more; more = sleep.For(ctx, retryInterval) {
-		paths, _ := filepath.Glob(filepath.Join(r.Dir, "*")) // the pattern is valid
-		for _, path := range paths {
-			r.removeLeftover(ctx, path)
-		}
+		r.RemoveLeftoversOnce(ctx)
 	}
 }
 
-func (r *Restorer) removeLeftover(ctx context.Context, path string) {
-	suffix := filepath.Ext(path)
-	vmid, err := strconv.ParseInt(strings.TrimSuffix(filepath.Base(path), suffix), 10, 32)
-	if err != nil { // a record is being written
-		return
+// RemoveLeftoversOnce makes one attempt for each record.
+func (r *Restorer) RemoveLeftoversOnce(ctx context.Context) {
+	records, _ := os.ReadDir(r.Dir) // the first restore creates it
+	for _, record := range records {
+		r.removeLeftover(ctx, record.Name())
 	}
-	release, err := r.claim(int32(vmid), "", nil)
+}
+
+func (r *Restorer) removeLeftover(ctx context.Context, record string) {
+	release, err := r.claim(record, func(error) {})
 	if err != nil {
 		return
 	}
 	defer release()
 
 	req := &agentv1.CopyFilesRequest{}
-	switch {
-	case suffix == vmRecordSuffix:
-		r.cleanUpVM(ctx, int32(vmid), path, discardEvent)
-	case readRecord(path, req) == nil: // otherwise the copy has ended meanwhile, or its record proves nothing
-		r.cleanUp(ctx, req, discardEvent)
+	switch filepath.Ext(record) {
+	case vmRecordSuffix:
+		r.cleanUpVM(ctx, record, discardEvent)
+	case copyRecordSuffix:
+		if r.readRecord(record, req) == nil { // otherwise the copy has ended meanwhile, or its record proves nothing
+			r.cleanUpCopy(ctx, record, req)
+		}
 	}
 }
 
-// cleanUp removes all that a copy has left, or remembers why it could not.
-func (r *Restorer) cleanUp(ctx context.Context, req *agentv1.CopyFilesRequest, e step.Emit) {
-	vmid := req.GetSpare().GetVmid()
-	what := fmt.Sprintf("VM %d or its copy in %s", vmid, req.GetWant().GetIdentity().GetGuest())
-	r.tryCleanUp(ctx, vmid, what, func(ctx context.Context) error { return r.removeAll(ctx, req, e) })
+// cleanUpCopy removes all that a copy has left, or remembers why it could not.
+func (r *Restorer) cleanUpCopy(ctx context.Context, record string, req *agentv1.CopyFilesRequest) {
+	what := "the copy in " + req.GetWant().GetIdentity().GetGuest()
+	r.tryCleanUp(ctx, record, what, func(ctx context.Context) error { return r.removeCopy(ctx, record, req) })
 }
 
 // tryCleanUp calls remove, and remembers its failure for Leftover.
-func (r *Restorer) tryCleanUp(ctx context.Context, vmid int32, what string, remove func(context.Context) error) {
+func (r *Restorer) tryCleanUp(ctx context.Context, record, what string, remove func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
 	err := remove(ctx)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.leftovers, vmid)
+	delete(r.leftovers, record)
 	if err != nil {
-		r.Log.Warn("restore not cleaned up", "vmid", vmid, "error", err)
-		r.leftovers[vmid] = what + ": " + human.FirstLine(err.Error())
+		r.Log.Warn("restore not cleaned up", "record", record, "error", err)
+		r.leftovers[record] = what + ": " + human.FirstLine(err.Error())
 	}
 }
 
-func (r *Restorer) removeAll(ctx context.Context, req *agentv1.CopyFilesRequest, e step.Emit) error {
-	stopErr := r.stopCopy(ctx, req.GetWant())
-	if err := r.detach(ctx, req, e); err != nil {
+func (r *Restorer) removeCopy(ctx context.Context, record string, req *agentv1.CopyFilesRequest) error {
+	id := req.GetWant().GetIdentity()
+	if err := r.removeSpareVM(ctx, record, id); err != nil {
 		return err
 	}
 
-	// The copy cannot be reached in a VM that was recreated or has moved.
-	switch {
-	case errors.Is(stopErr, errOtherVM):
-	case stopErr != nil:
-		return stopErr
-	case req.GetTests(): // a discard would also finish the exchanges of other restores
-	default:
+	vm, _, err := r.Guests.FindAnyVM(ctx, id.GetVmid())
+	if err != nil {
+		return err
+	}
+	if vm.GetMark() == id.GetMark() && !req.GetTests() { // the copy cannot be reached in a VM that was recreated or has moved
 		if err := r.runForEach(ctx, req.GetWant(), req.GetFiles(), verbDiscard); err != nil {
 			return err
 		}
 	}
-	return durable.Remove(r.recordPath(req.GetSpare().GetVmid()))
+	return durable.Remove(r.recordPath(record))
 }
 
-var errOtherVM = errors.New("the guest has another VM by now")
+// spareVMRecord is the part of a record of d8e9ef2 about the VM into which that release has unpacked the archive.
+type spareVMRecord struct {
+	Spare *homelabv1.Identity
+	Files struct{ Storage string }
+}
 
-func (r *Restorer) stopCopy(ctx context.Context, want *homelabv1.GuestWant) error {
-	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
-	defer cancel()
-	switch vm, _, err := r.Guests.FindAnyVM(ctx, want.GetIdentity().GetVmid()); {
-	case err != nil:
-		return err
-	case vm.GetMark() != want.GetIdentity().GetMark():
-		return errOtherVM
-	}
-
-	shell, err := r.Guests.Open(ctx, want)
+// removeSpareVM removes such a VM, if the record names one, and takes its disks out of the guest.
+func (r *Restorer) removeSpareVM(ctx context.Context, record string, guest *homelabv1.Identity) error {
+	data, err := os.ReadFile(r.recordPath(record))
 	if err != nil {
 		return err
 	}
-	defer shell.Close()
-	_, err = shell.Run(ctx, stopCopyScript, nil)
+	var old spareVMRecord
+	if err := json.Unmarshal(data, &old); err != nil || old.Spare == nil {
+		return err
+	}
+
+	req := &driverv1.DiscardRestoreRequest{Identity: old.Spare, Storage: old.Files.Storage, PluggedInto: guest}
+	_, err = r.Driver.DiscardRestore(ctx, req, discardEvent)
 	return err
 }
 
-func (r *Restorer) detach(ctx context.Context, req *agentv1.CopyFilesRequest, e step.Emit) error {
-	detach := &driverv1.DetachArchiveRequest{Identity: req.GetWant().GetIdentity(), Spare: req.GetSpare(), Storage: req.GetFiles().GetStorage()}
-	_, err := r.Driver.DetachArchive(ctx, detach, driver.Report(e))
-	return err
-}
+func (r *Restorer) recordPath(record string) string { return filepath.Join(r.Dir, record) }
 
-func (r *Restorer) recordPath(vmid int32) string {
-	return filepath.Join(r.Dir, fmt.Sprint(vmid, ".json"))
-}
-
-func (r *Restorer) writeRecord(path string, req proto.Message) error {
+func (r *Restorer) writeRecord(record string, req proto.Message) error {
 	data, err := protojson.Marshal(req)
 	if err != nil {
 		return err
@@ -201,13 +186,15 @@ func (r *Restorer) writeRecord(path string, req proto.Message) error {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return err
 	}
-	return durable.Write(path, data)
+	return durable.Write(r.recordPath(record), data)
 }
 
-func readRecord(path string, req proto.Message) error {
-	data, err := os.ReadFile(path)
+func (r *Restorer) readRecord(record string, req proto.Message) error {
+	data, err := os.ReadFile(r.recordPath(record))
 	if err != nil {
 		return err
 	}
 	return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(data, req)
 }
+
+func discardEvent(*homelabv1.Event) {}

@@ -21,6 +21,8 @@ except ImportError:
 INTACT, DAMAGED, UNCHECKED = "intact", "damaged", "unchecked"
 MAX_ENTRIES = 20
 DATABASE_MAGIC = b"SQLite format 3\0"
+DATABASE_NAME = re.compile(rb"\.(db|sqlite[^/]*)$")
+MIN_PAGE_SIZE = 512
 JOURNAL_MAGIC = bytes.fromhex("d9d505f920a163d7")
 INDEX_FINDING = re.compile(r"(row \d+ missing from|non-unique entry in|wrong # of entries in) index (.*)", re.DOTALL)
 
@@ -44,16 +46,22 @@ def read_at(path, offset, size):
         os.close(file)
 
 
+def may_be_database(path, status):
+    """A look into each file would read the archive again. A database has whole pages, unless it is cut short."""
+    has_pages = status.st_size % MIN_PAGE_SIZE == 0
+    return stat.S_ISREG(status.st_mode) and (has_pages or DATABASE_NAME.search(path))
+
+
 def check_all(seconds, left_out):
     """Yields the path, the verdict and the reason for each database, and for what cannot be read."""
     paths = [b"/"]
     while paths:
         path = paths.pop()
         try:
-            mode = os.lstat(path).st_mode
-            if stat.S_ISDIR(mode) and path not in left_out:
+            status = os.lstat(path)
+            if stat.S_ISDIR(status.st_mode) and path not in left_out:
                 paths += [os.path.join(path, name) for name in sorted(os.listdir(path), reverse=True)]
-            elif stat.S_ISREG(mode) and read_at(path, 0, len(DATABASE_MAGIC)) == DATABASE_MAGIC:
+            elif may_be_database(path, status) and read_at(path, 0, len(DATABASE_MAGIC)) == DATABASE_MAGIC:
                 yield (path, *check_file(path, seconds))
         except FileNotFoundError:  # SQLite has removed a journal
             pass

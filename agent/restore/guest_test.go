@@ -28,8 +28,8 @@ func inNamespaces(t *testing.T, pattern string) bool {
 	if os.Getpid() == 1 && os.Getenv("HOMELAB_OWN_MOUNTS") != "" {
 		return true
 	}
-	if err := exec.CommandContext(t.Context(), "sh", "-c", "losetup -f && command -v mkfs.ext4 && unshare -mpf true").Run(); err != nil {
-		t.Skip("real file systems are not tested: that needs root, loop devices and namespaces")
+	if err := exec.CommandContext(t.Context(), "sh", "-c", "[ -c /dev/fuse ] && losetup -f && command -v mkfs.ext4 && unshare -mpf true").Run(); err != nil {
+		t.Skip("real file systems are not tested: that needs root, FUSE, loop devices and namespaces")
 	}
 
 	cmd := exec.CommandContext(t.Context(), "unshare", "-mpf", "--mount-proc", "--kill-child", os.Args[0], "-test.v", "-test.run="+pattern)
@@ -49,11 +49,12 @@ const (
 	claim   = disk + "/pvc-1"
 )
 
-// realGuest runs the scripts with this machine's tools. Its data disk and the backup of that disk are loop devices.
+// realGuest runs the scripts with this machine's tools. Its data disk is a loop device, and the file /run/backup is the saved disk.
 type realGuest struct {
 	t        *testing.T
 	root     string // of the scripts, if not that of the machine
 	path     string // of the scripts
+	login    string // runs before each script
 	restores int
 }
 
@@ -66,7 +67,6 @@ for tool in mv ln rm rmdir mkdir chown chmod sync; do
 	printf '#!/bin/sh\nread -r n </run/left; echo $((n - 1)) >/run/left; [ "$n" != 0 ] || kill -KILL 0\nexec %s "$@"\n' "$(command -v $tool)" >/run/bin/$tool
 done
 chmod +x /run/bin/*
-ln -s /bin/true /run/bin/udevadm
 ln -s /bin/true /run/bin/sleep
 truncate -s 32M /run/live
 mkfs.ext4 -q -I 256 /run/live
@@ -83,7 +83,7 @@ const damage = `cd "$claim"; echo damaged >2026/beach.jpg; echo damaged >"./$odd
 
 func newRealGuest(t *testing.T) *realGuest {
 	g := &realGuest{t: t, path: "/run/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-	t.Cleanup(func() { g.sh(`[ ! -L /run/scsi20 ] || losetup -d "$(readlink /run/scsi20)"; umount -l /run`) })
+	t.Cleanup(func() { g.sh("umount -l /run") })
 	g.sh(setUp)
 	for _, name := range []string{"", "/2026", "/2026/beach.jpg"} {
 		expect.NoError(t, "Setxattr", unix.Setxattr(claim+name, "user.album", []byte("summer"), 0))
@@ -125,10 +125,8 @@ func (g *realGuest) hold(script string) {
 	}
 }
 
-const attachBackup = `ln -s "$(losetup -f --show /run/backup)" /run/scsi20`
-
 func (g *realGuest) backUp() {
-	g.sh(`fsfreeze -f "$disk"; cp /run/live /run/backup; fsfreeze -u "$disk"; ` + attachBackup)
+	g.sh(`fsfreeze -f "$disk"; cp /run/live /run/backup; fsfreeze -u "$disk"`)
 }
 
 // replaceTool gives the scripts another program for a name. It finds the real one in $real.
@@ -140,16 +138,42 @@ func (g *realGuest) replaceTool(name, script string) {
 
 func (g *realGuest) Run(ctx context.Context, script string, _ io.Reader) (guest.Result, error) {
 	var out, errs bytes.Buffer
-	cmd := exec.CommandContext(ctx, "sh", "-c", script)
+	exit, err := g.RunCommand(ctx, []string{"sh", "-c", script}, strings.NewReader(""), &out, &errs)
+	return guest.Result{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: exit}, err
+}
+
+// RunCommand is like sshd: the end of ctx only closes the input of the command.
+func (g *realGuest) RunCommand(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (int, error) {
+	cmd := exec.CommandContext(ctx, "sh", "-c", g.login+"exec "+sh.Line(argv))
 	cmd.Dir = "/"
-	cmd.Stdout = &out
-	cmd.Stderr = &errs
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
 	cmd.Env = []string{"PATH=" + g.path}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Chroot: g.root}
-	if err := cmd.Run(); cmd.ProcessState.ExitCode() < 0 {
-		return guest.Result{}, errdefs.Errorf(errdefs.ErrUnavailable, "%v", err)
+	input, err := cmd.StdinPipe()
+	if err != nil {
+		return 0, err
 	}
-	return guest.Result{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: cmd.ProcessState.ExitCode()}, nil
+	cmd.Cancel = input.Close
+	go func() {
+		_, _ = io.Copy(input, stdin) // the command may have ended
+		input.Close()
+	}()
+
+	if err := cmd.Run(); cmd.ProcessState.ExitCode() < 0 {
+		return 0, errdefs.Errorf(errdefs.ErrUnavailable, "%v", err)
+	}
+	return cmd.ProcessState.ExitCode(), nil
+}
+
+// savedDisk returns the file /run/backup.
+func (g *realGuest) savedDisk() *io.SectionReader {
+	file, err := os.Open("/run/backup")
+	expect.NoError(g.t, "Open", err)
+	g.t.Cleanup(func() { file.Close() })
+	info, err := file.Stat()
+	expect.NoError(g.t, "Stat", err)
+	return io.NewSectionReader(file, 0, info.Size())
 }
 
 // target returns a new restore of a path in the claim or the disk.
@@ -160,7 +184,10 @@ func (g *realGuest) target(volume, below string) target {
 }
 
 func (g *realGuest) try(v verb, t target) error {
-	return runScript(g.t.Context(), g, v, t, "/run/scsi20")
+	if v == verbCopy {
+		return copyTarget(g.t.Context(), g, t, g.savedDisk())
+	}
+	return runScript(g.t.Context(), g, v, t)
 }
 
 func (g *realGuest) must(t target, verbs ...verb) {

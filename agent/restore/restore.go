@@ -1,8 +1,8 @@
 // Package restore gets files back from the backups of VMs, while their applications run. It also restores lost VMs; see vm.go.
 //
-// A copy unpacks the backup into a spare VM, plugs a disk of that VM into the guest, and copies the files beside the present ones. That
-// can take hours, so it is no step of a run. A step then swaps the files by renames. restore.sh describes the state in the guest.
-// A test of a backup is a copy that only scans the disk; see scan.go.
+// For a copy, the host agent reads the archive where it lies, and serves one of its disks to the guest; see serve.go. The guest mounts that
+// disk, and copies the files beside the present ones. That can take hours, so it is no step of a run. A step then swaps the files by
+// renames. restore.sh describes the state in the guest. A test of a backup only scans the disk; see scan.go.
 //
 // Each copy has a record on the host from before its first change until nothing is left of it; see cleanup.go.
 package restore
@@ -13,8 +13,10 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/homeiac/homelab/agent/archive"
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -22,14 +24,16 @@ import (
 
 // Restorer restores the files and the VMs of one host.
 type Restorer struct {
-	Driver driver.Full
-	Guests *guest.Finder
-	Dir    string // has the records
-	Log    *slog.Logger
+	Driver   driver.Full
+	Host     *host.Host
+	Guests   *guest.Finder
+	Archives *archive.Store
+	Dir      string // has the records
+	Log      *slog.Logger
 
 	mu        sync.Mutex
-	active    map[int32]*activeCopy // by the VMID of the spare VM
-	leftovers map[int32]string      // why a clean-up has failed
+	active    map[string]*activeRestore // by the name of its record
+	leftovers map[string]string         // why a clean-up has failed
 }
 
 // Check returns ErrRefused if one of the targets cannot be replaced now.
@@ -76,8 +80,14 @@ func (r *Restorer) runForEach(ctx context.Context, want *homelabv1.GuestWant, fi
 	}
 	defer shell.Close()
 
+	name := want.GetIdentity().GetGuest()
+	if v == verbCheck {
+		if err := checkCanRead(ctx, shell, name); err != nil {
+			return err
+		}
+	}
 	for _, t := range files.GetTargets() {
-		if err := runScript(ctx, shell, v, target{t, want.GetIdentity().GetGuest()}, ""); err != nil {
+		if err := runScript(ctx, shell, v, target{t, name}); err != nil {
 			return err
 		}
 	}

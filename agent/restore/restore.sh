@@ -11,7 +11,7 @@
 #   *.newer    what a program has created in that place during an interrupted exchange
 #
 # The file was-empty says that the restore has found no files to set aside.
-verb=$1 top=${2%/} entry=$3 volume=$4 path=$5 device=$6 source=$7 checker=$8
+verb=$1 top=${2%/} entry=$3 volume=$4 path=$5 disk_file=$6 source=$7 program=$8
 export LC_ALL=C
 set -e
 store=$top/.hl-restore
@@ -127,24 +127,31 @@ check() {
 	! cut -d ' ' -f 4,5 /proc/self/mountinfo | grep -qF " $(escape "$target")/" || refuse has-mount
 }
 
-# mount_backup mounts the file system of the device that has the volume. The mount is writable, because the journal of a backup
-# without a freeze has files that were synced. It ends with this script, which has a mount namespace of its own.
-mount_backup() {
-	for attempt in $(seq 60); do
-		[ ! -e "$device" ] || break
-		sleep 0.5
-	done
-	[ -e "$device" ] || refuse no-device
-	udevadm settle --timeout=10 2>/dev/null || true
+# mount_part mounts the file system that has $2 bytes, or all if that is 0, at the offset $1 of the saved disk. The mount is writable,
+# because the journal of a backup without a freeze has files that were synced. It ends with this script's mount namespace.
+mount_part() {
+	options=loop,offset=$1,sizelimit=$2,nosuid,nodev,noexec,noatime
+	case $(blkid -p -O "$1" -o value -s TYPE "$disk_file" || true) in
+	ext[234])
+		options=$options,errors=remount-ro,noinit_itable # a saved errors=panic would stop the guest
+		mount -t ext4 -o "$options,no_prefetch_block_bitmaps" "$disk_file" $backup 2>/dev/null || # since Linux 5.13
+			mount -t ext4 -o "$options" "$disk_file" $backup
+		;;
+	xfs) mount -t xfs -o "$options,nouuid" "$disk_file" $backup ;;
+	*) return 0 ;;
+	esac
+	mounted=1
+}
 
+# mount_backup mounts the file system of the saved disk that has the volume.
+mount_backup() {
 	mkdir -p $backup
 	tried=
-	for part in "$device" "$device"-part*; do
-		case $(blkid -p -o value -s TYPE "$part" 2>/dev/null || true) in
-		ext[234]) mount -o nosuid,nodev,noexec "$part" $backup ;;
-		xfs) mount -o nosuid,nodev,noexec,nouuid "$part" $backup ;;
-		*) continue ;;
-		esac
+	for part in 0,0 $(partx -rg -o START,SECTORS "$disk_file" 2>/dev/null | tr ' ' ,); do
+		mounted=
+		mount_part $((${part%,*} * 512)) $((${part#*,} * 512))
+		[ -n "$mounted" ] || continue
+
 		tried=1
 		[ ! -d "$backup/$source" ] || return 0
 		umount $backup
@@ -153,13 +160,12 @@ mount_backup() {
 	refuse missing "" ""
 }
 
-# describe writes the names, types, modes, owners, sizes, times, link targets and checksums of $2 in the folder $1 to the file $3.
+# describe writes the names, types, modes, owners, sizes, times and link targets of $2 in the folder $1 to the file $3.
 # It has no pipe, which would hide a failure.
 describe() (
 	cd "$1"
 	find "$2" -type d -printf '%p %m %U %G %Ts\n' >"$3"
 	find "$2" ! -type d -printf '%p %y %m %U %G %s %Ts %l\n' >>"$3"
-	find "$2" -type f -exec cksum {} + >>"$3"
 	sort -o "$3" "$3"
 )
 
@@ -191,10 +197,11 @@ copy() {
 	chmod 00700 "$store" "$work" "$work/copy" # folders would inherit a set-group-ID bit
 	# -a alone would drop extended attributes without a word.
 	if [ -n "$path" ]; then
-		cp -a --preserve=xattr --parents "./$path" "$work/copy"
+		cp -a --attributes-only --preserve=xattr --parents "./$path" "$work/copy"
 	else
-		cp -a --preserve=xattr -T . "$work/copy"
+		cp -a --attributes-only --preserve=xattr -T . "$work/copy"
 	fi
+	python3 -I -B -c "$program" "./$path" "$work/copy" # without -I, Python would import modules from the volume
 	sync -f "$work"
 
 	describe "$from" "./$path" "$work/original.list"
@@ -209,7 +216,7 @@ copy() {
 	umount $backup
 }
 
-# scan prints the number of files in the volume's backup and their KiB, and then what the Python script $checker says about their
+# scan prints the number of files in the volume's backup and their KiB, and then what the Python script $program says about their
 # databases. It does not use the live disk. The count has no pipe, which would hide a failure.
 scan() {
 	mount_backup
@@ -225,12 +232,7 @@ scan() {
 
 	cd "./$source"
 	[ -n "$source" ] || set -- .hl-restore lost+found
-	if command -v python3 >/dev/null; then
-		# Without -I, Python would import modules from the volume.
-		nice -n 19 python3 -I -B -c "$checker" 1800 "$@"
-	else
-		echo '{"unchecked": ["SQLite databases: the guest has no python3"]}'
-	fi
+	nice -n 19 python3 -I -B -c "$program" 1800 "$@"
 
 	cd /
 	umount $backup
@@ -376,12 +378,7 @@ discard() {
 case $verb in
 check) check ;;
 check-undo) check_undo ;;
-copy | scan)
-	# The caller has made the parent process the leader of a process group.
-	echo $PPID >$backup.pid
-	trap 'rm -f $backup.pid' EXIT
-	$verb
-	;;
+copy | scan) $verb ;;
 swap | undo | discard)
 	finish
 	$verb

@@ -22,9 +22,9 @@ const (
 	maxEntryLength = 1000
 )
 
-// scanVolume counts the files of a target in the backup on device, and checks its databases.
-func scanVolume(ctx context.Context, shell Shell, t target, device string) (*homelabv1.VolumeContent, error) {
-	res, err := shell.Run(ctx, t.buildScript(verbScan, device), nil)
+// scanVolume counts the files of a target on a saved disk, and checks its databases.
+func scanVolume(ctx context.Context, shell Shell, t target, disk savedDisk) (*homelabv1.VolumeContent, error) {
+	res, err := runWithDisk(ctx, shell, disk, lockedWithOwnMounts+t.buildScript(verbScan, databasesScript))
 	if err != nil {
 		return nil, err
 	}

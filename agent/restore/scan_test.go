@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -34,10 +33,9 @@ func TestBackupIsScannedOnARealDisk(t *testing.T) {
 	run("missing", (*realGuest).scanMissingFolders)
 	run("under writes", (*realGuest).scanImagesTakenUnderWrites)
 	run("time limit", (*realGuest).scanTooSlowly)
-	run("no Python", (*realGuest).scanWithoutPython)
 	run("no SQLite", (*realGuest).scanWithoutSQLite)
-	run("stopped scan", (*realGuest).stopScan)
-	for _, tool := range []string{"find", "wc", "du", "python3", "mount"} {
+	run("priority", (*realGuest).scanAtLowPriority)
+	for _, tool := range []string{"find", "wc", "du", "nice", "mount"} {
 		run("failure of "+tool, func(g *realGuest) { g.scanWithBroken(tool) })
 	}
 }
@@ -48,7 +46,7 @@ func (g *realGuest) writeVolumes(names ...string) {
 }
 
 func (g *realGuest) tryScan(source string) (*homelabv1.VolumeContent, error) {
-	return scanVolume(g.t.Context(), g, g.target(path.Join(disk, source), ""), "/run/scsi20")
+	return scanVolume(g.t.Context(), g, g.target(path.Join(disk, source), ""), g.savedDisk())
 }
 
 func (g *realGuest) scan(source string) *homelabv1.VolumeContent {
@@ -145,9 +143,8 @@ func (g *realGuest) scanImagesTakenUnderWrites() {
 
 	interrupted := 0
 	for n := range 20 {
-		g.sh(fmt.Sprintf("mv /run/image-%d /run/backup; %s", n, attachBackup))
+		g.sh(fmt.Sprintf("mv /run/image-%d /run/backup", n))
 		content := g.scan("busy")
-		g.sh(`losetup -d "$(readlink /run/scsi20)"; rm /run/scsi20`)
 
 		expect.Equal(g.t, fmt.Sprint("image ", n), describeDatabases(content), "2 intact")
 		const withJournal = 5 // two databases, -wal, -shm and -journal
@@ -162,7 +159,7 @@ func (g *realGuest) scanImagesTakenUnderWrites() {
 
 // replacePython runs Python's code before the script, which is in $4.
 func (g *realGuest) replacePython(code string) {
-	g.replaceTool("python3", `exec /usr/bin/python3 -I -c `+sh.Quote(code+"\n")+`"$4" 0.05`)
+	g.replaceTool("python3", `case $4 in *integrity_check*) ;; *) exec /usr/bin/python3 "$@" ;; esac; exec /usr/bin/python3 -I -c `+sh.Quote(code+"\n")+`"$4" 0.05`)
 }
 
 func (g *realGuest) scanTooSlowly() {
@@ -182,16 +179,6 @@ func (g *realGuest) scanWithoutSQLite() {
 	expect.DeepEqual(g.t, "unchecked", content.GetUnchecked(), []string{"SQLite databases: python3 in the guest has no module sqlite3"})
 }
 
-func (g *realGuest) scanWithoutPython() {
-	g.backUp()
-	g.sh(`for tool in sh setsid flock unshare seq blkid mount umount mountpoint find wc du; do ln -s "$(command -v $tool)" /run/bin; done`)
-	g.path = "/run/bin"
-
-	content := g.scan("pvc-1")
-	expect.Equal(g.t, "the files", content.GetFiles(), 8)
-	expect.DeepEqual(g.t, "unchecked", content.GetUnchecked(), []string{"SQLite databases: the guest has no python3"})
-}
-
 func (g *realGuest) scanWithBroken(tool string) {
 	g.backUp()
 	g.replaceTool(tool, `$real "$@"; exit 1`)
@@ -200,24 +187,13 @@ func (g *realGuest) scanWithBroken(tool string) {
 	expect.Error(g.t, err, errdefs.ErrRefused, "the scan has failed")
 }
 
-func (g *realGuest) stopScan() {
+func (g *realGuest) scanAtLowPriority() {
 	g.backUp()
-	g.sh("mkfifo /run/scanning")
-	g.replaceTool("python3", `nice >/run/scanning; exec /bin/sleep 20`)
-	ended := make(chan error)
-	go func() {
-		_, err := g.tryScan("pvc-1")
-		ended <- err
-	}()
-	expect.Equal(g.t, "the niceness", g.sh("timeout 20 cat /run/scanning"), "19\n")
+	g.replaceTool("python3", `case $4 in *integrity_check*) nice >/run/niceness ;; esac; exec /usr/bin/python3 "$@"`)
 
-	began := time.Now()
-	_, err := g.Run(g.t.Context(), stopCopyScript, nil)
-	expect.NoError(g.t, "Run", err)
-	if err := <-ended; err == nil || time.Since(began) > 10*time.Second {
-		g.t.Errorf("the scan has ended after %v with %v; want an error at once", time.Since(began), err)
-	}
-	expect.Absent(g.t, g.sh("cat /proc/[0-9]*/mountinfo 2>&1 || true"), " /run/hl-restore ")
+	g.scan("pvc-1")
+
+	expect.Equal(g.t, "the niceness", g.sh("cat /run/niceness"), "19\n")
 }
 
 func TestOutputOfAScanIsNotTrusted(t *testing.T) {

@@ -23,11 +23,14 @@ var (
 	restoreScript string
 	//go:embed setaside.sh
 	setAsideScript string
+	//go:embed contents.py
+	contentsScript string
 )
 
 // Shell runs scripts as root in a guest.
 type Shell interface {
 	Run(ctx context.Context, script string, stdin io.Reader) (guest.Result, error)
+	RunCommand(ctx context.Context, argv []string, stdin io.Reader, stdout, stderr io.Writer) (exit int, err error)
 }
 
 // verb is the first argument of restore.sh.
@@ -49,9 +52,10 @@ const exitRefused = 3
 // locked precedes a script that must not run beside another. A script outlives its connection.
 const locked = "flock /run/hl-restore.lock "
 
-// stopCopyScript ends a copy or a scan that is running, and waits for that.
-const stopCopyScript = `flock -n /run/hl-restore.lock true || [ ! -s /run/hl-restore.pid ] || kill -TERM "-$(cat /run/hl-restore.pid)"
-` + locked + "rm -f /run/hl-restore.pid"
+// lockedWithOwnMounts precedes a script that mounts a saved disk. A private namespace would keep the volumes of other pods mounted.
+const lockedWithOwnMounts = "exec " + locked + "unshare -m --propagation slave "
+
+const seeManualSteps = "to get files back by hand, see docs/reference/volumes.md#restore-files-without-homelab"
 
 // target is a target in a guest.
 type target struct {
@@ -59,27 +63,40 @@ type target struct {
 	guest string
 }
 
-// runScript runs a verb of restore.sh. device has the backup for a copy.
-func runScript(ctx context.Context, shell Shell, v verb, t target, device string) error {
-	res, err := shell.Run(ctx, t.buildScript(v, device), nil)
+// runScript runs a verb of restore.sh that needs no backup.
+func runScript(ctx context.Context, shell Shell, v verb, t target) error {
+	res, err := shell.Run(ctx, locked+t.buildScript(v, ""), nil)
 	if err != nil {
 		return err
 	}
 	return t.checkResult(v, res)
 }
 
-func (t target) buildScript(v verb, device string) string {
-	args := []string{string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), t.GetPath(), device, t.GetSource()}
-	if v == verbScan {
-		args = append(args, databasesScript)
+// copyTarget copies a target from a saved disk into its entry.
+func copyTarget(ctx context.Context, shell Shell, t target, disk savedDisk) error {
+	res, err := runWithDisk(ctx, shell, disk, lockedWithOwnMounts+t.buildScript(verbCopy, contentsScript))
+	if err != nil {
+		return err
 	}
-	script := "sh -c " + sh.Quote(sh.WithArgs(restoreScript, args...))
+	return t.checkResult(verbCopy, res)
+}
 
-	if v == verbCopy || v == verbScan {
-		// A private namespace would keep the volumes of other pods mounted until the copy ends.
-		return "setsid -w " + locked + "unshare -m --propagation slave " + script
+// checkCanRead refuses a guest that cannot mount a saved disk.
+func checkCanRead(ctx context.Context, shell *guest.Shell, name string) error {
+	if err := shell.SSHError(); err != nil {
+		return errdefs.Errorf(errdefs.ErrRefused, "%s can read a backup only over SSH, which fails: %v\n%s", name, err, seeManualSteps)
 	}
-	return locked + script
+
+	res, err := shell.Run(ctx, "command -v python3 && [ -e /dev/fuse ]", nil)
+	if err == nil && res.Exit != 0 {
+		return errdefs.Errorf(errdefs.ErrRefused, "%s needs python3 and FUSE to read a backup\n%s", name, seeManualSteps)
+	}
+	return err
+}
+
+// buildScript returns the command for a verb. program is the Python script that the verb needs.
+func (t target) buildScript(v verb, program string) string {
+	return "sh -c " + sh.Quote(sh.WithArgs(restoreScript, string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), t.GetPath(), savedDiskFile, t.GetSource(), program))
 }
 
 // checkResult returns the refusal or the failure of restore.sh.
@@ -137,8 +154,8 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 
 	return remediation.Textf("%s", cmp.Or(map[string]string{
 		"other-disk":  "it is on another file system than " + t.GetMount() + ", so it cannot be replaced by a rename",
-		"no-device":   "the disk with the backup has not appeared in " + t.guest + "; check that its kernel supports hotplug",
-		"file-system": "the disk in the backup has neither ext4 nor XFS; see docs/reference/volumes.md#restore-files-without-homelab",
+		"no-fuse":     t.guest + " cannot mount a FUSE file system, which it needs to read a backup\n" + seeManualSteps,
+		"file-system": "the disk in the backup has neither ext4 nor XFS\n" + seeManualSteps,
 		"differs":     "the copy differs from the backup, so it was not used; check the guest's disk, and try again",
 		"has-mount":   "another file system is mounted inside it; unmount that, or restore the folders beside it",
 		"no-copy":     "the copy from the backup is gone, because it was interrupted; run the command again",

@@ -96,12 +96,12 @@ func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, guests []s
 			continue
 		}
 
-		t := plan.MakeBackupTest(st, g, req.GetStorage())
+		t := plan.MakeBackupTest(st, g)
 		if len(t.Targets)+len(t.Others) == 0 {
 			continue
 		}
 
-		tests = append(tests, reconcile.BackupTest{Spec: sp, Guest: g.Name, Storage: req.GetStorage(), Accept: req.GetAccept()})
+		tests = append(tests, reconcile.BackupTest{Spec: sp, Guest: g.Name, Accept: req.GetAccept()})
 		if t.Step != nil {
 			p.Steps = append(p.Steps, t.Step)
 		}

@@ -20,7 +20,7 @@ func parseFilesRequest(in *controllerv1.FilesRequest) (*assess.Operation, error)
 	}
 
 	files := &assess.FilesRequest{
-		Targets: uniqueNames(in.GetTargets()), Archive: in.GetArchive(), Storage: in.GetStorage(), Undo: in.GetUndo(),
+		Targets: uniqueNames(in.GetTargets()), Archive: in.GetArchive(), Undo: in.GetUndo(),
 		ID: time.Now().UTC().Format(assess.RestoreIDLayout),
 	}
 	for _, period := range in.GetZone() {

@@ -16,7 +16,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -36,7 +35,7 @@ func (e *Engine) CopyFiles(ctx context.Context, stage *request.Stage, report fun
 	}
 
 	stage.Digest = p.GetDigest()
-	stage.Copies = &request.FileCopies{Plan: p, ByStep: map[string]*request.FileCopy{}}
+	stage.Copies = &request.FileCopies{Plan: p, ByStep: map[string]*request.FileCopy{}, Failed: len(p.GetSteps()) == 0}
 	files := stage.Options.Op.Files
 	for _, s := range p.GetSteps() {
 		if s.GetAction() != homelabv1.Action_ACTION_COPY_FILES || stage.Copies.Failed {
@@ -84,13 +83,13 @@ func (c *fileCopier) copy(ctx context.Context, s *homelabv1.Step, rec records.Gu
 		return err
 	}
 
-	spare := c.fleet.Signer.Identity(records.Guest{Name: mark.SpareName(rec.Name), VMID: s.GetFiles().GetSpareVmid(), UUID: uuid.NewString(), Generation: 1})
+	id := uuid.NewString()
 	call, hangUp := context.WithTimeout(context.WithoutCancel(ctx), action.Of(s.GetAction()).Timeout)
 	c.ends = append(c.ends, func() {
 		hangUp()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endCopyTimeout)
 		defer cancel()
-		_, _ = client.EndCopy(ctx, &agentv1.EndCopyRequest{Spare: spare}) // the status reports what is left
+		_, _ = client.EndCopy(ctx, &agentv1.EndCopyRequest{Id: id}) // the status reports what is left
 	})
 	defer context.AfterFunc(ctx, hangUp)()
 
@@ -112,7 +111,7 @@ func (c *fileCopier) copy(ctx context.Context, s *homelabv1.Step, rec records.Gu
 	}
 	report(started)
 
-	stream, err := client.CopyFiles(call, &agentv1.CopyFilesRequest{Want: want, Files: s.GetFiles(), Spare: spare, Tests: c.tests})
+	stream, err := client.CopyFiles(call, &agentv1.CopyFilesRequest{Want: want, Files: s.GetFiles(), Id: id, Tests: c.tests})
 	for err == nil {
 		var resp *agentv1.CopyFilesResponse
 		switch resp, err = stream.Recv(); {

@@ -15,9 +15,9 @@ type BackupTest struct {
 	Step *homelabv1.Step
 }
 
-// MakeBackupTest returns the test for a guest. storage may name a storage for the temporary disks.
-func MakeBackupTest(st *assess.State, g *assess.Guest, storage string) BackupTest {
-	t := BackupTest{BackupTest: decide.PlanBackupTest(st, g, storage)}
+// MakeBackupTest returns the test for a guest.
+func MakeBackupTest(st *assess.State, g *assess.Guest) BackupTest {
+	t := BackupTest{BackupTest: decide.PlanBackupTest(st, g)}
 	if t.Copy != nil {
 		all, _ := steps.Build([]*rollout.Task{{Decision: t.Copy}}) // one task makes no circle
 		t.Step = all[0]

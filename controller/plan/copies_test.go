@@ -7,7 +7,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -27,9 +26,6 @@ func TestConnectedCopyOfAGuestIsAProblem(t *testing.T) {
 		"has no link":   {func(_ *plantest.World, vm *plantest.VM) { vm.Hardware.Nics[0].Options["link_down"] = "1" }, ""},
 		"is of another fleet": {func(_ *plantest.World, vm *plantest.VM) {
 			vm.Mark = strings.Replace(vm.Mark, plantest.Fleet, "other", 1)
-		}, ""},
-		"is the spare VM of a restore of files": {func(w *plantest.World, vm *plantest.VM) {
-			vm.Mark = w.Mark(mark.SpareName("worker-1"), 150, vm.UUID, 1)
 		}, ""},
 		"is all that is left": {func(w *plantest.World, _ *plantest.VM) { loseVM(w, "worker-1") }, ""},
 	} {

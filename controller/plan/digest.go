@@ -64,7 +64,7 @@ func confirmedFields(s *homelabv1.Step) []string {
 	}
 
 	for _, t := range s.GetFiles().GetTargets() {
-		fields = append(fields, s.GetFiles().GetArchive(), s.GetFiles().GetStorage(), t.GetName(), t.GetVolume(), t.GetSource())
+		fields = append(fields, s.GetFiles().GetArchive(), t.GetName(), t.GetVolume(), t.GetSource())
 		if s.GetFiles().GetUndo() {
 			fields = append(fields, t.GetEntry())
 		}

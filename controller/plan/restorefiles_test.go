@@ -2,18 +2,14 @@ package plan_test
 
 import (
 	"fmt"
-	"net/netip"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
-	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/present/problem"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -125,6 +121,32 @@ func TestRestoreNamesTheBackupToTryNext(t *testing.T) {
 	}
 }
 
+func TestRestoreNeedsNoRoomOnTheHostAndSaysHowLongItTakes(t *testing.T) {
+	for want, indexed := range map[string]bool{"about 1 h 31 min to read the archive once": false, "this takes about 10 s for each GiB": true} {
+		s := newRestoreStory(t, "apps/photos/a.jpg")
+		s.host.Storages[0].FreeBytes = 1 << 30
+		for _, a := range s.list.Archives {
+			a.Bytes = 600e9
+			a.Indexed = indexed
+		}
+
+		expect.Contains(t, s.planRestore().GetSteps()[0].GetReason(), want)
+	}
+}
+
+// A backup locks the VM, and the pruning of its archives is a task of the VM.
+func TestBackupAndPruningStopNoRestoreAndNoTest(t *testing.T) {
+	s := newRestoreStory(t, "apps/photos/a.jpg")
+	for _, vm := range s.host.Vms {
+		vm.Lock = "backup"
+		vm.Tasks = []string{"imgdel"}
+	}
+
+	expect.DeepEqual(t, "the restore", actionsOf(s.planRestore()), []homelabv1.Action{copyFiles, swapFiles})
+	st := assess.Of(s.want, s.seen, s.now)
+	expect.Equal(t, "the test", plan.MakeBackupTest(st, st.Guest("worker")).Step.GetAction(), copyFiles)
+}
+
 func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {
 	targets := func(names ...string) func(*restoreStory) {
 		return func(s *restoreStory) { s.request.Targets = names }
@@ -141,14 +163,7 @@ func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {
 		"no backup matches --from":              func(s *restoreStory) { s.request.Archive = "2.vma" },
 		"there is no restore of apps/photos to": func(s *restoreStory) { s.request.Undo = true },
 		"the guest does not respond":            func(s *restoreStory) { s.worker.Ssh = fact.Unknown("timeout") },
-		`no active storage "nas" for disks`:     func(s *restoreStory) { s.request.Storage = "nas" },
 		"is not on the disk of one guest":       func(s *restoreStory) { s.nodes.Claims = map[string]string{"pvc-9": "apps/db"}; targets("apps/db")(s) },
-		"with --storage: tank": func(s *restoreStory) {
-			tank := proto.CloneOf(s.host.Storages[0])
-			tank.Name = "tank"
-			s.host.Storages[0].FreeBytes = 3 << 30
-			s.host.Storages = append(s.host.Storages, tank)
-		},
 		"no backups from the same night": func(s *restoreStory) {
 			targets("apps/photos", "worker:/data/wiki")(s)
 			delete(s.list.Archives[0].Disks, "scsi0")
@@ -217,17 +232,4 @@ func TestInterruptedRestoreIsFinishedAndItsFilesAreNotOfferedForDeletion(t *test
 	s.want.Operation = nil
 	s.want.Spec.Guests["worker"].DataDisks[0].Mount = "/data"
 	expect.DeepEqual(t, "apply", actionsOf(s.plan()), []homelabv1.Action{replacePods})
-}
-
-func TestSpareVMIsNeitherAGuestNorACopy(t *testing.T) {
-	s := newRestoreStory(t, "apps/photos")
-	before := render(s.plan()) + fmt.Sprint(problemsOf(s.want, s.seen, s.now))
-
-	spare := s.vm(t, "pve1", map[string]any{"vmid": 10202, "guest": mark.SpareName("worker"), "power": "stopped"})
-	spare.Addresses = []string{"192.0.2.77"}
-	s.host.Vms = append(s.host.Vms, spare)
-
-	expect.Equal(t, "plan and problems", render(s.plan())+fmt.Sprint(problemsOf(s.want, s.seen, s.now)), before)
-	inventory.EachAddress(s.seen.Hosts, func(a netip.Addr, _ inventory.Machine) { expect.Absent(t, a.String(), "192.0.2.77") })
-	expect.Equal(t, "the next spare VM", s.planRestore().GetSteps()[0].GetFiles().GetSpareVmid(), 10203)
 }

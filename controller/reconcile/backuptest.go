@@ -19,15 +19,14 @@ import (
 
 // The test of a backup can take hours, and changes nothing that runs. So it takes no run lock, and no repair waits for it.
 
-// unattendedBandwidth limits the unpacking that no person waits for, in bytes per second. etcd may be on the same disk.
+// unattendedBandwidth limits a read that no person waits for, in bytes per second. Applications may use the same NAS.
 const unattendedBandwidth = 40 << 20
 
 // BackupTest asks for the test of a guest's backup.
 type BackupTest struct {
-	Spec    *spec.Spec
-	Guest   string
-	Storage string // for the temporary disks; empty for that of the guest
-	Accept  bool   // the failures of the last test become the normal state
+	Spec   *spec.Spec
+	Guest  string
+	Accept bool // the failures of the last test become the normal state
 
 	unattended bool
 }
@@ -67,7 +66,7 @@ func (r *Reconciler) testBackup(ctx context.Context, t BackupTest, report func(*
 	}
 
 	st := r.fleet.Assess(t.Spec, w)
-	planned := plan.MakeBackupTest(st, st.Guest(t.Guest), t.Storage)
+	planned := plan.MakeBackupTest(st, st.Guest(t.Guest))
 	if planned.Step != nil && t.unattended {
 		planned.Step.Files.Bandwidth = unattendedBandwidth
 	}

@@ -334,7 +334,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_COPY_FILES, Info{
 		Mark: "+", Minor: true, Sentence: "copy files from a backup into %s", Phase: "copying files", ShortPhase: "copying", PlanName: "copy", Done: "files copied",
-		Sum: "backup to read for %s", Timeout: 48 * time.Hour, // terabytes are unpacked and copied
+		Sum: "backup to read for %s", Timeout: 48 * time.Hour, // terabytes are read and copied
 	}},
 	{homelabv1.Action_ACTION_SWAP_FILES, Info{
 		Mark: "~", Sentence: "swap files in %s", Phase: "swapping files", ShortPhase: "swapping", PlanName: "restore", Done: "files restored",

@@ -17,7 +17,7 @@ func lastGoodBackupIsKept(l *lab, messages func() []string) {
 	l.inGuest("k3s-1", "rm "+restoredFolder+"/data")
 	l.fault("backup-job", "pve1", "30")
 	l.awaitNewBackup()
-	l.mustSay(l.hlctl("volumes", "test", "k3s-1", "--yes"), 3)
+	l.mustSay(l.hlctl("volumes", "test", "k3s-1", "--yes"), 3, "empty, but had 1 file")
 	l.eventually("the owner is notified", func() (bool, string) { return len(messages()) > 0, "" })
 	failed := l.hlctl("volumes", "test", "k3s-1", "--yes")
 	l.mustSay(failed, 3, "empty, but had 1 file")

@@ -3,8 +3,9 @@
 package e2e
 
 import (
-	"regexp"
+	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -40,10 +41,11 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	l.stage("a file, a folder and a claim come back, and are undone", filesComeBack)
 	l.stage("a file that the newest backup lacks is listed, and comes back", deletedFileComesBack)
 	l.stage("an interrupted copy leaves nothing", interruptedCopyLeavesNothing)
-	l.stage("a repair does not wait for a copy", func(l *lab) {
+	l.stage("a repair and a backup do not wait for a copy", func(l *lab) {
 		restore := l.startHangingRestore()
 		l.fault("guest-stop", "web")
 		l.mustDo(0, "guests", "start", "web")
+		l.fault("backup-job", "pve1")
 		l.fault("qm-hang", "pve1", "off")
 		expect.Equal(l.t, "exit code", restore.wait().exit, 0)
 	})
@@ -69,12 +71,13 @@ func filesComeBack(l *lab) {
 	l.mustChangeNothing(l.spec)
 }
 
-// startHangingRestore returns a restore whose archive is being unpacked.
+// startHangingRestore returns a restore that is about to read its disk.
 func (l *lab) startHangingRestore() *activeRun {
 	l.fault("qm-hang", "pve1", "unpacking")
-	before := len(l.volumes("pve1"))
-	restore := l.startRun(l.config, nil, "volumes", "restore", "apps/photos/data")
-	l.eventually("the spare VM has a disk", func() (bool, string) { return len(l.volumes("pve1")) > before, "" })
+	var copying atomic.Bool
+	note := func(e eventDoc) { copying.CompareAndSwap(false, e.Text == "copying apps/photos/data") }
+	restore := l.startRun(l.config, note, "volumes", "restore", "apps/photos/data")
+	l.eventually("the copy has begun", func() (bool, string) { return copying.Load(), "" })
 	return restore
 }
 
@@ -86,15 +89,9 @@ func interruptedCopyLeavesNothing(l *lab) {
 	awaitCleanUp := func(after string) {
 		l.eventually("nothing is left after "+after, func() (bool, string) {
 			now := describe()
-			vms := l.qm("pve1", "list")
-			return now == before && !regexp.MustCompile(`(?m)^ *\d{5} `).MatchString(vms), now + vms
+			records, _ := filepath.Glob(l.path("hosts", "pve1", "agent", "*", "restores", "*"))
+			return now == before && len(records) == 0, now + strings.Join(records, " ")
 		})
-	}
-
-	for _, point := range []string{"reserved", "unpacking", "unpacked"} {
-		l.fault("qm-kill", "pve1", point)
-		l.mustDo(3, "volumes", "restore", "apps/photos/data")
-		awaitCleanUp("qm was killed at " + point)
 	}
 
 	for name, interrupt := range map[string]func(*activeRun){
@@ -102,7 +99,7 @@ func interruptedCopyLeavesNothing(l *lab) {
 		"a full storage": func(restore *activeRun) {
 			l.fault("storage-full", "pve1/local-lvm")
 			<-restore.done
-			l.mustReport(restore.out, "--storage")
+			l.mustReport(restore.out, "free some space")
 			l.fault("storage-full", "pve1/local-lvm", "off")
 		},
 		"a killed agent": func(*activeRun) {

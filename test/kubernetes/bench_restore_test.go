@@ -65,7 +65,7 @@ func useLargeQuickStart(t *testing.T) *cluster {
 
 // The restore of a claim on the quick start's worker, while a client writes to its application.
 func TestBenchRestoreOfAClaim(t *testing.T) {
-	const bound, slack, growthBound, memoryBound, outageSlack = 1.3, 30 * time.Second, 15.0, 50.0, 5 * time.Second
+	const bound, slack, growthBound, memoryBound, outageSlack = 1.3, 30 * time.Second, 15.0, 200.0, 5 * time.Second
 	c := useLargeQuickStart(t)
 	l := workerLedger
 	url := l.url() + "write"

@@ -24,7 +24,7 @@ func (c *cluster) vmidOf(guest string) string {
 func (c *cluster) backUp(guest string) string {
 	c.t.Helper()
 	c.hlctl(0, "volumes") // a backup counts for the volumes that were seen before it
-	vzdump := onHost("vzdump " + c.vmidOf(guest) + " --storage local --prune-backups keep-last=1")
+	vzdump := onHost("vzdump " + c.vmidOf(guest) + " --storage local --compress zstd --prune-backups keep-last=1")
 
 	// The lab copies a system disk file by file, which fails if the guest deletes one meanwhile.
 	var r result
@@ -37,14 +37,11 @@ func (c *cluster) backUp(guest string) string {
 	return "local:backup/" + c.findInOutput(`creating vzdump archive '.*/(.+)'`, r.stdout)
 }
 
-// mustHaveNoRestoreLeftovers checks that there is no spare VM, no disk of one, and no copy on the guest's disk.
+// mustHaveNoRestoreLeftovers checks that the guest has no mount of a backup, and no copy on its disk.
 func (c *cluster) mustHaveNoRestoreLeftovers(guest, mount string) {
 	c.t.Helper()
-	vmid := c.vmidOf(guest)
-	expect.Absent(c.t, c.must(onHost("qm list")...), "hl-restore", " 10"+vmid+" ")
-	expect.Absent(c.t, c.must(onHost("pvesm list local")...), "vm-10"+vmid)
-	expect.Absent(c.t, c.must(onHost("qm config "+vmid)...), "scsi20", "unused")
-	expect.Absent(c.t, c.mustInGuest(guest, "ls /dev/disk/by-id "+mount+"/.hl-restore/*/"), "scsi20", "copy")
+	expect.Absent(c.t, c.mustInGuest(guest, "cat /proc/[0-9]*/mountinfo 2>&1 | cut -d ' ' -f 5 | sort -u"), "/run/hl-restore")
+	expect.Absent(c.t, c.mustInGuest(guest, "ls "+mount+"/.hl-restore/*/"), "copy")
 }
 
 func (l ledger) claim() string { return "default/" + l.Name() }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
@@ -12,6 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
+
+const unpackDeadline = 48 * time.Hour
 
 // RestoreArchive implements driver.Optional.
 func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {

@@ -87,7 +87,7 @@ func (s *session) readHalfBuiltConfig(req *driverv1.DestroyRequest) (*parse.Conf
 		return nil, err
 	case c.HalfBuilt():
 		return c, nil
-	case s.from != nil && isHalfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c), s.spare && isSpare(s.id, c):
+	case s.from != nil && isHalfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c), s.discards && isDiscardable(s.id, c):
 		return c, s.checkRemovable(c, req)
 	}
 

@@ -34,8 +34,8 @@ type session struct {
 	overrule bool
 	// wakes is true if the call does not wait for the lock of a hibernated VM.
 	wakes bool
-	// spare is true if the VM is a spare VM that is to be removed, whether it is complete or not.
-	spare bool
+	// discards is true if a restored VM is to be removed, whether it is complete or not.
+	discards bool
 }
 
 // changeVM runs a mutating call with its deadline, while holding the lock on its VMID.
@@ -271,7 +271,7 @@ func orNone(s string) string {
 
 // isHalfBuilt reports whether a configuration is that of a half-built VM, or of this session's unfinished clone.
 func (s *session) isHalfBuilt(c *parse.Config) bool {
-	return c.HalfBuilt() || (s.from != nil && isHalfCloned(s.id, c)) || (s.spare && isSpare(s.id, c))
+	return c.HalfBuilt() || (s.from != nil && isHalfCloned(s.id, c)) || (s.discards && isDiscardable(s.id, c))
 }
 
 // ownConfig reads the VM's current configuration, and returns an error unless the VM is complete and

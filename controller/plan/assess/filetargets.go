@@ -23,7 +23,6 @@ type FilesRequest struct {
 	// Archive is a volume id or a file name. Since and Before limit the time of the backup. Each may be zero.
 	Archive       string
 	Since, Before time.Time
-	Storage       string // for the temporary disks; empty for that of the guest
 	Undo          bool
 	// ID begins the names of this restore's folders in the guests.
 	ID string

@@ -14,11 +14,10 @@ func GuestOfPlaceholder(name string) (guest string, ok bool) {
 	return strings.CutPrefix(name, "holder@")
 }
 
-// IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template, a retained disk or an unpacked backup.
+// IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template or a retained disk.
 func IsAuxiliaryVM(name string) bool {
 	_, placeholder := GuestOfPlaceholder(name)
 	_, template := mark.TemplateOf(name)
 	_, retained := mark.ParseRetainedDisk(name)
-	_, spare := mark.GuestOfSpare(name)
-	return placeholder || template || retained || spare
+	return placeholder || template || retained
 }

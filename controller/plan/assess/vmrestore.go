@@ -130,7 +130,7 @@ func keepSharedDisksFix(st *State, g *Guest, h *inventory.Host) remediation.Fix 
 func restoreByHandFix(st *State, g *Guest, h *inventory.Host, a *homelabv1.Archive, purpose string) remediation.Fix {
 	vmid := a.GetVmid()
 	if len(st.Fleet.Used[vmid]) > 0 {
-		vmid = st.FindSpareVMID(a, nil)
+		vmid = st.findFreeVMID(a)
 	}
 	return qmrestoreFix(h, a, purpose, vmid, "").FollowedBy(onHostFix(st, g, h.Name, reclaimFix(st, g, a, vmid)))
 }
@@ -166,15 +166,15 @@ func restoreFilesFix(g *Guest, lost []*homelabv1.VolumeStatus) remediation.Fix {
 	return fix
 }
 
-// FindSpareVMID returns a free VMID to restore an archive to, other than those in taken.
-func (st *State) FindSpareVMID(a *homelabv1.Archive, taken []int32) int32 {
+// findFreeVMID returns a free VMID to restore an archive to.
+func (st *State) findFreeVMID(a *homelabv1.Archive) int32 {
 	const distance = 10_000 // from the VMIDs that people and Specs usually use
 
-	spare := a.GetVmid() + distance
-	for len(st.Fleet.Used[spare])+len(st.Fleet.Leftover[spare]) > 0 || st.Protected(spare) || slices.Contains(taken, spare) {
-		spare++
+	vmid := a.GetVmid() + distance
+	for len(st.Fleet.Used[vmid])+len(st.Fleet.Leftover[vmid]) > 0 || st.Protected(vmid) {
+		vmid++
 	}
-	return spare
+	return vmid
 }
 
 // qmrestoreFix returns that command. It names a storage if the host lacks one of the saved disks' storages.

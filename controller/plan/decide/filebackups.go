@@ -10,10 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
-	"github.com/homeiac/homelab/internal/pve/space"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -118,14 +115,12 @@ func noteOtherBackups(p *planner, req *assess.FilesRequest, work []fileWork) {
 
 // prepareCopies returns a decision for each archive that a guest needs. They run one after the other.
 func prepareCopies(p *planner, req *assess.FilesRequest, all []fileWork) (copies []Decision, _ blocker.Reason) {
-	var taken []int32
 	for _, work := range groupWork(all, func(w fileWork) string { return w.Guest.Name + " " + w.backup.Volid() }) {
 		g := work[0].Guest
 		b := work[0].backup
 		files, names := describeWork(work)
-		files.Storage = req.Storage
-		source, obstacle := prepareUnpacking(p, g, b, files, taken)
-		if obstacle.Blocks() && len(req.Copied) == 0 {
+		files.Archive = b.Volid()
+		if obstacle := checkArchiveReadable(g, b); obstacle.Blocks() && len(req.Copied) == 0 {
 			return nil, obstacle
 		}
 
@@ -133,25 +128,27 @@ func prepareCopies(p *planner, req *assess.FilesRequest, all []fileWork) (copies
 		if b.OfDeleted {
 			what = "the deleted claim's backup"
 		}
-		taken = append(taken, files.GetSpareVmid())
-		reason := names + " from " + what + " of " + source
+		reason := fmt.Sprintf("%s from %s of %s (%s ago) on %s; %s",
+			names, what, p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), estimateCopy(g, b))
 		copies = append(copies, Decision{Guest: g, Kind: CopyFiles, Cause: Requested, Reason: reason, Details: Details{Files: files}})
 	}
 	return copies, blocker.Reason{}
 }
 
-// prepareUnpacking gives files its archive, its spare VMID, and its storage unless it has one. It returns the backup's time and the space
-// that it needs in words, and why it cannot be unpacked now.
-func prepareUnpacking(p *planner, g *assess.Guest, b assess.FileBackup, files *homelabv1.FileRestore, taken []int32) (string, blocker.Reason) {
-	files.Archive = b.Volid()
-	files.Storage = cmp.Or(files.GetStorage(), assess.DiskAt(g.VM.GetDisks(), diskslot.System).GetStorage())
-	files.SpareVmid = p.FindSpareVMID(b.GetArchive(), taken)
+// assumedReadRate is that of a NAS on gigabit Ethernet, in bytes per second.
+const assumedReadRate = 110_000_000
 
-	storage := g.Host.Storages[files.GetStorage()]
-	needed := estimateUnpacked(p, g, b.GetArchive(), storage)
-	text := fmt.Sprintf("%s (%s ago) on %s; this needs about %s on %s for a while, where %s are free",
-		p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), human.Size(needed), files.GetStorage(), human.Size(storage.GetFreeBytes()))
-	return text, cmp.Or(checkArchiveReadable(g, b), checkRoomToUnpack(g, files.GetStorage(), needed))
+// estimateCopy says about how long a copy takes.
+func estimateCopy(g *assess.Guest, b assess.FileBackup) string {
+	perGiB := "about " + estimateRead(1<<30) + " for each GiB of files"
+	if b.GetArchive().GetIndexed() || g.Host.Storages[parse.Storage(b.Volid())].GetType() == "pbs" {
+		return "this takes " + perGiB
+	}
+	return "this takes about " + estimateRead(b.GetArchive().GetBytes()) + " to read the archive once, and then " + perGiB
+}
+
+func estimateRead(bytes int64) string {
+	return human.Span(time.Duration(bytes/assumedReadRate+1) * time.Second)
 }
 
 func checkArchiveReadable(g *assess.Guest, b assess.FileBackup) blocker.Reason {
@@ -161,59 +158,4 @@ func checkArchiveReadable(g *assess.Guest, b assess.FileBackup) blocker.Reason {
 			remediation.Manual("in Proxmox, add that storage to " + g.Host.Name + ", or copy the archive to one of its storages"))
 	}
 	return blocker.Reason{}
-}
-
-// assumedSystemBytes is how much of a system disk counts as used.
-const assumedSystemBytes = 8 << 30
-
-// estimateUnpacked returns the bytes that all disks of an archive need on a storage. It judges by the disks of the archive's guest today.
-func estimateUnpacked(p *planner, g *assess.Guest, a *homelabv1.Archive, s *homelabv1.Storage) (bytes int64) {
-	if i := slices.IndexFunc(p.Guests, func(source *assess.Guest) bool { return source.VM.GetUuid() == a.GetUuid() }); i >= 0 {
-		g = p.Guests[i]
-	}
-
-	for slot := range a.GetDisks() {
-		size := assess.DiskAt(g.VM.GetDisks(), slot).GetSizeBytes()
-		i := slices.IndexFunc(g.System().GetMounts(), func(m *homelabv1.DiskMount) bool { return m.GetSlot() == slot && m.GetUsedBytes() > 0 })
-		switch {
-		case s.GetProvisioning() != homelabv1.Provisioning_PROVISIONING_THIN:
-		case slot == diskslot.System:
-			size = min(size, assumedSystemBytes)
-		case i >= 0:
-			size = g.System().GetMounts()[i].GetUsedBytes()
-		}
-		bytes += size
-	}
-	return bytes
-}
-
-func checkRoomToUnpack(g *assess.Guest, name string, needed int64) blocker.Reason {
-	hasRoom := func(s *homelabv1.Storage) bool { return s.GetFreeBytes() >= needed+space.RestoreReserve(s) }
-	takesDisks := func(s *homelabv1.Storage) bool {
-		return slices.Contains(s.GetContent(), "images") && parse.CreatesDisks(s.GetType()) && !fact.IsNo(s.GetActive())
-	}
-
-	var reason blocker.Reason
-	switch s := g.Host.Storages[name]; {
-	case !takesDisks(s):
-		reason = blocker.Refused(fmt.Sprintf("%s has no active storage %q for disks", g.Host.Name, name))
-	case !fact.IsYes(s.GetSpaceKnown()):
-		return blocker.Skipped("the free space of storage " + name + " is unknown" + blocker.ReasonSuffix(s.GetSpaceKnown()))
-	case !hasRoom(s):
-		reason = blocker.Refused(fmt.Sprintf("the backup needs about %s on %s for a while, and %s must stay free, but only %s are free",
-			human.Size(needed), name, human.Size(space.RestoreReserve(s)), human.Size(s.GetFreeBytes())))
-	default:
-		return blocker.Reason{}
-	}
-
-	var others []string
-	for _, s := range g.Host.Obs.GetStorages() {
-		if takesDisks(s) && hasRoom(s) {
-			others = append(others, s.GetName())
-		}
-	}
-	if len(others) == 0 {
-		return reason.With(remediation.Manual("free some space, or allow disk images on another storage in Proxmox, such as your NAS, and name it with --storage"))
-	}
-	return reason.With(remediation.Manual("name another storage for the temporary disks with --storage: " + human.Enumerate(others)))
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
 // Machine is a host, a storage's server, a container or a VM that has an address. It may be off, and so answer no probe.
@@ -40,9 +39,6 @@ func (m Machine) String() string {
 // EachAddress calls do for the addresses that the hosts' last observations show. It may repeat one.
 func EachAddress(hosts map[string]Observed, do func(netip.Addr, Machine)) {
 	add := func(m Machine, addresses ...string) {
-		if mark.IsOfSpare(m.Guest.GetMark()) { // an unpacked backup has its guest's addresses, and never starts
-			return
-		}
 		for _, text := range addresses {
 			text, _, _ = strings.Cut(text, "/")
 			if text == "" {

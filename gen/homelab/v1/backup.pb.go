@@ -1653,13 +1653,9 @@ type FileRestore struct {
 	Targets []*RestoreTarget `protobuf:"bytes,1,rep,name=targets,proto3" json:"targets,omitempty"`
 	// For a copy, the volume id of the backup.
 	Archive string `protobuf:"bytes,2,opt,name=archive,proto3" json:"archive,omitempty"`
-	// For a copy, the storage for the disks of the spare VM.
-	Storage string `protobuf:"bytes,3,opt,name=storage,proto3" json:"storage,omitempty"`
 	// Whether a swap brings back what an earlier swap has set aside.
 	Undo bool `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`
-	// For a copy, the VMID of the spare VM.
-	SpareVmid int32 `protobuf:"varint,5,opt,name=spare_vmid,json=spareVmid,proto3" json:"spare_vmid,omitempty"`
-	// For a copy, how fast Proxmox may unpack the backup, in bytes per second; 0 for no limit.
+	// For a test, how fast the archive may be read, in bytes per second; 0 for no limit.
 	Bandwidth     int64 `protobuf:"varint,6,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1709,25 +1705,11 @@ func (x *FileRestore) GetArchive() string {
 	return ""
 }
 
-func (x *FileRestore) GetStorage() string {
-	if x != nil {
-		return x.Storage
-	}
-	return ""
-}
-
 func (x *FileRestore) GetUndo() bool {
 	if x != nil {
 		return x.Undo
 	}
 	return false
-}
-
-func (x *FileRestore) GetSpareVmid() int32 {
-	if x != nil {
-		return x.SpareVmid
-	}
-	return 0
 }
 
 func (x *FileRestore) GetBandwidth() int64 {
@@ -2222,15 +2204,13 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\aoverdue\x18\x03 \x01(\bR\aoverdue\"O\n" +
 	"\vArchiveTime\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12*\n" +
-	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xc7\x01\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xaf\x01\n" +
 	"\vFileRestore\x123\n" +
 	"\atargets\x18\x01 \x03(\v2\x19.homelab.v1.RestoreTargetR\atargets\x12\x18\n" +
-	"\aarchive\x18\x02 \x01(\tR\aarchive\x12\x18\n" +
-	"\astorage\x18\x03 \x01(\tR\astorage\x12\x12\n" +
-	"\x04undo\x18\x04 \x01(\bR\x04undo\x12\x1d\n" +
-	"\n" +
-	"spare_vmid\x18\x05 \x01(\x05R\tspareVmid\x12\x1c\n" +
-	"\tbandwidth\x18\x06 \x01(\x03R\tbandwidth\"\xb8\x01\n" +
+	"\aarchive\x18\x02 \x01(\tR\aarchive\x12\x12\n" +
+	"\x04undo\x18\x04 \x01(\bR\x04undo\x12\x1c\n" +
+	"\tbandwidth\x18\x06 \x01(\x03R\tbandwidthJ\x04\b\x03\x10\x04J\x04\b\x05\x10\x06R\astorageR\n" +
+	"spare_vmid\"\xb8\x01\n" +
 	"\rVolumeContent\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +

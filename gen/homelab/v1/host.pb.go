@@ -1723,7 +1723,7 @@ type Observation struct {
 	BackupJobs []*BackupJob `protobuf:"bytes,780,rep,name=backup_jobs,json=backupJobs,proto3" json:"backup_jobs,omitempty"`
 	// Whether the configuration of its PVE cluster was read, and names no QDevice.
 	LacksQdevice bool `protobuf:"varint,900,opt,name=lacks_qdevice,json=lacksQdevice,proto3" json:"lacks_qdevice,omitempty"`
-	// Why the spare VM or the copy of a restore of files could not be removed; empty if there is none.
+	// Why an incomplete VM or the copy of a restore of files could not be removed; empty if there is none.
 	RestoreLeftover string `protobuf:"bytes,1040,opt,name=restore_leftover,json=restoreLeftover,proto3" json:"restore_leftover,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

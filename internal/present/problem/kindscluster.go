@@ -132,7 +132,7 @@ var clusterKinds = []KindInfo{
 	},
 	{
 		Kind: RestoreLeftover, Check: CheckVolumes, Severity: Warning, Delay: longDelay,
-		Meaning: "An interrupted restore has left a temporary VM or copy behind",
+		Meaning: "An interrupted restore has left an incomplete VM or copy behind",
 	},
 	{
 		Kind: DataNotBackedUp, Check: CheckVolumes, Severity: Warning, Delay: longDelay,

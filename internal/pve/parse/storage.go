@@ -42,6 +42,13 @@ type StorageConfig struct {
 	VolumeChain bool
 	// Retention is its retention of backups (prune-backups).
 	Retention string
+	// BackupServer counts only for a Proxmox Backup Server.
+	BackupServer BackupServerConfig
+}
+
+// BackupServerConfig has the settings of a storage on a Proxmox Backup Server, other than its server.
+type BackupServerConfig struct {
+	User, Port, Datastore, Namespace, Fingerprint string
 }
 
 var storageHead = regexp.MustCompile(`^(\S+):\s*(\S+)\s*$`)
@@ -147,6 +154,16 @@ func (s *StorageConfig) applyLine(key, value string) {
 		s.Servers = append(s.Servers, addressesIn(value)...)
 	case "server2", "monhost":
 		s.Servers = append(s.Servers, addressesIn(value)...)
+	case "username":
+		s.BackupServer.User = value
+	case "port":
+		s.BackupServer.Port = value
+	case "datastore":
+		s.BackupServer.Datastore = value
+	case "namespace":
+		s.BackupServer.Namespace = value
+	case "fingerprint":
+		s.BackupServer.Fingerprint = value
 	case "nodes":
 		s.Nodes = splitList(value)
 	case "disable":

@@ -51,6 +51,7 @@ func (o *OS) changeDisks(change func()) {
 	v := o.FS()
 	err := errors.Join(v.RemoveAll("/dev/disk"), v.MkdirAll(path.Dir(byID), 0o755), v.Put("/dev/sda", nil, 0o660), v.Symlink("/dev/sda", byID+"scsi0"),
 		v.Put("/dev/sda1", nil, 0o660), v.Symlink("/dev/sda1", byID+"scsi0-part1"))
+	err = errors.Join(err, v.Put("/dev/fuse", nil, 0o666))
 	for n, d := range o.disks {
 		if d.ID != "" {
 			err = errors.Join(err, v.Put(deviceName(n), nil, 0o660), v.Symlink(deviceName(n), byID+d.ID))
@@ -101,7 +102,7 @@ func (o *OS) diskTools() map[string]shell.Tool {
 			c.Printf("%s \n", device)
 			return nil
 		}),
-		"blkid": o.findCDOr(o.blkid), "udevadm": udevadm, "python3": python3,
+		"blkid": o.findCDOr(o.blkid), "udevadm": udevadm, "python3": o.python3, "partx": partx,
 		"blockdev": o.onDisk("--getsize64", 1, func(c *shell.Call, d DataDisk) error {
 			_, size, err := disk.Info(d.Volume)
 			c.Printf("%d\n", size)
@@ -136,6 +137,9 @@ func (o *OS) diskTools() map[string]shell.Tool {
 
 // blkid probes a disk, and prints its type alone or as variables.
 func (o *OS) blkid(ctx context.Context, c *shell.Call) int {
+	if slices.Index(c.Argv, "-O") == 2 {
+		return probeSavedDisk(c)
+	}
 	options := "-p -s TYPE -s PTTYPE -o export"
 	onlyValue := slices.Contains(c.Argv, "value")
 	if onlyValue {

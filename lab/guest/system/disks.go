@@ -105,6 +105,8 @@ func (o *OS) mount(_ context.Context, c *shell.Call) int {
 		err = o.mountFrom(a[0])
 	case len(a) == 3 && a[0] == "-r" && a[1] == cdDevice:
 		err = o.mountCD(a[2])
+	case len(a) == 6 && strings.HasPrefix(a[3], "loop,"):
+		err = o.mountSavedDisk(c, a[3], c.Abs(a[5]))
 	case len(a) == 6 && a[0] == "-t" && a[2] == "-o", len(a) == 4 && a[0] == "-o":
 		folder := c.Abs(a[len(a)-1])
 		if err = o.mountDisk(a[len(a)-2], folder); err == nil {

@@ -22,15 +22,23 @@ type databaseReport struct {
 	Damaged []string `json:"damaged"`
 }
 
-// python3 stands in for that script, and runs no other: python3 OPTIONS -c SCRIPT SECONDS [FOLDER TO LEAVE OUT...].
-func python3(_ context.Context, c *shell.Call) int {
+// python3 stands in for the product's scripts, and runs no other: python3 OPTIONS -c SCRIPT ARGUMENTS.
+func (o *OS) python3(ctx context.Context, c *shell.Call) int {
 	args := c.Argv[slices.Index(c.Argv, "-c")+1:]
-	if len(args) < 2 || !strings.Contains(args[0], "PRAGMA integrity_check") {
-		return c.Refuse("this script")
+	switch {
+	case len(args) >= 2 && strings.Contains(args[0], "PRAGMA integrity_check"):
+		return checkDatabases(c, args[2:])
+	case len(args) >= 5 && strings.Contains(args[0], "/dev/fuse"):
+		return o.showSavedDisk(ctx, c, args[1:])
+	case len(args) == 3 && strings.Contains(args[0], "FS_IOC_FIEMAP"): // the lab's cp has copied the contents too
+		return 0
 	}
+	return c.Refuse("this script")
+}
 
+func checkDatabases(c *shell.Call, leftOut []string) int {
 	var report databaseReport
-	if err := report.addFolder(c, ".", args[2:]); err != nil {
+	if err := report.addFolder(c, ".", leftOut); err != nil {
 		return c.Fail("%v", err)
 	}
 	if err := json.NewEncoder(c.Stdout).Encode(report); err != nil {

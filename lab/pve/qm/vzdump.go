@@ -316,7 +316,7 @@ func (d *dump) logDisks(c *conf) (total int64) {
 	return total
 }
 
-// writeArchive makes a sparse file that begins with the configuration. The backup's folder is beside it.
+// writeArchive writes the archive, and beside it the folder from which the lab restores the VM.
 func (d *dump) writeArchive(c *conf, total int64) error {
 	size := total / usedFraction
 	if archiveSuffixes[d.options["compress"]] != "" {
@@ -353,7 +353,7 @@ func (d *dump) writeArchive(c *conf, total int64) error {
 	}
 	size += int64(len(text))
 	partial := strings.TrimSuffix(file, filepath.Ext(file)) + ".dat"
-	err = cmp.Or(os.WriteFile(partial, text, 0o644), os.Truncate(partial, size), os.Chtimes(partial, d.start, d.start), os.Rename(partial, file))
+	err = cmp.Or(d.writeVMA(partial, disk.Tree(file), c, text), disk.SetArchiveSize(file, size), os.Chtimes(partial, d.start, d.start), os.Rename(partial, file))
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,9 @@ package storage
 
 import (
 	"bufio"
+	"bytes"
+	"compress/gzip"
+	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -10,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve/fail"
@@ -101,7 +106,7 @@ func (r *Storages) describeArchive(v *Volume, entry map[string]any) {
 	}
 }
 
-// extractConfig implements pvesm extractconfig. The lab's archives contain only the configuration, and then a hole.
+// extractConfig implements pvesm extractconfig. A file that is no real archive counts as a configuration, so that a test can write one.
 func (r *Storages) extractConfig(p schema.Params) error {
 	v, err := r.ExistingVolume(p["volume"])
 	if err != nil {
@@ -113,12 +118,31 @@ func (r *Storages) extractConfig(p schema.Params) error {
 	}
 	defer f.Close()
 
-	text, err := bufio.NewReader(f).ReadString(0)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
+	head, _ := io.ReadAll(io.LimitReader(decompress(f), 128<<10)) // the damage of an archive may come later
+	text, _, _ := bytes.Cut(head, []byte{0})
+	const blobsField, configField = 48, 3068
+	if string(text) == "VMA" && len(head) > configField {
+		blob := head[binary.BigEndian.Uint32(head[blobsField:])+binary.BigEndian.Uint32(head[configField:]):]
+		text = blob[2:][:binary.LittleEndian.Uint16(blob)]
 	}
-	r.Printf("%s\n", strings.TrimSuffix(text, "\x00"))
+	r.Printf("%s\n", text)
 	return nil
+}
+
+// decompress returns the content of a file, if that is compressed with zstd or gzip.
+func decompress(f *os.File) io.Reader {
+	in := bufio.NewReader(f)
+	switch magic, _ := in.Peek(2); string(magic) {
+	case "\x28\xb5":
+		if out, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1)); err == nil {
+			return out
+		}
+	case "\x1f\x8b":
+		if out, err := gzip.NewReader(in); err == nil {
+			return out
+		}
+	}
+	return in
 }
 
 func (r *Storages) protectBackup(p schema.Params) (any, error) {

@@ -128,7 +128,7 @@ func (r *Storages) contents(s *Storage) ([]content, error) {
 		if err != nil {
 			return
 		}
-		c := content{Volume: v, size: info.Size(), ctime: info.ModTime().Unix(), used: allocatedBytes(info)}
+		c := content{Volume: v, size: disk.ArchiveSize(r.volumeFile(v), info), ctime: info.ModTime().Unix(), used: allocatedBytes(info)}
 		if began, ok := timeInName(v.Name); ok {
 			c.ctime = began.Unix()
 		}

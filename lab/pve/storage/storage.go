@@ -180,7 +180,7 @@ func (r *Storages) usage(s *Storage) Usage {
 		if info, err := d.Info(); err == nil && s.isThick() && disk.Backing(path) == "" { // a linked clone reserves nothing
 			u.Used += s.reservedBytes(info.Size())
 		} else if err == nil && standardArchive.MatchString(d.Name()) {
-			u.Used += info.Size()
+			u.Used += disk.ArchiveSize(path, info)
 		} else if err == nil {
 			u.Used += allocatedBytes(info)
 		}

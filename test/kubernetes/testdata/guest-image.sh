@@ -70,6 +70,10 @@ chmod +x usr/local/sbin/runc-rootless
 cat >usr/local/sbin/prepare-container <<'END'
 ip link set host0 name eth0 address "$(cat /run/channel/mac)"
 ln -sf /dev/null /dev/kmsg
+# A restore of files mounts a disk through FUSE and a loop device.
+[ -e /dev/fuse ] || mknod /dev/fuse c 10 229
+mknod /dev/loop-control c 10 237
+for n in $(seq 0 63); do mknod /dev/loop$n b 7 $n; done
 # The kubelet sets these, and gets plain files in their place.
 for setting in vm/overcommit_memory vm/panic_on_oom kernel/panic kernel/panic_on_oops; do
 	file=$(mktemp -p /run)

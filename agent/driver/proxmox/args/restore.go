@@ -44,3 +44,8 @@ func checkArchive(volid string) error {
 	}
 	return nil
 }
+
+// Unplug takes the volume of another VMID out of a slot. Proxmox neither frees that volume nor keeps it as an unused disk.
+func Unplug(vmid int32, slot, digest string) Call {
+	return qm(vmid, "set", "--delete", slot, "--digest", digest)
+}

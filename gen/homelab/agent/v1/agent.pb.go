@@ -4086,10 +4086,10 @@ type CopyFilesRequest struct {
 	Want *v1.GuestWant `protobuf:"bytes,1,opt,name=want,proto3" json:"want,omitempty"`
 	// The files.
 	Files *v1.FileRestore `protobuf:"bytes,2,opt,name=files,proto3" json:"files,omitempty"`
-	// The VM to unpack the backup into. It never starts.
-	Spare *v1.Identity `protobuf:"bytes,3,opt,name=spare,proto3" json:"spare,omitempty"`
 	// Whether the targets, which are whole volumes, are only tested in the backup. Nothing is written to the guest's disks then.
-	Tests         bool `protobuf:"varint,4,opt,name=tests,proto3" json:"tests,omitempty"`
+	Tests bool `protobuf:"varint,4,opt,name=tests,proto3" json:"tests,omitempty"`
+	// A random id of this call.
+	Id            string `protobuf:"bytes,5,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4138,13 +4138,6 @@ func (x *CopyFilesRequest) GetFiles() *v1.FileRestore {
 	return nil
 }
 
-func (x *CopyFilesRequest) GetSpare() *v1.Identity {
-	if x != nil {
-		return x.Spare
-	}
-	return nil
-}
-
 func (x *CopyFilesRequest) GetTests() bool {
 	if x != nil {
 		return x.Tests
@@ -4152,10 +4145,17 @@ func (x *CopyFilesRequest) GetTests() bool {
 	return false
 }
 
+func (x *CopyFilesRequest) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
 // CopyFilesResponse reports the progress of a copy.
 type CopyFilesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// An event; unset in the last message, which says that the copy is complete and the spare VM is gone.
+	// An event; unset in the last message, which says that the copy is complete.
 	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
 	// In the last message of a test, what the backup has of each target, in their order.
 	Contents      []*v1.VolumeContent `protobuf:"bytes,2,rep,name=contents,proto3" json:"contents,omitempty"`
@@ -4210,8 +4210,8 @@ func (x *CopyFilesResponse) GetContents() []*v1.VolumeContent {
 // EndCopyRequest names a CopyFiles.
 type EndCopyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its spare VM.
-	Spare         *v1.Identity `protobuf:"bytes,1,opt,name=spare,proto3" json:"spare,omitempty"`
+	// Its id.
+	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4246,11 +4246,11 @@ func (*EndCopyRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
-func (x *EndCopyRequest) GetSpare() *v1.Identity {
+func (x *EndCopyRequest) GetId() string {
 	if x != nil {
-		return x.Spare
+		return x.Id
 	}
-	return nil
+	return ""
 }
 
 // EndCopyResponse says that nothing is left of a copy.
@@ -4677,17 +4677,17 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12-\n" +
 	"\x05files\x18\x02 \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x12\x12\n" +
 	"\x04pods\x18\x03 \x01(\bR\x04pods\"\x16\n" +
-	"\x14CheckRestoreResponse\"\xae\x01\n" +
+	"\x14CheckRestoreResponse\"\x9f\x01\n" +
 	"\x10CopyFilesRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12-\n" +
-	"\x05files\x18\x02 \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x12*\n" +
-	"\x05spare\x18\x03 \x01(\v2\x14.homelab.v1.IdentityR\x05spare\x12\x14\n" +
-	"\x05tests\x18\x04 \x01(\bR\x05tests\"s\n" +
+	"\x05files\x18\x02 \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x12\x14\n" +
+	"\x05tests\x18\x04 \x01(\bR\x05tests\x12\x0e\n" +
+	"\x02id\x18\x05 \x01(\tR\x02idJ\x04\b\x03\x10\x04R\x05spare\"s\n" +
 	"\x11CopyFilesResponse\x12'\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventR\x05event\x125\n" +
-	"\bcontents\x18\x02 \x03(\v2\x19.homelab.v1.VolumeContentR\bcontents\"<\n" +
-	"\x0eEndCopyRequest\x12*\n" +
-	"\x05spare\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\x05spare\"\x11\n" +
+	"\bcontents\x18\x02 \x03(\v2\x19.homelab.v1.VolumeContentR\bcontents\"-\n" +
+	"\x0eEndCopyRequest\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\tR\x02idJ\x04\b\x01\x10\x02R\x05spare\"\x11\n" +
 	"\x0fEndCopyResponse\"O\n" +
 	"\x15ProtectArchiveRequest\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
@@ -4941,79 +4941,77 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	104, // 77: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
 	68,  // 78: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
 	104, // 79: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
-	76,  // 80: homelab.agent.v1.CopyFilesRequest.spare:type_name -> homelab.v1.Identity
-	86,  // 81: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
-	105, // 82: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
-	76,  // 83: homelab.agent.v1.EndCopyRequest.spare:type_name -> homelab.v1.Identity
-	106, // 84: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	89,  // 85: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,   // 86: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,   // 87: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,   // 88: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14,  // 89: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16,  // 90: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18,  // 91: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,   // 92: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	49,  // 93: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	53,  // 94: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
-	55,  // 95: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
-	51,  // 96: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	107, // 97: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
-	108, // 98: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
-	63,  // 99: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
-	57,  // 100: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
-	59,  // 101: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
-	61,  // 102: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
-	36,  // 103: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
-	20,  // 104: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26,  // 105: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32,  // 106: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34,  // 107: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28,  // 108: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	38,  // 109: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	40,  // 110: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	42,  // 111: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22,  // 112: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24,  // 113: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	44,  // 114: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	47,  // 115: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30,  // 116: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,   // 117: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13,  // 118: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,   // 119: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15,  // 120: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17,  // 121: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19,  // 122: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,   // 123: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	50,  // 124: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	54,  // 125: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	56,  // 126: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
-	52,  // 127: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	109, // 128: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
-	110, // 129: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
-	64,  // 130: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
-	58,  // 131: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
-	60,  // 132: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
-	62,  // 133: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
-	37,  // 134: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
-	21,  // 135: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27,  // 136: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33,  // 137: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35,  // 138: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29,  // 139: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	39,  // 140: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	41,  // 141: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	43,  // 142: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23,  // 143: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25,  // 144: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	45,  // 145: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	48,  // 146: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31,  // 147: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	117, // [117:148] is the sub-list for method output_type
-	86,  // [86:117] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	86,  // 80: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
+	105, // 81: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
+	106, // 82: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	89,  // 83: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,   // 84: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,   // 85: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,   // 86: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14,  // 87: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16,  // 88: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	18,  // 89: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,   // 90: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	49,  // 91: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	53,  // 92: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
+	55,  // 93: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
+	51,  // 94: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	107, // 95: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
+	108, // 96: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	63,  // 97: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
+	57,  // 98: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
+	59,  // 99: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
+	61,  // 100: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
+	36,  // 101: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
+	20,  // 102: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	26,  // 103: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	32,  // 104: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	34,  // 105: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	28,  // 106: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	38,  // 107: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	40,  // 108: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	42,  // 109: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	22,  // 110: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	24,  // 111: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	44,  // 112: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	47,  // 113: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	30,  // 114: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,   // 115: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13,  // 116: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,   // 117: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15,  // 118: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17,  // 119: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	19,  // 120: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,   // 121: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	50,  // 122: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	54,  // 123: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	56,  // 124: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	52,  // 125: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	109, // 126: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	110, // 127: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	64,  // 128: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
+	58,  // 129: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
+	60,  // 130: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
+	62,  // 131: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
+	37,  // 132: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
+	21,  // 133: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	27,  // 134: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	33,  // 135: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	35,  // 136: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	29,  // 137: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	39,  // 138: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	41,  // 139: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	43,  // 140: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	23,  // 141: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	25,  // 142: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	45,  // 143: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	48,  // 144: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	31,  // 145: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	115, // [115:146] is the sub-list for method output_type
+	84,  // [84:115] is the sub-list for method input_type
+	84,  // [84:84] is the sub-list for extension type_name
+	84,  // [84:84] is the sub-list for extension extendee
+	0,   // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }

@@ -598,8 +598,6 @@ type FilesRequest struct {
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
 	// The newest backup before this time is used; unset for no limit.
 	Before *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
-	// The storage for the temporary disks; empty for that of the guest.
-	Storage string `protobuf:"bytes,5,opt,name=storage,proto3" json:"storage,omitempty"`
 	// Whether to bring back what the last restore of each target has set aside.
 	Undo bool `protobuf:"varint,6,opt,name=undo,proto3" json:"undo,omitempty"`
 	// The user's time zone, in which the plan prints times. The newest period is first.
@@ -664,13 +662,6 @@ func (x *FilesRequest) GetBefore() *timestamppb.Timestamp {
 		return x.Before
 	}
 	return nil
-}
-
-func (x *FilesRequest) GetStorage() string {
-	if x != nil {
-		return x.Storage
-	}
-	return ""
 }
 
 func (x *FilesRequest) GetUndo() bool {
@@ -8359,8 +8350,6 @@ type TestVolumesRequest struct {
 	Accept bool `protobuf:"varint,2,opt,name=accept,proto3" json:"accept,omitempty"`
 	// Whether only the first message is wanted, and nothing is done.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The storage for the temporary disks; empty for that of each guest.
-	Storage string `protobuf:"bytes,4,opt,name=storage,proto3" json:"storage,omitempty"`
 	// A random id by which StopGoal stops the test.
 	StopId        string `protobuf:"bytes,5,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8416,13 +8405,6 @@ func (x *TestVolumesRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
-}
-
-func (x *TestVolumesRequest) GetStorage() string {
-	if x != nil {
-		return x.Storage
-	}
-	return ""
 }
 
 func (x *TestVolumesRequest) GetStopId() string {
@@ -9038,15 +9020,14 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
 	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\x12\x15\n" +
 	"\x05vmids\x18\xb6\a \x03(\x05R\x05vmids\x12:\n" +
-	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\"\x8d\x02\n" +
+	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\"\x82\x02\n" +
 	"\fFilesRequest\x12\x18\n" +
 	"\atargets\x18\x01 \x03(\tR\atargets\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x122\n" +
-	"\x06before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x18\n" +
-	"\astorage\x18\x05 \x01(\tR\astorage\x12\x12\n" +
+	"\x06before\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x06before\x12\x12\n" +
 	"\x04undo\x18\x06 \x01(\bR\x04undo\x125\n" +
-	"\x04zone\x18\a \x03(\v2!.homelab.controller.v1.ZonePeriodR\x04zone\"V\n" +
+	"\x04zone\x18\a \x03(\v2!.homelab.controller.v1.ZonePeriodR\x04zoneJ\x04\b\x05\x10\x06R\astorage\"V\n" +
 	"\n" +
 	"ZonePeriod\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
@@ -9646,13 +9627,12 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\vGuestBackup\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
-	"\astorage\x18\x03 \x01(\tR\astorage\"\x90\x01\n" +
+	"\astorage\x18\x03 \x01(\tR\astorage\"\x85\x01\n" +
 	"\x12TestVolumesRequest\x12\x16\n" +
 	"\x06guests\x18\x01 \x03(\tR\x06guests\x12\x16\n" +
 	"\x06accept\x18\x02 \x01(\bR\x06accept\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x18\n" +
-	"\astorage\x18\x04 \x01(\tR\astorage\x12\x17\n" +
-	"\astop_id\x18\x05 \x01(\tR\x06stopId\"\x96\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x17\n" +
+	"\astop_id\x18\x05 \x01(\tR\x06stopIdJ\x04\b\x04\x10\x05R\astorage\"\x96\x01\n" +
 	"\x13TestVolumesResponse\x12$\n" +
 	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12'\n" +
 	"\x05event\x18\x02 \x01(\v2\x11.homelab.v1.EventR\x05event\x120\n" +

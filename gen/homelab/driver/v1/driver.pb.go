@@ -3697,39 +3697,33 @@ func (x *ListArchivesResponse) GetArchivedVmids() []int32 {
 	return nil
 }
 
-// AttachArchiveRequest asks for the disks of a backup in a running VM.
-type AttachArchiveRequest struct {
+// DiscardRestoreRequest names a VM that was being restored. The caller must have seen its VMID free before the restore.
+type DiscardRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The running VM.
+	// The VM. A complete VM is removed only if it has this identity.
 	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	// The VM to unpack the backup into. Its VMID must be free. It never starts.
-	Spare *v1.Identity `protobuf:"bytes,2,opt,name=spare,proto3" json:"spare,omitempty"`
-	// The volume id of the backup.
-	Archive string `protobuf:"bytes,3,opt,name=archive,proto3" json:"archive,omitempty"`
-	// The storage for the disks of the spare VM.
-	Storage string `protobuf:"bytes,4,opt,name=storage,proto3" json:"storage,omitempty"`
-	// The free slot of the running VM for each disk, by its slot in the backup.
-	Slots map[string]string `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// How fast the backup may be unpacked, in bytes per second; 0 for no limit of ours.
-	Bandwidth     int64 `protobuf:"varint,6,opt,name=bandwidth,proto3" json:"bandwidth,omitempty"`
+	// The storage of its disks.
+	Storage string `protobuf:"bytes,2,opt,name=storage,proto3" json:"storage,omitempty"`
+	// The VM from which its disks must be unplugged first; unset if there is none.
+	PluggedInto   *v1.Identity `protobuf:"bytes,3,opt,name=plugged_into,json=pluggedInto,proto3" json:"plugged_into,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *AttachArchiveRequest) Reset() {
-	*x = AttachArchiveRequest{}
+func (x *DiscardRestoreRequest) Reset() {
+	*x = DiscardRestoreRequest{}
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *AttachArchiveRequest) String() string {
+func (x *DiscardRestoreRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*AttachArchiveRequest) ProtoMessage() {}
+func (*DiscardRestoreRequest) ProtoMessage() {}
 
-func (x *AttachArchiveRequest) ProtoReflect() protoreflect.Message {
+func (x *DiscardRestoreRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3741,81 +3735,60 @@ func (x *AttachArchiveRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use AttachArchiveRequest.ProtoReflect.Descriptor instead.
-func (*AttachArchiveRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use DiscardRestoreRequest.ProtoReflect.Descriptor instead.
+func (*DiscardRestoreRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{50}
 }
 
-func (x *AttachArchiveRequest) GetIdentity() *v1.Identity {
+func (x *DiscardRestoreRequest) GetIdentity() *v1.Identity {
 	if x != nil {
 		return x.Identity
 	}
 	return nil
 }
 
-func (x *AttachArchiveRequest) GetSpare() *v1.Identity {
-	if x != nil {
-		return x.Spare
-	}
-	return nil
-}
-
-func (x *AttachArchiveRequest) GetArchive() string {
-	if x != nil {
-		return x.Archive
-	}
-	return ""
-}
-
-func (x *AttachArchiveRequest) GetStorage() string {
+func (x *DiscardRestoreRequest) GetStorage() string {
 	if x != nil {
 		return x.Storage
 	}
 	return ""
 }
 
-func (x *AttachArchiveRequest) GetSlots() map[string]string {
+func (x *DiscardRestoreRequest) GetPluggedInto() *v1.Identity {
 	if x != nil {
-		return x.Slots
+		return x.PluggedInto
 	}
 	return nil
 }
 
-func (x *AttachArchiveRequest) GetBandwidth() int64 {
-	if x != nil {
-		return x.Bandwidth
-	}
-	return 0
-}
-
-// AttachArchiveResponse is an event or, at the end, the VM.
-type AttachArchiveResponse struct {
+// DiscardRestoreResponse is an event or, at the end, the VM.
+type DiscardRestoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Exactly one of them is set.
 	//
 	// Types that are valid to be assigned to Part:
 	//
-	//	*AttachArchiveResponse_Event
-	//	*AttachArchiveResponse_Vm
-	Part          isAttachArchiveResponse_Part `protobuf_oneof:"part"`
+	//	*DiscardRestoreResponse_Event
+	//	*DiscardRestoreResponse_Vm
+	Part          isDiscardRestoreResponse_Part `protobuf_oneof:"part"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *AttachArchiveResponse) Reset() {
-	*x = AttachArchiveResponse{}
+func (x *DiscardRestoreResponse) Reset() {
+	*x = DiscardRestoreResponse{}
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *AttachArchiveResponse) String() string {
+func (x *DiscardRestoreResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*AttachArchiveResponse) ProtoMessage() {}
+func (*DiscardRestoreResponse) ProtoMessage() {}
 
-func (x *AttachArchiveResponse) ProtoReflect() protoreflect.Message {
+func (x *DiscardRestoreResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3827,204 +3800,53 @@ func (x *AttachArchiveResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use AttachArchiveResponse.ProtoReflect.Descriptor instead.
-func (*AttachArchiveResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use DiscardRestoreResponse.ProtoReflect.Descriptor instead.
+func (*DiscardRestoreResponse) Descriptor() ([]byte, []int) {
 	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{51}
 }
 
-func (x *AttachArchiveResponse) GetPart() isAttachArchiveResponse_Part {
+func (x *DiscardRestoreResponse) GetPart() isDiscardRestoreResponse_Part {
 	if x != nil {
 		return x.Part
 	}
 	return nil
 }
 
-func (x *AttachArchiveResponse) GetEvent() *v1.Event {
+func (x *DiscardRestoreResponse) GetEvent() *v1.Event {
 	if x != nil {
-		if x, ok := x.Part.(*AttachArchiveResponse_Event); ok {
+		if x, ok := x.Part.(*DiscardRestoreResponse_Event); ok {
 			return x.Event
 		}
 	}
 	return nil
 }
 
-func (x *AttachArchiveResponse) GetVm() *v1.VirtualMachine {
+func (x *DiscardRestoreResponse) GetVm() *v1.VirtualMachine {
 	if x != nil {
-		if x, ok := x.Part.(*AttachArchiveResponse_Vm); ok {
+		if x, ok := x.Part.(*DiscardRestoreResponse_Vm); ok {
 			return x.Vm
 		}
 	}
 	return nil
 }
 
-type isAttachArchiveResponse_Part interface {
-	isAttachArchiveResponse_Part()
+type isDiscardRestoreResponse_Part interface {
+	isDiscardRestoreResponse_Part()
 }
 
-type AttachArchiveResponse_Event struct {
+type DiscardRestoreResponse_Event struct {
 	// An event of the call.
 	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
 }
 
-type AttachArchiveResponse_Vm struct {
-	// The spare VM, with only its VMID. It is the last message.
+type DiscardRestoreResponse_Vm struct {
+	// The VM, with only its VMID. It is the last message.
 	Vm *v1.VirtualMachine `protobuf:"bytes,2,opt,name=vm,proto3,oneof"`
 }
 
-func (*AttachArchiveResponse_Event) isAttachArchiveResponse_Part() {}
+func (*DiscardRestoreResponse_Event) isDiscardRestoreResponse_Part() {}
 
-func (*AttachArchiveResponse_Vm) isAttachArchiveResponse_Part() {}
-
-// DetachArchiveRequest names what an AttachArchive has used. The caller must have seen the spare VMID free before that call.
-type DetachArchiveRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The running VM.
-	Identity *v1.Identity `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	// The spare VM.
-	Spare *v1.Identity `protobuf:"bytes,2,opt,name=spare,proto3" json:"spare,omitempty"`
-	// The storage of its disks.
-	Storage       string `protobuf:"bytes,3,opt,name=storage,proto3" json:"storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DetachArchiveRequest) Reset() {
-	*x = DetachArchiveRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DetachArchiveRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DetachArchiveRequest) ProtoMessage() {}
-
-func (x *DetachArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DetachArchiveRequest.ProtoReflect.Descriptor instead.
-func (*DetachArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{52}
-}
-
-func (x *DetachArchiveRequest) GetIdentity() *v1.Identity {
-	if x != nil {
-		return x.Identity
-	}
-	return nil
-}
-
-func (x *DetachArchiveRequest) GetSpare() *v1.Identity {
-	if x != nil {
-		return x.Spare
-	}
-	return nil
-}
-
-func (x *DetachArchiveRequest) GetStorage() string {
-	if x != nil {
-		return x.Storage
-	}
-	return ""
-}
-
-// DetachArchiveResponse is an event or, at the end, the VM.
-type DetachArchiveResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Exactly one of them is set.
-	//
-	// Types that are valid to be assigned to Part:
-	//
-	//	*DetachArchiveResponse_Event
-	//	*DetachArchiveResponse_Vm
-	Part          isDetachArchiveResponse_Part `protobuf_oneof:"part"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DetachArchiveResponse) Reset() {
-	*x = DetachArchiveResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DetachArchiveResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DetachArchiveResponse) ProtoMessage() {}
-
-func (x *DetachArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DetachArchiveResponse.ProtoReflect.Descriptor instead.
-func (*DetachArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{53}
-}
-
-func (x *DetachArchiveResponse) GetPart() isDetachArchiveResponse_Part {
-	if x != nil {
-		return x.Part
-	}
-	return nil
-}
-
-func (x *DetachArchiveResponse) GetEvent() *v1.Event {
-	if x != nil {
-		if x, ok := x.Part.(*DetachArchiveResponse_Event); ok {
-			return x.Event
-		}
-	}
-	return nil
-}
-
-func (x *DetachArchiveResponse) GetVm() *v1.VirtualMachine {
-	if x != nil {
-		if x, ok := x.Part.(*DetachArchiveResponse_Vm); ok {
-			return x.Vm
-		}
-	}
-	return nil
-}
-
-type isDetachArchiveResponse_Part interface {
-	isDetachArchiveResponse_Part()
-}
-
-type DetachArchiveResponse_Event struct {
-	// An event of the call.
-	Event *v1.Event `protobuf:"bytes,1,opt,name=event,proto3,oneof"`
-}
-
-type DetachArchiveResponse_Vm struct {
-	// The spare VM, with only its VMID. It is the last message.
-	Vm *v1.VirtualMachine `protobuf:"bytes,2,opt,name=vm,proto3,oneof"`
-}
-
-func (*DetachArchiveResponse_Event) isDetachArchiveResponse_Part() {}
-
-func (*DetachArchiveResponse_Vm) isDetachArchiveResponse_Part() {}
+func (*DiscardRestoreResponse_Vm) isDiscardRestoreResponse_Part() {}
 
 // ProtectArchiveRequest names the backup of a VM.
 type ProtectArchiveRequest struct {
@@ -4039,7 +3861,7 @@ type ProtectArchiveRequest struct {
 
 func (x *ProtectArchiveRequest) Reset() {
 	*x = ProtectArchiveRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[54]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +3873,7 @@ func (x *ProtectArchiveRequest) String() string {
 func (*ProtectArchiveRequest) ProtoMessage() {}
 
 func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[54]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +3886,7 @@ func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectArchiveRequest.ProtoReflect.Descriptor instead.
 func (*ProtectArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{54}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ProtectArchiveRequest) GetArchive() string {
@@ -4090,7 +3912,7 @@ type ProtectArchiveResponse struct {
 
 func (x *ProtectArchiveResponse) Reset() {
 	*x = ProtectArchiveResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[55]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4102,7 +3924,7 @@ func (x *ProtectArchiveResponse) String() string {
 func (*ProtectArchiveResponse) ProtoMessage() {}
 
 func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[55]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4115,7 +3937,7 @@ func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectArchiveResponse.ProtoReflect.Descriptor instead.
 func (*ProtectArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{55}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{53}
 }
 
 // DeleteArchiveRequest names the backup of a VM.
@@ -4129,7 +3951,7 @@ type DeleteArchiveRequest struct {
 
 func (x *DeleteArchiveRequest) Reset() {
 	*x = DeleteArchiveRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +3963,7 @@ func (x *DeleteArchiveRequest) String() string {
 func (*DeleteArchiveRequest) ProtoMessage() {}
 
 func (x *DeleteArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +3976,7 @@ func (x *DeleteArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArchiveRequest.ProtoReflect.Descriptor instead.
 func (*DeleteArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{56}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DeleteArchiveRequest) GetArchive() string {
@@ -4175,7 +3997,7 @@ type DeleteArchiveResponse struct {
 
 func (x *DeleteArchiveResponse) Reset() {
 	*x = DeleteArchiveResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4187,7 +4009,7 @@ func (x *DeleteArchiveResponse) String() string {
 func (*DeleteArchiveResponse) ProtoMessage() {}
 
 func (x *DeleteArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4200,7 +4022,7 @@ func (x *DeleteArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArchiveResponse.ProtoReflect.Descriptor instead.
 func (*DeleteArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{57}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteArchiveResponse) GetEvents() []*v1.Event {
@@ -4223,7 +4045,7 @@ type RestoreArchiveRequest struct {
 
 func (x *RestoreArchiveRequest) Reset() {
 	*x = RestoreArchiveRequest{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[58]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4057,7 @@ func (x *RestoreArchiveRequest) String() string {
 func (*RestoreArchiveRequest) ProtoMessage() {}
 
 func (x *RestoreArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[58]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4070,7 @@ func (x *RestoreArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreArchiveRequest.ProtoReflect.Descriptor instead.
 func (*RestoreArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{58}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RestoreArchiveRequest) GetIdentity() *v1.Identity {
@@ -4281,7 +4103,7 @@ type RestoreArchiveResponse struct {
 
 func (x *RestoreArchiveResponse) Reset() {
 	*x = RestoreArchiveResponse{}
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[59]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4115,7 @@ func (x *RestoreArchiveResponse) String() string {
 func (*RestoreArchiveResponse) ProtoMessage() {}
 
 func (x *RestoreArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_driver_v1_driver_proto_msgTypes[59]
+	mi := &file_homelab_driver_v1_driver_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4128,7 @@ func (x *RestoreArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreArchiveResponse.ProtoReflect.Descriptor instead.
 func (*RestoreArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{59}
+	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RestoreArchiveResponse) GetPart() isRestoreArchiveResponse_Part {
@@ -4585,27 +4407,12 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x14ListArchivesResponse\x12/\n" +
 	"\barchives\x18\x01 \x03(\v2\x13.homelab.v1.ArchiveR\barchives\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12%\n" +
-	"\x0earchived_vmids\x18\x04 \x03(\x05R\rarchivedVmids\"\xca\x02\n" +
-	"\x14AttachArchiveRequest\x120\n" +
-	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
-	"\x05spare\x18\x02 \x01(\v2\x14.homelab.v1.IdentityR\x05spare\x12\x18\n" +
-	"\aarchive\x18\x03 \x01(\tR\aarchive\x12\x18\n" +
-	"\astorage\x18\x04 \x01(\tR\astorage\x12H\n" +
-	"\x05slots\x18\x05 \x03(\v22.homelab.driver.v1.AttachArchiveRequest.SlotsEntryR\x05slots\x12\x1c\n" +
-	"\tbandwidth\x18\x06 \x01(\x03R\tbandwidth\x1a8\n" +
-	"\n" +
-	"SlotsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"x\n" +
-	"\x15AttachArchiveResponse\x12)\n" +
-	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
-	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"\x8e\x01\n" +
-	"\x14DetachArchiveRequest\x120\n" +
-	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12*\n" +
-	"\x05spare\x18\x02 \x01(\v2\x14.homelab.v1.IdentityR\x05spare\x12\x18\n" +
-	"\astorage\x18\x03 \x01(\tR\astorage\"x\n" +
-	"\x15DetachArchiveResponse\x12)\n" +
+	"\x0earchived_vmids\x18\x04 \x03(\x05R\rarchivedVmids\"\x9c\x01\n" +
+	"\x15DiscardRestoreRequest\x120\n" +
+	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x18\n" +
+	"\astorage\x18\x02 \x01(\tR\astorage\x127\n" +
+	"\fplugged_into\x18\x03 \x01(\v2\x14.homelab.v1.IdentityR\vpluggedInto\"y\n" +
+	"\x16DiscardRestoreResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
 	"\x04part\"O\n" +
@@ -4623,7 +4430,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x16RestoreArchiveResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\x8f\x15\n" +
+	"\x04part2\xac\x14\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -4650,9 +4457,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\aMigrate\x12!.homelab.driver.v1.MigrateRequest\x1a\".homelab.driver.v1.MigrateResponse0\x01\x12^\n" +
 	"\vTryStorages\x12%.homelab.driver.v1.TryStoragesRequest\x1a&.homelab.driver.v1.TryStoragesResponse0\x01\x12a\n" +
 	"\fSetCloudInit\x12&.homelab.driver.v1.SetCloudInitRequest\x1a'.homelab.driver.v1.SetCloudInitResponse0\x01\x12a\n" +
-	"\fCopyTemplate\x12&.homelab.driver.v1.CopyTemplateRequest\x1a'.homelab.driver.v1.CopyTemplateResponse0\x01\x12d\n" +
-	"\rAttachArchive\x12'.homelab.driver.v1.AttachArchiveRequest\x1a(.homelab.driver.v1.AttachArchiveResponse0\x01\x12d\n" +
-	"\rDetachArchive\x12'.homelab.driver.v1.DetachArchiveRequest\x1a(.homelab.driver.v1.DetachArchiveResponse0\x01\x12g\n" +
+	"\fCopyTemplate\x12&.homelab.driver.v1.CopyTemplateRequest\x1a'.homelab.driver.v1.CopyTemplateResponse0\x01\x12g\n" +
+	"\x0eDiscardRestore\x12(.homelab.driver.v1.DiscardRestoreRequest\x1a).homelab.driver.v1.DiscardRestoreResponse0\x01\x12g\n" +
 	"\x0eRestoreArchive\x12(.homelab.driver.v1.RestoreArchiveRequest\x1a).homelab.driver.v1.RestoreArchiveResponse0\x01\x12O\n" +
 	"\x06BackUp\x12 .homelab.driver.v1.BackUpRequest\x1a!.homelab.driver.v1.BackUpResponse0\x01B;Z9github.com/homeiac/homelab/gen/homelab/driver/v1;driverv1b\x06proto3"
 
@@ -4668,7 +4474,7 @@ func file_homelab_driver_v1_driver_proto_rawDescGZIP() []byte {
 	return file_homelab_driver_v1_driver_proto_rawDescData
 }
 
-var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_homelab_driver_v1_driver_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ObserveRequest)(nil),         // 0: homelab.driver.v1.ObserveRequest
 	(*ObserveResponse)(nil),        // 1: homelab.driver.v1.ObserveResponse
@@ -4720,203 +4526,193 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*SetBackupJobResponse)(nil),   // 47: homelab.driver.v1.SetBackupJobResponse
 	(*ListArchivesRequest)(nil),    // 48: homelab.driver.v1.ListArchivesRequest
 	(*ListArchivesResponse)(nil),   // 49: homelab.driver.v1.ListArchivesResponse
-	(*AttachArchiveRequest)(nil),   // 50: homelab.driver.v1.AttachArchiveRequest
-	(*AttachArchiveResponse)(nil),  // 51: homelab.driver.v1.AttachArchiveResponse
-	(*DetachArchiveRequest)(nil),   // 52: homelab.driver.v1.DetachArchiveRequest
-	(*DetachArchiveResponse)(nil),  // 53: homelab.driver.v1.DetachArchiveResponse
-	(*ProtectArchiveRequest)(nil),  // 54: homelab.driver.v1.ProtectArchiveRequest
-	(*ProtectArchiveResponse)(nil), // 55: homelab.driver.v1.ProtectArchiveResponse
-	(*DeleteArchiveRequest)(nil),   // 56: homelab.driver.v1.DeleteArchiveRequest
-	(*DeleteArchiveResponse)(nil),  // 57: homelab.driver.v1.DeleteArchiveResponse
-	(*RestoreArchiveRequest)(nil),  // 58: homelab.driver.v1.RestoreArchiveRequest
-	(*RestoreArchiveResponse)(nil), // 59: homelab.driver.v1.RestoreArchiveResponse
-	nil,                            // 60: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	nil,                            // 61: homelab.driver.v1.InspectResponse.UnlistedEntry
-	nil,                            // 62: homelab.driver.v1.AttachArchiveRequest.SlotsEntry
-	(*v1.VirtualMachine)(nil),      // 63: homelab.v1.VirtualMachine
-	(*v1.Fact)(nil),                // 64: homelab.v1.Fact
-	(*v1.ClusterVmid)(nil),         // 65: homelab.v1.ClusterVmid
-	(*v1.Volume)(nil),              // 66: homelab.v1.Volume
-	(*v1.Identity)(nil),            // 67: homelab.v1.Identity
-	(*v1.Hardware)(nil),            // 68: homelab.v1.Hardware
-	(*durationpb.Duration)(nil),    // 69: google.protobuf.Duration
-	(*v1.Event)(nil),               // 70: homelab.v1.Event
-	(*v1.Loss)(nil),                // 71: homelab.v1.Loss
-	(*v1.Orphan)(nil),              // 72: homelab.v1.Orphan
-	(*v1.Storage)(nil),             // 73: homelab.v1.Storage
-	(*v1.Destination)(nil),         // 74: homelab.v1.Destination
-	(*v1.TemplateDisk)(nil),        // 75: homelab.v1.TemplateDisk
-	(*v1.BackupJob)(nil),           // 76: homelab.v1.BackupJob
-	(*v1.Archive)(nil),             // 77: homelab.v1.Archive
-	(*v1.VmRestore)(nil),           // 78: homelab.v1.VmRestore
-	(*v1.ThinPool)(nil),            // 79: homelab.v1.ThinPool
+	(*DiscardRestoreRequest)(nil),  // 50: homelab.driver.v1.DiscardRestoreRequest
+	(*DiscardRestoreResponse)(nil), // 51: homelab.driver.v1.DiscardRestoreResponse
+	(*ProtectArchiveRequest)(nil),  // 52: homelab.driver.v1.ProtectArchiveRequest
+	(*ProtectArchiveResponse)(nil), // 53: homelab.driver.v1.ProtectArchiveResponse
+	(*DeleteArchiveRequest)(nil),   // 54: homelab.driver.v1.DeleteArchiveRequest
+	(*DeleteArchiveResponse)(nil),  // 55: homelab.driver.v1.DeleteArchiveResponse
+	(*RestoreArchiveRequest)(nil),  // 56: homelab.driver.v1.RestoreArchiveRequest
+	(*RestoreArchiveResponse)(nil), // 57: homelab.driver.v1.RestoreArchiveResponse
+	nil,                            // 58: homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	nil,                            // 59: homelab.driver.v1.InspectResponse.UnlistedEntry
+	(*v1.VirtualMachine)(nil),      // 60: homelab.v1.VirtualMachine
+	(*v1.Fact)(nil),                // 61: homelab.v1.Fact
+	(*v1.ClusterVmid)(nil),         // 62: homelab.v1.ClusterVmid
+	(*v1.Volume)(nil),              // 63: homelab.v1.Volume
+	(*v1.Identity)(nil),            // 64: homelab.v1.Identity
+	(*v1.Hardware)(nil),            // 65: homelab.v1.Hardware
+	(*durationpb.Duration)(nil),    // 66: google.protobuf.Duration
+	(*v1.Event)(nil),               // 67: homelab.v1.Event
+	(*v1.Loss)(nil),                // 68: homelab.v1.Loss
+	(*v1.Orphan)(nil),              // 69: homelab.v1.Orphan
+	(*v1.Storage)(nil),             // 70: homelab.v1.Storage
+	(*v1.Destination)(nil),         // 71: homelab.v1.Destination
+	(*v1.TemplateDisk)(nil),        // 72: homelab.v1.TemplateDisk
+	(*v1.BackupJob)(nil),           // 73: homelab.v1.BackupJob
+	(*v1.Archive)(nil),             // 74: homelab.v1.Archive
+	(*v1.VmRestore)(nil),           // 75: homelab.v1.VmRestore
+	(*v1.ThinPool)(nil),            // 76: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
-	63,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
-	64,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
-	65,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
-	64,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
-	60,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
-	63,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
-	66,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
-	64,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
-	61,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
-	67,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
-	68,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
-	69,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
-	67,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
-	70,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
-	63,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
-	68,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
-	69,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
-	63,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
-	63,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
-	63,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
-	67,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
-	71,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
-	70,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
-	63,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
-	67,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
-	63,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 40: homelab.driver.v1.BackUpRequest.identity:type_name -> homelab.v1.Identity
-	70,  // 41: homelab.driver.v1.BackUpResponse.event:type_name -> homelab.v1.Event
-	63,  // 42: homelab.driver.v1.BackUpResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 43: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 44: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 45: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
-	63,  // 46: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 47: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 48: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 49: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
-	63,  // 50: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 51: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
-	67,  // 52: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
-	69,  // 53: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 54: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
-	63,  // 55: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
-	72,  // 56: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	64,  // 57: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	67,  // 58: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 59: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 60: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 61: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
-	63,  // 62: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	70,  // 63: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
-	73,  // 64: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
-	67,  // 65: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 66: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
-	67,  // 67: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
-	74,  // 68: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
-	69,  // 69: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 70: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
-	63,  // 71: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 72: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
-	70,  // 73: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
-	63,  // 74: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 75: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
-	69,  // 76: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
-	70,  // 77: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
-	63,  // 78: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
-	75,  // 79: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
-	70,  // 80: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
-	63,  // 81: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
-	76,  // 82: homelab.driver.v1.SetBackupJobRequest.job:type_name -> homelab.v1.BackupJob
-	70,  // 83: homelab.driver.v1.SetBackupJobResponse.events:type_name -> homelab.v1.Event
-	77,  // 84: homelab.driver.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	67,  // 85: homelab.driver.v1.AttachArchiveRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 86: homelab.driver.v1.AttachArchiveRequest.spare:type_name -> homelab.v1.Identity
-	62,  // 87: homelab.driver.v1.AttachArchiveRequest.slots:type_name -> homelab.driver.v1.AttachArchiveRequest.SlotsEntry
-	70,  // 88: homelab.driver.v1.AttachArchiveResponse.event:type_name -> homelab.v1.Event
-	63,  // 89: homelab.driver.v1.AttachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 90: homelab.driver.v1.DetachArchiveRequest.identity:type_name -> homelab.v1.Identity
-	67,  // 91: homelab.driver.v1.DetachArchiveRequest.spare:type_name -> homelab.v1.Identity
-	70,  // 92: homelab.driver.v1.DetachArchiveResponse.event:type_name -> homelab.v1.Event
-	63,  // 93: homelab.driver.v1.DetachArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	70,  // 94: homelab.driver.v1.DeleteArchiveResponse.events:type_name -> homelab.v1.Event
-	67,  // 95: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
-	78,  // 96: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
-	70,  // 97: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
-	63,  // 98: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	79,  // 99: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
-	0,   // 100: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,   // 101: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,   // 102: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,   // 103: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,   // 104: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10,  // 105: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12,  // 106: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14,  // 107: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16,  // 108: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	20,  // 109: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	22,  // 110: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	24,  // 111: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	48,  // 112: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
-	54,  // 113: homelab.driver.v1.DriverService.ProtectArchive:input_type -> homelab.driver.v1.ProtectArchiveRequest
-	56,  // 114: homelab.driver.v1.DriverService.DeleteArchive:input_type -> homelab.driver.v1.DeleteArchiveRequest
-	46,  // 115: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
-	26,  // 116: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	28,  // 117: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	30,  // 118: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	32,  // 119: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	34,  // 120: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	36,  // 121: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	38,  // 122: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	40,  // 123: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
-	42,  // 124: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
-	44,  // 125: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
-	50,  // 126: homelab.driver.v1.DriverService.AttachArchive:input_type -> homelab.driver.v1.AttachArchiveRequest
-	52,  // 127: homelab.driver.v1.DriverService.DetachArchive:input_type -> homelab.driver.v1.DetachArchiveRequest
-	58,  // 128: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
-	18,  // 129: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
-	1,   // 130: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,   // 131: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,   // 132: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,   // 133: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,   // 134: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11,  // 135: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13,  // 136: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15,  // 137: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17,  // 138: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	21,  // 139: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	23,  // 140: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	25,  // 141: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	49,  // 142: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
-	55,  // 143: homelab.driver.v1.DriverService.ProtectArchive:output_type -> homelab.driver.v1.ProtectArchiveResponse
-	57,  // 144: homelab.driver.v1.DriverService.DeleteArchive:output_type -> homelab.driver.v1.DeleteArchiveResponse
-	47,  // 145: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
-	27,  // 146: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	29,  // 147: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	31,  // 148: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	33,  // 149: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	35,  // 150: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	37,  // 151: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	39,  // 152: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	41,  // 153: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
-	43,  // 154: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
-	45,  // 155: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
-	51,  // 156: homelab.driver.v1.DriverService.AttachArchive:output_type -> homelab.driver.v1.AttachArchiveResponse
-	53,  // 157: homelab.driver.v1.DriverService.DetachArchive:output_type -> homelab.driver.v1.DetachArchiveResponse
-	59,  // 158: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
-	19,  // 159: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
-	130, // [130:160] is the sub-list for method output_type
-	100, // [100:130] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	60,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
+	61,  // 1: homelab.driver.v1.ObserveResponse.vms_known:type_name -> homelab.v1.Fact
+	62,  // 2: homelab.driver.v1.ObserveResponse.cluster_vmids:type_name -> homelab.v1.ClusterVmid
+	61,  // 3: homelab.driver.v1.ObserveResponse.cluster_vmids_known:type_name -> homelab.v1.Fact
+	58,  // 4: homelab.driver.v1.ObserveResponse.thin_pools:type_name -> homelab.driver.v1.ObserveResponse.ThinPoolsEntry
+	60,  // 5: homelab.driver.v1.InspectResponse.vm:type_name -> homelab.v1.VirtualMachine
+	63,  // 6: homelab.driver.v1.InspectResponse.volumes:type_name -> homelab.v1.Volume
+	61,  // 7: homelab.driver.v1.InspectResponse.volumes_known:type_name -> homelab.v1.Fact
+	59,  // 8: homelab.driver.v1.InspectResponse.unlisted:type_name -> homelab.driver.v1.InspectResponse.UnlistedEntry
+	64,  // 9: homelab.driver.v1.CreateRequest.identity:type_name -> homelab.v1.Identity
+	65,  // 10: homelab.driver.v1.CreateRequest.hardware:type_name -> homelab.v1.Hardware
+	66,  // 11: homelab.driver.v1.CreateRequest.deadline:type_name -> google.protobuf.Duration
+	64,  // 12: homelab.driver.v1.CreateRequest.template:type_name -> homelab.v1.Identity
+	67,  // 13: homelab.driver.v1.CreateResponse.event:type_name -> homelab.v1.Event
+	60,  // 14: homelab.driver.v1.CreateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 15: homelab.driver.v1.UpdateRequest.identity:type_name -> homelab.v1.Identity
+	65,  // 16: homelab.driver.v1.UpdateRequest.hardware:type_name -> homelab.v1.Hardware
+	66,  // 17: homelab.driver.v1.UpdateRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 18: homelab.driver.v1.UpdateResponse.event:type_name -> homelab.v1.Event
+	60,  // 19: homelab.driver.v1.UpdateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 20: homelab.driver.v1.StartRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 21: homelab.driver.v1.StartRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 22: homelab.driver.v1.StartResponse.event:type_name -> homelab.v1.Event
+	60,  // 23: homelab.driver.v1.StartResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 24: homelab.driver.v1.StopRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 25: homelab.driver.v1.StopRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 26: homelab.driver.v1.StopResponse.event:type_name -> homelab.v1.Event
+	60,  // 27: homelab.driver.v1.StopResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 28: homelab.driver.v1.DestroyRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 29: homelab.driver.v1.DestroyRequest.deadline:type_name -> google.protobuf.Duration
+	64,  // 30: homelab.driver.v1.DestroyRequest.cloned_from:type_name -> homelab.v1.Identity
+	68,  // 31: homelab.driver.v1.DestroyRequest.loss:type_name -> homelab.v1.Loss
+	67,  // 32: homelab.driver.v1.DestroyResponse.event:type_name -> homelab.v1.Event
+	60,  // 33: homelab.driver.v1.DestroyResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 34: homelab.driver.v1.ExecRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 35: homelab.driver.v1.ExecRequest.deadline:type_name -> google.protobuf.Duration
+	64,  // 36: homelab.driver.v1.ResetRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 37: homelab.driver.v1.ResetRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 38: homelab.driver.v1.ResetResponse.event:type_name -> homelab.v1.Event
+	60,  // 39: homelab.driver.v1.ResetResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 40: homelab.driver.v1.BackUpRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 41: homelab.driver.v1.BackUpResponse.event:type_name -> homelab.v1.Event
+	60,  // 42: homelab.driver.v1.BackUpResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 43: homelab.driver.v1.AdoptRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 44: homelab.driver.v1.AdoptRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 45: homelab.driver.v1.AdoptResponse.event:type_name -> homelab.v1.Event
+	60,  // 46: homelab.driver.v1.AdoptResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 47: homelab.driver.v1.CreateHolderRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 48: homelab.driver.v1.CreateHolderRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 49: homelab.driver.v1.CreateHolderResponse.event:type_name -> homelab.v1.Event
+	60,  // 50: homelab.driver.v1.CreateHolderResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 51: homelab.driver.v1.MoveDiskRequest.from:type_name -> homelab.v1.Identity
+	64,  // 52: homelab.driver.v1.MoveDiskRequest.to:type_name -> homelab.v1.Identity
+	66,  // 53: homelab.driver.v1.MoveDiskRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 54: homelab.driver.v1.MoveDiskResponse.event:type_name -> homelab.v1.Event
+	60,  // 55: homelab.driver.v1.MoveDiskResponse.vm:type_name -> homelab.v1.VirtualMachine
+	69,  // 56: homelab.driver.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	61,  // 57: homelab.driver.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	64,  // 58: homelab.driver.v1.ConfigRequest.identity:type_name -> homelab.v1.Identity
+	64,  // 59: homelab.driver.v1.CreateTemplateRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 60: homelab.driver.v1.CreateTemplateRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 61: homelab.driver.v1.CreateTemplateResponse.event:type_name -> homelab.v1.Event
+	60,  // 62: homelab.driver.v1.CreateTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 63: homelab.driver.v1.AllowContentResponse.events:type_name -> homelab.v1.Event
+	70,  // 64: homelab.driver.v1.StoragesResponse.storages:type_name -> homelab.v1.Storage
+	64,  // 65: homelab.driver.v1.CheckDestroyRequest.identity:type_name -> homelab.v1.Identity
+	64,  // 66: homelab.driver.v1.CheckDestroyRequest.template:type_name -> homelab.v1.Identity
+	64,  // 67: homelab.driver.v1.MigrateRequest.identity:type_name -> homelab.v1.Identity
+	71,  // 68: homelab.driver.v1.MigrateRequest.destination:type_name -> homelab.v1.Destination
+	66,  // 69: homelab.driver.v1.MigrateRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 70: homelab.driver.v1.MigrateResponse.event:type_name -> homelab.v1.Event
+	60,  // 71: homelab.driver.v1.MigrateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 72: homelab.driver.v1.TryStoragesRequest.identity:type_name -> homelab.v1.Identity
+	67,  // 73: homelab.driver.v1.TryStoragesResponse.event:type_name -> homelab.v1.Event
+	60,  // 74: homelab.driver.v1.TryStoragesResponse.vm:type_name -> homelab.v1.VirtualMachine
+	64,  // 75: homelab.driver.v1.SetCloudInitRequest.identity:type_name -> homelab.v1.Identity
+	66,  // 76: homelab.driver.v1.SetCloudInitRequest.deadline:type_name -> google.protobuf.Duration
+	67,  // 77: homelab.driver.v1.SetCloudInitResponse.event:type_name -> homelab.v1.Event
+	60,  // 78: homelab.driver.v1.SetCloudInitResponse.vm:type_name -> homelab.v1.VirtualMachine
+	72,  // 79: homelab.driver.v1.CopyTemplateRequest.disk:type_name -> homelab.v1.TemplateDisk
+	67,  // 80: homelab.driver.v1.CopyTemplateResponse.event:type_name -> homelab.v1.Event
+	60,  // 81: homelab.driver.v1.CopyTemplateResponse.vm:type_name -> homelab.v1.VirtualMachine
+	73,  // 82: homelab.driver.v1.SetBackupJobRequest.job:type_name -> homelab.v1.BackupJob
+	67,  // 83: homelab.driver.v1.SetBackupJobResponse.events:type_name -> homelab.v1.Event
+	74,  // 84: homelab.driver.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	64,  // 85: homelab.driver.v1.DiscardRestoreRequest.identity:type_name -> homelab.v1.Identity
+	64,  // 86: homelab.driver.v1.DiscardRestoreRequest.plugged_into:type_name -> homelab.v1.Identity
+	67,  // 87: homelab.driver.v1.DiscardRestoreResponse.event:type_name -> homelab.v1.Event
+	60,  // 88: homelab.driver.v1.DiscardRestoreResponse.vm:type_name -> homelab.v1.VirtualMachine
+	67,  // 89: homelab.driver.v1.DeleteArchiveResponse.events:type_name -> homelab.v1.Event
+	64,  // 90: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
+	75,  // 91: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
+	67,  // 92: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
+	60,  // 93: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
+	76,  // 94: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,   // 95: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,   // 96: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,   // 97: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,   // 98: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,   // 99: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10,  // 100: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12,  // 101: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14,  // 102: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16,  // 103: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	20,  // 104: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	22,  // 105: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	24,  // 106: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	48,  // 107: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
+	52,  // 108: homelab.driver.v1.DriverService.ProtectArchive:input_type -> homelab.driver.v1.ProtectArchiveRequest
+	54,  // 109: homelab.driver.v1.DriverService.DeleteArchive:input_type -> homelab.driver.v1.DeleteArchiveRequest
+	46,  // 110: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
+	26,  // 111: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	28,  // 112: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	30,  // 113: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	32,  // 114: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	34,  // 115: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	36,  // 116: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	38,  // 117: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	40,  // 118: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	42,  // 119: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	44,  // 120: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
+	50,  // 121: homelab.driver.v1.DriverService.DiscardRestore:input_type -> homelab.driver.v1.DiscardRestoreRequest
+	56,  // 122: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
+	18,  // 123: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
+	1,   // 124: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,   // 125: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,   // 126: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,   // 127: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,   // 128: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11,  // 129: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13,  // 130: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15,  // 131: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17,  // 132: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	21,  // 133: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	23,  // 134: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	25,  // 135: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	49,  // 136: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
+	53,  // 137: homelab.driver.v1.DriverService.ProtectArchive:output_type -> homelab.driver.v1.ProtectArchiveResponse
+	55,  // 138: homelab.driver.v1.DriverService.DeleteArchive:output_type -> homelab.driver.v1.DeleteArchiveResponse
+	47,  // 139: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
+	27,  // 140: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	29,  // 141: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	31,  // 142: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	33,  // 143: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	35,  // 144: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	37,  // 145: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	39,  // 146: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	41,  // 147: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	43,  // 148: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	45,  // 149: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
+	51,  // 150: homelab.driver.v1.DriverService.DiscardRestore:output_type -> homelab.driver.v1.DiscardRestoreResponse
+	57,  // 151: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
+	19,  // 152: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
+	124, // [124:153] is the sub-list for method output_type
+	95,  // [95:124] is the sub-list for method input_type
+	95,  // [95:95] is the sub-list for extension type_name
+	95,  // [95:95] is the sub-list for extension extendee
+	0,   // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }
@@ -4985,14 +4781,10 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*CopyTemplateResponse_Vm)(nil),
 	}
 	file_homelab_driver_v1_driver_proto_msgTypes[51].OneofWrappers = []any{
-		(*AttachArchiveResponse_Event)(nil),
-		(*AttachArchiveResponse_Vm)(nil),
+		(*DiscardRestoreResponse_Event)(nil),
+		(*DiscardRestoreResponse_Vm)(nil),
 	}
-	file_homelab_driver_v1_driver_proto_msgTypes[53].OneofWrappers = []any{
-		(*DetachArchiveResponse_Event)(nil),
-		(*DetachArchiveResponse_Vm)(nil),
-	}
-	file_homelab_driver_v1_driver_proto_msgTypes[59].OneofWrappers = []any{
+	file_homelab_driver_v1_driver_proto_msgTypes[57].OneofWrappers = []any{
 		(*RestoreArchiveResponse_Event)(nil),
 		(*RestoreArchiveResponse_Vm)(nil),
 	}
@@ -5002,7 +4794,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_driver_v1_driver_proto_rawDesc), len(file_homelab_driver_v1_driver_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -47,8 +47,7 @@ const (
 	DriverService_TryStorages_FullMethodName    = "/homelab.driver.v1.DriverService/TryStorages"
 	DriverService_SetCloudInit_FullMethodName   = "/homelab.driver.v1.DriverService/SetCloudInit"
 	DriverService_CopyTemplate_FullMethodName   = "/homelab.driver.v1.DriverService/CopyTemplate"
-	DriverService_AttachArchive_FullMethodName  = "/homelab.driver.v1.DriverService/AttachArchive"
-	DriverService_DetachArchive_FullMethodName  = "/homelab.driver.v1.DriverService/DetachArchive"
+	DriverService_DiscardRestore_FullMethodName = "/homelab.driver.v1.DriverService/DiscardRestore"
 	DriverService_RestoreArchive_FullMethodName = "/homelab.driver.v1.DriverService/RestoreArchive"
 	DriverService_BackUp_FullMethodName         = "/homelab.driver.v1.DriverService/BackUp"
 )
@@ -118,10 +117,8 @@ type DriverServiceClient interface {
 	SetCloudInit(ctx context.Context, in *SetCloudInitRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SetCloudInitResponse], error)
 	// CopyTemplate writes the disk of anybody's template into an image file. It does not change the template.
 	CopyTemplate(ctx context.Context, in *CopyTemplateRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CopyTemplateResponse], error)
-	// AttachArchive unpacks a backup into a spare VM, and plugs disks of that VM into a running VM. Optional.
-	AttachArchive(ctx context.Context, in *AttachArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AttachArchiveResponse], error)
-	// DetachArchive undoes an AttachArchive, however far that has come. Optional.
-	DetachArchive(ctx context.Context, in *DetachArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DetachArchiveResponse], error)
+	// DiscardRestore undoes a RestoreArchive that has not finished. Optional.
+	DiscardRestore(ctx context.Context, in *DiscardRestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiscardRestoreResponse], error)
 	// RestoreArchive restores a backup as a stopped VM. Optional.
 	RestoreArchive(ctx context.Context, in *RestoreArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RestoreArchiveResponse], error)
 	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup continues if the call ends. Optional.
@@ -522,13 +519,13 @@ func (c *driverServiceClient) CopyTemplate(ctx context.Context, in *CopyTemplate
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_CopyTemplateClient = grpc.ServerStreamingClient[CopyTemplateResponse]
 
-func (c *driverServiceClient) AttachArchive(ctx context.Context, in *AttachArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AttachArchiveResponse], error) {
+func (c *driverServiceClient) DiscardRestore(ctx context.Context, in *DiscardRestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiscardRestoreResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[14], DriverService_AttachArchive_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[14], DriverService_DiscardRestore_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[AttachArchiveRequest, AttachArchiveResponse]{ClientStream: stream}
+	x := &grpc.GenericClientStream[DiscardRestoreRequest, DiscardRestoreResponse]{ClientStream: stream}
 	if err := x.ClientStream.SendMsg(in); err != nil {
 		return nil, err
 	}
@@ -539,30 +536,11 @@ func (c *driverServiceClient) AttachArchive(ctx context.Context, in *AttachArchi
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type DriverService_AttachArchiveClient = grpc.ServerStreamingClient[AttachArchiveResponse]
-
-func (c *driverServiceClient) DetachArchive(ctx context.Context, in *DetachArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DetachArchiveResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[15], DriverService_DetachArchive_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[DetachArchiveRequest, DetachArchiveResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type DriverService_DetachArchiveClient = grpc.ServerStreamingClient[DetachArchiveResponse]
+type DriverService_DiscardRestoreClient = grpc.ServerStreamingClient[DiscardRestoreResponse]
 
 func (c *driverServiceClient) RestoreArchive(ctx context.Context, in *RestoreArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RestoreArchiveResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[16], DriverService_RestoreArchive_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[15], DriverService_RestoreArchive_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -581,7 +559,7 @@ type DriverService_RestoreArchiveClient = grpc.ServerStreamingClient[RestoreArch
 
 func (c *driverServiceClient) BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[17], DriverService_BackUp_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &DriverService_ServiceDesc.Streams[16], DriverService_BackUp_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -663,10 +641,8 @@ type DriverServiceServer interface {
 	SetCloudInit(*SetCloudInitRequest, grpc.ServerStreamingServer[SetCloudInitResponse]) error
 	// CopyTemplate writes the disk of anybody's template into an image file. It does not change the template.
 	CopyTemplate(*CopyTemplateRequest, grpc.ServerStreamingServer[CopyTemplateResponse]) error
-	// AttachArchive unpacks a backup into a spare VM, and plugs disks of that VM into a running VM. Optional.
-	AttachArchive(*AttachArchiveRequest, grpc.ServerStreamingServer[AttachArchiveResponse]) error
-	// DetachArchive undoes an AttachArchive, however far that has come. Optional.
-	DetachArchive(*DetachArchiveRequest, grpc.ServerStreamingServer[DetachArchiveResponse]) error
+	// DiscardRestore undoes a RestoreArchive that has not finished. Optional.
+	DiscardRestore(*DiscardRestoreRequest, grpc.ServerStreamingServer[DiscardRestoreResponse]) error
 	// RestoreArchive restores a backup as a stopped VM. Optional.
 	RestoreArchive(*RestoreArchiveRequest, grpc.ServerStreamingServer[RestoreArchiveResponse]) error
 	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup continues if the call ends. Optional.
@@ -759,11 +735,8 @@ func (UnimplementedDriverServiceServer) SetCloudInit(*SetCloudInitRequest, grpc.
 func (UnimplementedDriverServiceServer) CopyTemplate(*CopyTemplateRequest, grpc.ServerStreamingServer[CopyTemplateResponse]) error {
 	return status.Error(codes.Unimplemented, "method CopyTemplate not implemented")
 }
-func (UnimplementedDriverServiceServer) AttachArchive(*AttachArchiveRequest, grpc.ServerStreamingServer[AttachArchiveResponse]) error {
-	return status.Error(codes.Unimplemented, "method AttachArchive not implemented")
-}
-func (UnimplementedDriverServiceServer) DetachArchive(*DetachArchiveRequest, grpc.ServerStreamingServer[DetachArchiveResponse]) error {
-	return status.Error(codes.Unimplemented, "method DetachArchive not implemented")
+func (UnimplementedDriverServiceServer) DiscardRestore(*DiscardRestoreRequest, grpc.ServerStreamingServer[DiscardRestoreResponse]) error {
+	return status.Error(codes.Unimplemented, "method DiscardRestore not implemented")
 }
 func (UnimplementedDriverServiceServer) RestoreArchive(*RestoreArchiveRequest, grpc.ServerStreamingServer[RestoreArchiveResponse]) error {
 	return status.Error(codes.Unimplemented, "method RestoreArchive not implemented")
@@ -1162,27 +1135,16 @@ func _DriverService_CopyTemplate_Handler(srv interface{}, stream grpc.ServerStre
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type DriverService_CopyTemplateServer = grpc.ServerStreamingServer[CopyTemplateResponse]
 
-func _DriverService_AttachArchive_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(AttachArchiveRequest)
+func _DriverService_DiscardRestore_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DiscardRestoreRequest)
 	if err := stream.RecvMsg(m); err != nil {
 		return err
 	}
-	return srv.(DriverServiceServer).AttachArchive(m, &grpc.GenericServerStream[AttachArchiveRequest, AttachArchiveResponse]{ServerStream: stream})
+	return srv.(DriverServiceServer).DiscardRestore(m, &grpc.GenericServerStream[DiscardRestoreRequest, DiscardRestoreResponse]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type DriverService_AttachArchiveServer = grpc.ServerStreamingServer[AttachArchiveResponse]
-
-func _DriverService_DetachArchive_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(DetachArchiveRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(DriverServiceServer).DetachArchive(m, &grpc.GenericServerStream[DetachArchiveRequest, DetachArchiveResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type DriverService_DetachArchiveServer = grpc.ServerStreamingServer[DetachArchiveResponse]
+type DriverService_DiscardRestoreServer = grpc.ServerStreamingServer[DiscardRestoreResponse]
 
 func _DriverService_RestoreArchive_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(RestoreArchiveRequest)
@@ -1334,13 +1296,8 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 		{
-			StreamName:    "AttachArchive",
-			Handler:       _DriverService_AttachArchive_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "DetachArchive",
-			Handler:       _DriverService_DetachArchive_Handler,
+			StreamName:    "DiscardRestore",
+			Handler:       _DriverService_DiscardRestore_Handler,
 			ServerStreams: true,
 		},
 		{
