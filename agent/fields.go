@@ -143,6 +143,7 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.FileRestore.archive":                 address,
 	"homelab.v1.RestoreTarget.earlier_archive":       line, // it is only displayed
 
+	"homelab.agent.v1.BackupStart.volid":           line, // it is only compared
 	"homelab.agent.v1.SavedPath.path":              line, // it is only compared
 	"homelab.agent.v1.SearchFileListsRequest.path": line, // find gets it as an absolute path
 

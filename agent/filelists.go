@@ -2,8 +2,10 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"io"
 	"path"
+	"slices"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -20,12 +22,23 @@ func (s *Service) SearchFileLists(ctx context.Context, req *agentv1.SearchFileLi
 	}
 
 	history, err := s.fileLists.Search(ctx, req)
-	return &agentv1.SearchFileListsResponse{History: history}, err
+	if err != nil {
+		return nil, err
+	}
+	for _, saved := range req.GetSaved() {
+		if volid := saved.GetBackup().GetVolid(); s.restorer.Archives.IsIndexed(volid) {
+			history.Indexed = append(history.Indexed, volid)
+		}
+	}
+	return &agentv1.SearchFileListsResponse{History: history}, nil
 }
 
-// PruneFileLists deletes the file lists of backups that do not exist.
+// PruneFileLists deletes the file lists and the indexes of backups that do not exist.
 func (s *Service) PruneFileLists(_ context.Context, req *agentv1.PruneFileListsRequest) (*agentv1.PruneFileListsResponse, error) {
-	return &agentv1.PruneFileListsResponse{}, s.fileLists.Prune(req)
+	isGone := func(volid string) bool {
+		return !slices.ContainsFunc(req.GetBackups(), func(b *agentv1.BackupStart) bool { return b.GetVolid() == volid })
+	}
+	return &agentv1.PruneFileListsResponse{}, errors.Join(s.fileLists.Prune(req), s.restorer.Archives.Forget(isGone))
 }
 
 // runOverSSH streams the output of a command in a guest. Through the QEMU guest agent, all of it would be stored in the guest's memory.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -84,6 +85,15 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 	expect.Equal(t, "configuration", l.config(), config)
 	records, _ := os.ReadDir(l.agents[0].restorer.Dir)
 	expect.Equal(t, "records", len(records), 0)
+
+	backup := &agentv1.BackupStart{Vmid: 201, Volid: files.GetArchive()}
+	for indexes, existing := range slices.Backward([][]*agentv1.BackupStart{nil, {backup}}) {
+		_, err := l.agents[0].PruneFileLists(t.Context(), &agentv1.PruneFileListsRequest{Backups: existing})
+		expect.NoError(t, "PruneFileLists", err)
+		found, err := l.agents[0].SearchFileLists(t.Context(), &agentv1.SearchFileListsRequest{Saved: []*agentv1.SavedPath{{Backup: backup, Path: "/srv"}}})
+		expect.NoError(t, "SearchFileLists", err)
+		expect.Equal(t, "indexes", len(found.GetHistory().GetIndexed()), indexes)
+	}
 }
 
 // releasedRecord is what d8e9ef2 writes before it unpacks an archive into VM 209.

@@ -40,7 +40,7 @@ func (f *Fleet) SearchFileLists(ctx context.Context, t *assess.FileTarget, want 
 }
 
 func startOf(a *homelabv1.Archive) *agentv1.BackupStart {
-	return &agentv1.BackupStart{Vmid: a.GetVmid(), At: a.GetAt()}
+	return &agentv1.BackupStart{Vmid: a.GetVmid(), At: a.GetAt(), Volid: a.GetVolid()}
 }
 
 // pruneFileLists tells each host which backups exist, because only one host lists a shared storage. asked is when the latest listings

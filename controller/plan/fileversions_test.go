@@ -49,7 +49,9 @@ func TestRestoreTakesTheNewestVersionThatABackupHas(t *testing.T) {
 		s := newRestoreStory(t, "apps/photos/a.jpg")
 		s.setListed(1, c.newer)
 		s.setListed(3, c.older)
-		s.list.Archives[0].Indexed = c.olderIsIndexed
+		if c.olderIsIndexed {
+			s.request.Indexed = []string{"nas:backup/3.vma"}
+		}
 		s.request.Archive = c.from
 		p := s.planRestore()
 

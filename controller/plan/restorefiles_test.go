@@ -122,13 +122,13 @@ func TestRestoreNamesTheBackupToTryNext(t *testing.T) {
 }
 
 func TestRestoreNeedsNoRoomOnTheHostAndSaysHowLongItTakes(t *testing.T) {
-	for want, indexed := range map[string]bool{"about 1 h 31 min to read the archive once": false, "this takes about 10 s for each GiB": true} {
+	for want, indexed := range map[string][]string{"about 2 h to read the archive once": nil, "this takes about 10 s for each GiB": {"nas:backup/1.vma"}} {
 		s := newRestoreStory(t, "apps/photos/a.jpg")
 		s.host.Storages[0].FreeBytes = 1 << 30
 		for _, a := range s.list.Archives {
 			a.Bytes = 600e9
-			a.Indexed = indexed
 		}
+		s.request.Indexed = indexed
 
 		expect.Contains(t, s.planRestore().GetSteps()[0].GetReason(), want)
 	}

@@ -52,6 +52,7 @@ func (pl *Planner) searchFileLists(ctx context.Context, req Request, w fleet.Sta
 		}
 
 		history, _ := pl.fleet.SearchFileLists(ctx, t, nil) // a restore needs no list
+		files.Indexed = append(files.Indexed, history.GetIndexed()...)
 		for i, listed := range history.GetBackups() {
 			files.Listed[t.Backups[i].Saved] = listed
 		}

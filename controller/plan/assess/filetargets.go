@@ -32,6 +32,8 @@ type FilesRequest struct {
 	Zone []ZonePeriod
 	// Listed is what the file lists of the backups say about the targets.
 	Listed map[SavedPath]*homelabv1.ListedFile
+	// Indexed has the volume ids of the backups that need not be read in full.
+	Indexed []string
 }
 
 // RestoreIDLayout formats the time of a request as its ID.
@@ -78,9 +80,10 @@ type FileBackup struct {
 	OfDeleted bool
 	// Unproven is true if only --from says that the backup has the volume.
 	Unproven bool
-	// Saved is where the target was, and Listed what the backup's file list says about it. A plan fills Listed.
-	Saved  SavedPath
-	Listed *homelabv1.ListedFile
+	// Saved is where the target was, and Listed what the backup's file list says about it. A plan fills Listed and Indexed.
+	Saved   SavedPath
+	Listed  *homelabv1.ListedFile
+	Indexed bool
 }
 
 // At returns when the backup began.

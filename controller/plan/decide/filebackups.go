@@ -141,14 +141,18 @@ const assumedReadRate = 110_000_000
 // estimateCopy says about how long a copy takes.
 func estimateCopy(g *assess.Guest, b assess.FileBackup) string {
 	perGiB := "about " + estimateRead(1<<30) + " for each GiB of files"
-	if b.GetArchive().GetIndexed() || g.Host.Storages[parse.Storage(b.Volid())].GetType() == "pbs" {
+	if b.Indexed || g.Host.Storages[parse.Storage(b.Volid())].GetType() == "pbs" {
 		return "this takes " + perGiB
 	}
 	return "this takes about " + estimateRead(b.GetArchive().GetBytes()) + " to read the archive once, and then " + perGiB
 }
 
 func estimateRead(bytes int64) string {
-	return human.Span(time.Duration(bytes/assumedReadRate+1) * time.Second)
+	took := time.Duration(bytes/assumedReadRate+1) * time.Second
+	if took > time.Hour {
+		took = took.Round(time.Hour)
+	}
+	return human.Span(took)
 }
 
 func checkArchiveReadable(g *assess.Guest, b assess.FileBackup) blocker.Reason {

@@ -17,6 +17,7 @@ import (
 func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
 	for i, b := range t.Backups {
 		t.Backups[i].Listed = req.Listed[b.Saved]
+		t.Backups[i].Indexed = slices.Contains(req.Indexed, b.Volid())
 	}
 
 	if hasFrom(req) {
@@ -49,7 +50,7 @@ func preferIndexed(req *assess.FilesRequest, choices [][]fileWork) []fileWork {
 	}
 
 	isAsGood := func(w, than fileWork) bool {
-		return w.backup.GetArchive().GetIndexed() && hasSameVersion(w.backup, than.backup)
+		return w.backup.Indexed && hasSameVersion(w.backup, than.backup)
 	}
 	for _, choice := range choices {
 		if slices.EqualFunc(choice, newest, isAsGood) {
@@ -75,7 +76,7 @@ func noteVersion(p *planner, w fileWork) {
 	switch {
 	case b.Has() && b.Volid() == newest.Volid():
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the newest version of %s (%s)", when, w.Name, human.Size(b.Listed.GetBytes()))))
-	case hasSameVersion(b, newest) && b.GetArchive().GetIndexed():
+	case hasSameVersion(b, newest) && b.Indexed:
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the same version of %s as that of %s, and is faster to read because it is indexed",
 			when, w.Name, p.FormatTime(newest.At()))))
 	case !b.Has() && listed >= 0:

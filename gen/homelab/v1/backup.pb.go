@@ -419,9 +419,7 @@ type Archive struct {
 	// Its notes, if their first line has a tag of homelab. A Proxmox Backup Server lists only that line.
 	Notes string `protobuf:"bytes,12,opt,name=notes,proto3" json:"notes,omitempty"`
 	// The saved VM's name.
-	Name string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
-	// Whether the host that lists it has an index of it, so that a restore of files need not read it in full.
-	Indexed       bool `protobuf:"varint,60,opt,name=indexed,proto3" json:"indexed,omitempty"`
+	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,13 +543,6 @@ func (x *Archive) GetName() string {
 		return x.Name
 	}
 	return ""
-}
-
-func (x *Archive) GetIndexed() bool {
-	if x != nil {
-		return x.Indexed
-	}
-	return false
 }
 
 // ArchivePruning is what one step does with the archives on a storage. The step is refused if the storage lists any of them
@@ -2087,7 +2078,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xce\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xb4\x03\n" +
 	"\aArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
@@ -2105,8 +2096,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\vhost_access\x18\v \x03(\tR\n" +
 	"hostAccess\x12\x14\n" +
 	"\x05notes\x18\f \x01(\tR\x05notes\x12\x12\n" +
-	"\x04name\x18\r \x01(\tR\x04name\x12\x18\n" +
-	"\aindexed\x18< \x01(\bR\aindexed\x1a8\n" +
+	"\x04name\x18\r \x01(\tR\x04name\x1a8\n" +
 	"\n" +
 	"DisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -32,7 +32,9 @@ type FileHistory struct {
 	// What the folder at that path has or had, sorted by name.
 	Entries []*FolderEntry `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Whether the folder has too many entries to return all.
-	Truncated     bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	Truncated bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// The volume ids of those backups of which the host has an index.
+	Indexed       []string `protobuf:"bytes,5,rep,name=indexed,proto3" json:"indexed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -93,6 +95,13 @@ func (x *FileHistory) GetTruncated() bool {
 		return x.Truncated
 	}
 	return false
+}
+
+func (x *FileHistory) GetIndexed() []string {
+	if x != nil {
+		return x.Indexed
+	}
+	return nil
 }
 
 // ListedFile is a file or a folder in one list. It is only a hint, because a list is made shortly after its backup has begun.
@@ -255,12 +264,13 @@ var File_homelab_v1_filelist_proto protoreflect.FileDescriptor
 const file_homelab_v1_filelist_proto_rawDesc = "" +
 	"\n" +
 	"\x19homelab/v1/filelist.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xbc\x01\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xd6\x01\n" +
 	"\vFileHistory\x120\n" +
 	"\abackups\x18\x01 \x03(\v2\x16.homelab.v1.ListedFileR\abackups\x12*\n" +
 	"\x04live\x18\x02 \x01(\v2\x16.homelab.v1.ListedFileR\x04live\x121\n" +
 	"\aentries\x18\x03 \x03(\v2\x17.homelab.v1.FolderEntryR\aentries\x12\x1c\n" +
-	"\ttruncated\x18\x04 \x01(\bR\ttruncated\"\xd3\x01\n" +
+	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x12\x18\n" +
+	"\aindexed\x18\x05 \x03(\tR\aindexed\"\xd3\x01\n" +
 	"\n" +
 	"ListedFile\x12)\n" +
 	"\x06exists\x18\x01 \x01(\x0e2\x11.homelab.v1.TruthR\x06exists\x12\x16\n" +

@@ -30,7 +30,9 @@ type BackupStart struct {
 	// The VM.
 	Vmid int32 `protobuf:"varint,1,opt,name=vmid,proto3" json:"vmid,omitempty"`
 	// When the backup began.
-	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	// The archive's volume id, which identifies its index.
+	Volid         string `protobuf:"bytes,3,opt,name=volid,proto3" json:"volid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +79,13 @@ func (x *BackupStart) GetAt() *timestamppb.Timestamp {
 		return x.At
 	}
 	return nil
+}
+
+func (x *BackupStart) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
 }
 
 // SavedPath is a path in a backup.
@@ -349,10 +358,11 @@ var File_homelab_agent_v1_filelists_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_filelists_proto_rawDesc = "" +
 	"\n" +
-	" homelab/agent/v1/filelists.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/filelist.proto\x1a\x16homelab/v1/guest.proto\"M\n" +
+	" homelab/agent/v1/filelists.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/filelist.proto\x1a\x16homelab/v1/guest.proto\"c\n" +
 	"\vBackupStart\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12*\n" +
-	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"V\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
+	"\x05volid\x18\x03 \x01(\tR\x05volid\"V\n" +
 	"\tSavedPath\x125\n" +
 	"\x06backup\x18\x01 \x01(\v2\x1d.homelab.agent.v1.BackupStartR\x06backup\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"\x8a\x01\n" +
