@@ -35,6 +35,10 @@ func (s *Service) SearchFileLists(ctx context.Context, req *agentv1.SearchFileLi
 
 // PruneFileLists deletes the file lists and the indexes of backups that do not exist.
 func (s *Service) PruneFileLists(_ context.Context, req *agentv1.PruneFileListsRequest) (*agentv1.PruneFileListsResponse, error) {
+	if err := checkFields(req); err != nil {
+		return nil, err
+	}
+
 	isGone := func(volid string) bool {
 		return !slices.ContainsFunc(req.GetBackups(), func(b *agentv1.BackupStart) bool { return b.GetVolid() == volid })
 	}

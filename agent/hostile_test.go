@@ -284,6 +284,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.SearchFileLists(t.Context(), m.(*agentv1.SearchFileListsRequest))
 			return err
 		},
+		"PruneFileLists": func(m proto.Message) error {
+			_, err := w.svc.PruneFileLists(t.Context(), m.(*agentv1.PruneFileListsRequest))
+			return err
+		},
 		"ProtectArchive": func(m proto.Message) error {
 			_, err := w.svc.ProtectArchive(t.Context(), m.(*agentv1.ProtectArchiveRequest))
 			return err

@@ -139,7 +139,7 @@ func TestNoBackupIsOpenedWithoutAYesOrDuringAPause(t *testing.T) {
 	f := newFleetWithBackup(t)
 
 	expect.Contains(t, f.mustExit(1, "volumes test worker-1"), "--yes")
-	expect.Contains(t, f.mustExit(2, "volumes test worker-1 --dry-run"), "apps/photos in the backup of")
+	expect.Contains(t, f.mustExit(2, "volumes test worker-1 --dry-run"), "apps/photos in the backup from")
 	f.c.pauseNow(t, "not now")
 	expect.Contains(t, f.mustExit(1, "volumes test worker-1 --yes"), "paused")
 	expect.Equal(t, "tests", f.countTests(), 0)
