@@ -146,6 +146,10 @@ func TestFileIsAbsentOnlyIfACompleteListSaysSo(t *testing.T) {
 			expect.NoError(t, "Truncate", os.Truncate(list.path, list.bytes-1))
 			return at
 		},
+		"an endless name": func(r *rig) time.Time {
+			expect.NoError(t, "store", r.store(vmid, night(1), strings.NewReader("r 0 0 0 "+r.volume+"\x00"+strings.Repeat("x", 1<<20))))
+			return night(1)
+		},
 		"other output": func(r *rig) time.Time {
 			expect.NoError(t, "store", r.store(vmid, night(1), strings.NewReader("Welcome!\x00r 0 0 0 "+r.volume+"\x00")))
 			return night(1)
@@ -211,6 +215,9 @@ func TestListGoesOnlyIfItsBackupIsProvenGone(t *testing.T) {
 		"gone": {0, func(*rig, *agentv1.PruneFileListsRequest) {}},
 		"listed": {1, func(_ *rig, req *agentv1.PruneFileListsRequest) {
 			req.Backups = append(req.Backups, startAt(night(-2)))
+		}},
+		"of a failed backup after a listed one": {1, func(r *rig, req *agentv1.PruneFileListsRequest) {
+			req.Backups = append(req.Backups, startAt(r.backUp(night(-2).Add(-time.Minute))))
 		}},
 		"VM unlisted":  {1, func(_ *rig, req *agentv1.PruneFileListsRequest) { req.UnlistedVmids = []int32{vmid} }},
 		"an old proof": {1, func(_ *rig, req *agentv1.PruneFileListsRequest) { req.Age = durationpb.New(72 * time.Hour) }},

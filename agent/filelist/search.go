@@ -18,7 +18,6 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 const (
@@ -43,8 +42,8 @@ func (l *Lists) Search(ctx context.Context, req *agentv1.SearchFileListsRequest)
 		}
 
 		found := unknownFile()
-		if at := slices.IndexFunc(lists, func(list storedList) bool { return list.isOf(saved.GetBackup()) }); at >= 0 {
-			found = searchList(lists[at], saved, func(name string, r record) {
+		if list, ok := findList(lists, saved.GetBackup()); ok {
+			found = searchList(list, saved, func(name string, r record) {
 				if req.GetWant() != nil {
 					folder.addSaved(name, r, i)
 				}
@@ -119,6 +118,7 @@ func (f finding) describe() *homelabv1.ListedFile {
 func searchRecords(records io.Reader, path string, addEntry func(string, record)) (found finding) {
 	var sum, lastChange int64
 	wanted := []byte(path)
+	prefix := path + "/"
 
 	scanner := bufio.NewScanner(io.LimitReader(records, maxRecordsBytes))
 	scanner.Split(splitAtNUL)
@@ -132,7 +132,7 @@ func searchRecords(records io.Reader, path string, addEntry func(string, record)
 			return finding{}
 		}
 
-		below, isBelow := diskslot.PathBelow(path, r.path)
+		below, isBelow := strings.CutPrefix(r.path, prefix)
 		name, _, isDeeper := strings.Cut(below, "/")
 		switch {
 		case r.kind == completeType:

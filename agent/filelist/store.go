@@ -41,10 +41,15 @@ type storedList struct {
 	bytes int64
 }
 
-// isOf reports whether the list shows the files as they were at the start of a backup.
-func (s storedList) isOf(backup *agentv1.BackupStart) bool {
-	delay := s.began.Sub(backup.GetAt().AsTime())
-	return s.vmid == backup.GetVmid() && delay >= 0 && delay <= maxDelay
+// findList returns the first list that was begun shortly after the start of a backup. lists are sorted oldest first.
+func findList(lists []storedList, backup *agentv1.BackupStart) (_ storedList, ok bool) {
+	for _, list := range lists {
+		delay := list.began.Sub(backup.GetAt().AsTime())
+		if list.vmid == backup.GetVmid() && delay >= 0 && delay <= maxDelay {
+			return list, true
+		}
+	}
+	return storedList{}, false
 }
 
 // readFolder returns the lists, oldest first.
@@ -135,12 +140,20 @@ func (l *Lists) Prune(req *agentv1.PruneFileListsRequest) (err error) {
 		return nil
 	}
 
+	lists := l.readFolder()
+	used := map[string]bool{}
+	for _, backup := range req.GetBackups() {
+		if list, ok := findList(lists, backup); ok {
+			used[list.path] = true
+		}
+	}
+
 	listed := l.Now().Add(-req.GetAge().AsDuration())
-	for _, list := range l.readFolder() {
-		log, noLog := os.Stat(l.logPath(list.vmid))
-		backedUpSince := noLog == nil && log.ModTime().After(listed)
+	for _, list := range lists {
+		log, statErr := os.Stat(l.logPath(list.vmid))
+		backedUpSince := statErr == nil && log.ModTime().After(listed)
 		mayExist := backedUpSince || slices.Contains(req.GetUnlistedVmids(), list.vmid)
-		if !mayExist && !slices.ContainsFunc(req.GetBackups(), list.isOf) {
+		if !mayExist && !used[list.path] {
 			err = errors.Join(err, durable.Remove(list.path))
 		}
 	}

@@ -8,11 +8,11 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/sys/durable"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
@@ -61,9 +61,10 @@ func findVolumeFolders(probe *homelabv1.GuestLook) []string {
 	return slices.Compact(folders)
 }
 
+// isWithin reports whether a path is a folder itself, or below it.
 func isWithin(name, folder string) bool {
-	_, ok := diskslot.PathBelow(folder, name)
-	return ok
+	rest, ok := strings.CutPrefix(name, folder)
+	return ok && (rest == "" || rest[0] == '/')
 }
 
 // Watch makes a list whenever the backup of a tracked guest begins, until ctx ends. Between backups, it reads only files of the host.

@@ -119,15 +119,16 @@ func (b *bundle) addRun(ctx context.Context, c *client.Controller, r *controller
 var continuedValue = regexp.MustCompile(`(?m)^(?:\t|(.*?\]: )(?:\t| {8})).*`)
 
 // describeEvent returns what a viewer sees of an event. A failure has its whole text and its evidence, except for what the user's
-// own commands may have printed.
+// own commands may have printed, and for the names of files in a backup.
 func describeEvent(e *homelabv1.Event) string {
 	visible := rpc.EventForViewer(e)
 	text := visible.GetText()
 	runsUsersCommands := strings.HasPrefix(e.GetStep(), "verify") || strings.HasPrefix(e.GetStep(), "boot/")
+	listsFiles := strings.HasPrefix(e.GetStep(), "copy_files/")
 	switch {
 	case e.GetCall() != nil:
 		text = show.CallLine(visible.GetCall())
-	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED && !runsUsersCommands:
+	case e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED && !runsUsersCommands && !listsFiles:
 		text = e.GetText()
 	}
 

@@ -47,7 +47,7 @@ func (pl *Planner) searchFileLists(ctx context.Context, req Request, w fleet.Sta
 	st := pl.fleet.Assess(req.Spec, w)
 	for _, name := range files.Targets {
 		t, reason := st.FindFileTarget(name)
-		if reason.Blocks() { // the plan says why
+		if reason.Blocks() || t.Path == "" { // each of the backups has the whole volume
 			continue
 		}
 
