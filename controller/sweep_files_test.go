@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,7 +34,8 @@ type sweptFiles struct {
 
 	protectionFails error
 	isBackingUp     bool
-	whileUnpacking  func() // if set, the unpacking lasts until its call ends
+	whileUnpacking  func()       // if set, the unpacking lasts until its call ends
+	check           func() error // answers CheckRestore
 
 	copyEnded chan struct{}
 }
@@ -138,6 +140,9 @@ func (a sweptAgent) ListArchives(context.Context, *agentv1.ListArchivesRequest) 
 }
 
 func (a sweptAgent) CheckRestore(_ context.Context, req *agentv1.CheckRestoreRequest) (*agentv1.CheckRestoreResponse, error) {
+	if check := a.swept.files.check; check != nil {
+		return &agentv1.CheckRestoreResponse{}, check()
+	}
 	return &agentv1.CheckRestoreResponse{}, a.checkReachable(&agentv1.RunRequest{Want: req.GetWant()})
 }
 
@@ -223,6 +228,24 @@ func TestOtherRunsDoNotWaitForACopyFromABackup(t *testing.T) {
 	}))
 	f.mustRun("volumes restore apps/photos --yes")
 	expect.Contains(t, f.describe(), "copies 0, restarts 1")
+}
+
+func TestRestoreNeverRunsWithoutItsCopies(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	withBackup(f)
+	var checks atomic.Int32
+	f.files.check = func() error {
+		if checks.Add(1) == 2 { // in the plan that precedes the copies
+			return errdefs.Unknownf("the guest is slow")
+		}
+		return nil
+	}
+
+	_, output := f.hlctl(t.Context(), "volumes", "restore", "apps/photos/a.jpg", "--yes")
+
+	expect.Absent(t, output, "were not copied")
+	expect.Contains(t, output, "the guest is slow")
 }
 
 func TestViewerGetsNoPlanThatReadsFiles(t *testing.T) {

@@ -183,7 +183,7 @@ copy() {
 	descend $backup "${source:+$source/}$path"
 	if [ "$name" != "$rest" ] || ! exists "./$name"; then
 		# shellcheck disable=SC2012 # a person reads it
-		refuse missing "${PWD#"$backup${source:+/$source}"}" "$(ls -Ap | head -n 30)"
+		refuse missing "${PWD#"$backup${source:+/$source}"}" "$(ls -Ap | head -n 20)"
 	fi
 	from=$backup/$source
 	check_database "$from"

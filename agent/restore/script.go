@@ -125,7 +125,7 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 
 	switch kind {
 	case "missing":
-		listing := cmp.Or(strings.TrimSpace(strings.Join(details[1:], "\n  ")), "nothing")
+		listing := cmp.Or(strings.TrimSpace(strings.Join(escapeEntries(details[1:]), "\n  ")), "nothing")
 		return remediation.Textf("the backup does not have that path; in %s, it has:\n  %s\nno file was changed\n%v", t.volumeName()+details[0], listing, older)
 	case "empty":
 		return remediation.Textf("the volume is empty in that backup\n%v", older)

@@ -124,6 +124,7 @@ const bindOdd = `exec unshare -m sh -ec 'mount --bind "$claim/$odd" /run/outside
 
 var refusals = map[string]refusal{
 	"a missing path":           {volume: claim, path: "2026/nope/x", says: "in apps/photos/2026, it has:\n  beach.jpg\n  empty/\n"},
+	"a name with an escape":    {volume: claim, path: "2026/nope", before: `touch "$claim/2026/$(printf 'a\033b')"`, says: `a\x1bb`},
 	"an empty claim":           {volume: claim, before: `rm -r "$claim"; mkdir "$claim"`, says: "is empty"},
 	"an empty disk":            {volume: disk, before: `rm -r "$claim"`, after: `touch "$disk/new"`, says: "is empty"},
 	"a live link":              {volume: claim, path: "2026/file", before: `touch "$claim/2026/file"`, after: `rm -r "$claim/2026"; ln -s /run/outside "$claim/2026"`, says: "is a link"},

@@ -30,12 +30,18 @@ const endCopyTimeout = 3 * time.Minute
 func (e *Engine) CopyFiles(ctx context.Context, stage *request.Stage, report func(*homelabv1.Event)) (end func(), err error) {
 	c := &fileCopier{fleet: e.fleet, spec: stage.Spec, report: report}
 	p, w, err := e.planner.Plan(ctx, stage.Request)
-	if err != nil || (stage.Digest != p.GetDigest() && (stage.Digest != "" || !stage.Yes)) {
+	if err != nil {
 		return c.end, err
 	}
 
+	// A guest may respond again before the run plans. The run must then not begin without its copies.
+	isConfirmed := stage.Digest == p.GetDigest() || (stage.Digest == "" && stage.Yes)
+	stage.Copies = &request.FileCopies{Plan: p, ByStep: map[string]*request.FileCopy{}, Failed: !isConfirmed || len(p.GetSteps()) == 0}
+	if !isConfirmed {
+		return c.end, nil
+	}
+
 	stage.Digest = p.GetDigest()
-	stage.Copies = &request.FileCopies{Plan: p, ByStep: map[string]*request.FileCopy{}, Failed: len(p.GetSteps()) == 0}
 	files := stage.Options.Op.Files
 	for _, s := range p.GetSteps() {
 		if s.GetAction() != homelabv1.Action_ACTION_COPY_FILES || stage.Copies.Failed {

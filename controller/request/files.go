@@ -20,7 +20,7 @@ type FileCopies struct {
 	// Plan is the confirmed plan. ByStep lacks the copies after one that has failed.
 	Plan   *homelabv1.Plan
 	ByStep map[string]*FileCopy
-	Failed bool // a copy has failed, or the plan was refused
+	Failed bool // a copy has failed, or the plan was refused or has changed
 }
 
 // FileCopy is the result of one copy.
