@@ -8,6 +8,7 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/test/expect"
@@ -123,4 +124,20 @@ func TestRestoreLeavesAnotherVMWithItsVMIDAlone(t *testing.T) {
 
 	expect.ErrorText(t, "restore", l.restoreVM(), "201")
 	expect.Equal(t, "configuration", l.config(), theirs)
+}
+
+func TestDamagedArchiveIsToldApartAndLeavesNoVM(t *testing.T) {
+	l := newLossLab(t)
+	l.runOnHost("qm", "create", "201", "--scsi0", "local:1")
+	l.runOnHost("vzdump", "201", "--storage", "local", "--compress", "zstd")
+	l.runOnHost("qm", "destroy", "201")
+	files, _ := filepath.Glob(filepath.Join(l.dir, "hosts/pve1/root/var/lib/vz/dump/*.zst"))
+	info, err := os.Stat(files[0])
+	expect.NoError(t, "Stat", err)
+	expect.NoError(t, "Truncate", os.Truncate(files[0], info.Size()-10))
+	l.restore.Archive = "local:backup/" + filepath.Base(files[0])
+
+	expect.Error(t, l.restoreVM(), errdefs.ErrDamaged, "premature end")
+
+	expect.Absent(t, strings.Join(l.inventory(), " "), "201.conf", "vm-201-")
 }

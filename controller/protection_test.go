@@ -1,63 +1,133 @@
 package controller
 
 import (
-	"context"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func TestProtectionThatIsSetDuringARunStopsTheRecreation(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, hostNames(3)...)
-	c := newAppliedCluster(t, f)
-	f.stopSecondServer()
-	f.stepHook = func(when, _ string, s *homelabv1.Step) {
-		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
-			f.withLock(func() { f.agents["pve2"].vms[202].protected = true })
+// failReads makes each read of an archive fail until restore is called.
+func (f *sweptFleet) failReads(err error) (restore func()) {
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if s.GetAction() == homelabv1.Action_ACTION_COPY_FILES {
+			return err
 		}
-	}
-
-	o := c.apply(t.Context(), specWithDataDisk(), "", true)
-	expect.Contains(t, o.failures(), "protection")
-	expect.Equal(t, "destroyed", f.hasRunStep("destroy"), false)
+		return do()
+	}))
+	return func() { f.around.Store(nil) }
 }
 
-// backupAgent reports each stopped VM as locked by a backup.
-type backupAgent struct{ *fakeAgent }
-
-func (a backupAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
-	resp, err := a.fakeAgent.Observe(ctx, req)
-	for _, vm := range resp.GetObservation().GetVms() {
-		if vm.GetPower() == homelabv1.Power_POWER_STOPPED {
-			vm.Lock = "backup"
-			a.f.clock.advance(10 * time.Second)
-		}
-	}
-	return resp, err
+func (f *sweptFleet) mustRecordProtection(want string) {
+	f.T.Helper()
+	ours := must(f.c.Store.Volumes.Protected(f.T.Context()))
+	expect.Equal(f.T, "records of protection", strings.Join(slices.Sorted(maps.Keys(ours)), " "), want)
 }
 
-func TestLockedGuestIsAwaitedAndThenSkipped(t *testing.T) {
-	t.Parallel()
-	f := newFleet(t, hostNames(3)...)
-	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery = time.Hour
-		c.engine.Timing.GuestBusy = time.Minute
-	}
-	newAppliedCluster(t, f).kill()
-	f.stopSecondServer()
-	f.stopAgent("pve2")
-	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return backupAgent{a} }
-	f.startAgent("pve2")
-	c := f.startController()
-	deadline := f.clock.now().Add(time.Minute)
+var errFlippedBit = errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged: a wrong checksum")
 
-	o := c.apply(t.Context(), specWithDataDisk(), "", true)
-	o.mustPlanNothing(t)
-	expect.Contains(t, o.texts(homelabv1.EventKind_EVENT_KIND_WAITING), "locked (backup)")
-	expect.Equal(t, "skipped", o.summary.GetSkipped(), 1)
-	expect.Equal(t, "the wait was used up", f.clock.now().After(deadline), true)
+func TestDamagedArchiveFailsAndThenCountsForNothing(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	withTestedAndNewerBackup(f)
+
+	f.failReads(errdefs.Errorf(errdefs.ErrUnavailable, "the NAS does not respond"))
+	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "not tested")
+	expect.Contains(t, f.mustExit(0, "volumes ls apps/photos"), "2.vma")
+
+	restore := f.failReads(errFlippedBit)
+	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "failed the archive is damaged", "hlctl backup create worker-1")
+	restore()
+	expect.Contains(t, f.mustExit(0, "status"), "has failed its test")
+	expect.Absent(t, f.mustExit(0, "volumes ls apps/photos"), "2.vma")
+	expect.Contains(t, f.mustExit(2, "volumes restore apps/photos --dry-run"), "(1 h ago)")
+	f.mustProtect("1.vma")
+
+	f.addBackup(&homelabv1.VolumeContent{Files: 4})
+	f.mustExit(0, "volumes test worker-1 --yes")
+	expect.Absent(t, f.mustExit(0, "status"), "has failed its test")
+}
+
+func TestProtectionEndsWhenARestoreFindsDamage(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.mustExit(0, "volumes test worker-1 --yes")
+
+	f.failReads(errFlippedBit)
+	expect.Contains(t, f.mustExit(3, "volumes restore apps/photos --yes"), "damaged")
+
+	f.mustProtect("")
+	f.mustRecordProtection("")
+}
+
+func TestProtectionEndsWithItsArchiveButNotWithAnEmptyStorage(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	withTestedAndNewerBackup(f)
+	all := f.files.archives
+
+	f.withLock(func() { f.files.archives = nil })
+	f.mustRun("volumes")
+	f.mustRecordProtection("local:backup/1.vma")
+
+	f.withLock(func() { f.files.archives = all[1:] })
+	f.mustRun("volumes")
+	f.mustRecordProtection("")
+}
+
+// protectWithoutReason leaves the protection of the first archive as a host has begun it.
+func (f *sweptFleet) protectWithoutReason(host string) {
+	f.withLock(func() { f.files.archives[0].Protected = true })
+	expect.NoError(f.T, "PutProtected", f.c.Store.Volumes.PutProtected(f.T.Context(), records.ProtectedArchive{Host: host, Volid: "local:backup/1.vma"}))
+}
+
+func TestProtectionOfARemovedHostEndsThroughAnother(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.protectWithoutReason("removed")
+
+	f.mustRun("volumes")
+
+	f.mustProtect("")
+}
+
+func TestPauseReleasesNothing(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.c.pauseNow(t, "not now")
+	f.protectWithoutReason("pve1")
+
+	f.mustRun("volumes")
+	f.mustProtect("1.vma")
+
+	f.c.resumeNow(t, "")
+	f.mustRun("volumes")
+	f.mustProtect("")
+}
+
+func TestRestoredArchiveStaysProtectedUntilItsVMHasANewBackup(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	archive := f.files.archives[0]
+	change := func(p *records.ProtectedArchive) { p.RestoredUUID = archive.GetUuid() }
+	expect.NoError(t, "ProtectArchive", f.c.Fleet.ProtectArchive(t.Context(), "pve1", archive.GetVolid(), change))
+	f.addBackup(nil)
+
+	f.mustRun("volumes") // the restore has not ended
+	f.mustProtect("1.vma")
+
+	f.clock.advance(time.Minute)
+	expect.NoError(t, "ChangeProtection", f.c.Fleet.ChangeProtection(t.Context(), archive.GetVolid(), func(p *records.ProtectedArchive) { p.Restored = f.c.Now() }))
+	f.mustRun("volumes")
+	f.mustProtect("1.vma")
+
+	f.addBackup(nil)
+	f.mustRun("volumes")
+	f.mustProtect("")
 }

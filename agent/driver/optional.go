@@ -59,7 +59,7 @@ type Optional interface {
 	// exceed its limit. The copy ends with ctx. A driver with it sets VirtualMachine.template_disk.
 	CopyTemplate(ctx context.Context, req *driverv1.CopyTemplateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// RestoreArchive restores a backup as a stopped VM. If that VM has another identity or more access to its host than the request
-	// allows, the call removes the VM and is Refused. After any other failure, DiscardRestore removes what is left.
+	// allows, the call removes the VM and is Refused. A damaged archive is Damaged. After such a failure or any other, DiscardRestore removes what is left.
 	RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// ProtectArchive protects a backup from pruning, or ends that protection. It is safe to repeat.
 	ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error

@@ -39,9 +39,9 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 	}
 
 	guest := s.GetGuest()
-	if restore := s.GetVmRestore(); restore != nil {
+	if s.GetVmRestore() != nil {
 		rs.run.fleet.Tracker.Forget(guest) // the history belongs to the lost VM
-		return rs.run.fleet.ChangeProtection(ctx, restore.GetArchive(), func(p *records.ProtectedArchive) { p.Restored = rs.run.fleet.Now() })
+		return nil
 	}
 
 	old := rs.guests.get(guest)

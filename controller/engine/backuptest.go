@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -79,6 +80,7 @@ func (e *Engine) openBackup(ctx context.Context, sp *spec.Spec, rec records.Gues
 func markUntested(targets []*homelabv1.VolumeTest, cause error) {
 	for _, v := range targets {
 		v.Content = nil
+		v.ArchiveDamaged = errors.Is(cause, errdefs.ErrDamaged)
 		v.Reason = remediation.TextOf(cause).String()
 	}
 }

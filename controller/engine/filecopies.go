@@ -128,7 +128,10 @@ func (c *fileCopier) copy(ctx context.Context, s *homelabv1.Step, rec records.Gu
 			return nil
 		}
 	}
-	if errors.Is(err, errdefs.ErrRefused) {
+	if errors.Is(err, errdefs.ErrDamaged) {
+		c.fleet.RecordDamage(context.WithoutCancel(ctx), s.GetFiles().GetArchive())
+	}
+	if errors.Is(err, errdefs.ErrRefused) || errors.Is(err, errdefs.ErrDamaged) {
 		return err
 	}
 	return fmt.Errorf("%w\nno file was changed, and the host agent removes what is left", err)

@@ -76,10 +76,15 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 	phase := action.Of(s.GetAction()).Phase
 	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expectedDuration(s)})
 
+	send := r.sendWithRetries
+	if s.GetVmRestore() != nil {
+		send = r.restoreVM
+	}
+
 	var result *agentv1.StepResult
 	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
-		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return r.sendWithRetries(s) })
+		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return send(s) })
 	}
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
 		return stepOutcome{stopReason: why.Error()}

@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // homelab ends only the protection that it has begun. So it records an archive before it protects that archive, and forgets the
@@ -37,7 +38,7 @@ func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReaso
 	if err := f.Store.Volumes.PutProtected(ctx, p); err != nil {
 		return err
 	}
-	if err := f.setProtection(ctx, p, true); err != nil { // without a reason, the archive is released in any case
+	if err := f.setProtection(ctx, host, volid, true); err != nil { // without a reason, the archive is released in any case
 		return err
 	}
 
@@ -59,12 +60,16 @@ func (f *Fleet) ChangeProtection(ctx context.Context, volid string, change func(
 	return f.Store.Volumes.PutProtected(ctx, p)
 }
 
-// ReleaseArchives ends the protection of the archives that have no reason for it left.
+// ReleaseArchives ends the protection of the archives that have no reason for it left, that are damaged, or that are gone.
 func (f *Fleet) ReleaseArchives(ctx context.Context) error {
 	f.protecting.Lock()
 	defer f.protecting.Unlock()
 	ours, err := f.Store.Volumes.Protected(ctx)
-	if err != nil || len(ours) == 0 {
+	if err != nil {
+		return err
+	}
+	damaged, err := f.Store.Volumes.Damaged(ctx)
+	if err != nil || len(ours)+len(damaged) == 0 {
 		return err
 	}
 	if paused, err := f.PauseReason(ctx); err != nil || paused != "" {
@@ -77,23 +82,57 @@ func (f *Fleet) ReleaseArchives(ctx context.Context) error {
 
 	for _, p := range ours {
 		isNewer := func(a *homelabv1.Archive) bool {
-			return a.GetUuid() == p.RestoredUUID && a.GetAt().AsTime().After(p.Restored)
+			_, isDamaged := damaged[a.GetVolid()]
+			return a.GetUuid() == p.RestoredUUID && a.GetAt().AsTime().After(p.Restored) && !isDamaged
 		}
 		awaitsBackup := p.RestoredUUID != "" && (p.Restored.IsZero() || !hasArchive(lists, isNewer))
-		if !awaitsBackup && !p.Passed && p.LostBy == "" {
-			err = errors.Join(err, f.releaseArchive(ctx, p, lists))
+		_, isDamaged := damaged[p.Volid]
+
+		switch {
+		case isGone(lists, p.Volid):
+			err = errors.Join(err, f.Store.Volumes.DeleteProtected(ctx, p.Volid))
+		case isDamaged, !awaitsBackup && !p.Passed && p.LostBy == "":
+			err = errors.Join(err, f.releaseArchive(ctx, p.Volid, lists))
 		}
 	}
-	return err
+	return errors.Join(err, f.releaseDamagedArchives(ctx, damaged, lists))
 }
 
-func (f *Fleet) releaseArchive(ctx context.Context, p records.ProtectedArchive, lists map[string]records.ArchiveList) error {
-	if !hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == p.Volid && f.isManual(a) }) {
-		if err := f.setProtection(ctx, p, false); err != nil {
+// releaseArchive uses any host that has the archive, because the one that has protected it may have been removed.
+func (f *Fleet) releaseArchive(ctx context.Context, volid string, lists map[string]records.ArchiveList) error {
+	host := f.findHostWithArchive(lists, volid)
+	if host == "" { // a later listing tries again
+		return nil
+	}
+
+	if !hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && f.isManual(a) }) {
+		if err := f.setProtection(ctx, host, volid, false); err != nil {
 			return err
 		}
 	}
-	return f.Store.Volumes.DeleteProtected(ctx, p.Volid)
+	return f.Store.Volumes.DeleteProtected(ctx, volid)
+}
+
+// findHostWithArchive returns a reachable host whose last listing has an archive, or "".
+func (f *Fleet) findHostWithArchive(lists map[string]records.ArchiveList, volid string) string {
+	hosts := f.Observer.All()
+	for _, list := range lists {
+		if list.Has(volid) && list.Failure == "" && IsReachable(hosts[list.Host]) {
+			return list.Host
+		}
+	}
+	return ""
+}
+
+// isGone reports whether a storage was listed without an archive. An empty list proves nothing, because a disk may not be mounted.
+func isGone(lists map[string]records.ArchiveList, volid string) (listed bool) {
+	for _, list := range lists {
+		if list.Has(volid) {
+			return false
+		}
+		listed = listed || (list.Storage == parse.Storage(volid) && len(list.Archives) > 0)
+	}
+	return listed
 }
 
 func (f *Fleet) isManual(a *homelabv1.Archive) bool {
@@ -128,15 +167,15 @@ func (f *Fleet) ProtectLosses(ctx context.Context, st *assess.State) error {
 	return errors.Join(err, f.ReleaseArchives(ctx))
 }
 
-func (f *Fleet) setProtection(ctx context.Context, p records.ProtectedArchive, protected bool) error {
-	client, err := f.Agents.Client(p.Host, f.AddressOf(p.Host))
+func (f *Fleet) setProtection(ctx context.Context, host, volid string, protected bool) error {
+	client, err := f.Agents.Client(host, f.AddressOf(host))
 	if err != nil {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, RequestedListTimeout)
 	defer cancel()
-	_, err = client.ProtectArchive(ctx, &agentv1.ProtectArchiveRequest{Archive: p.Volid, Protected: protected})
+	_, err = client.ProtectArchive(ctx, &agentv1.ProtectArchiveRequest{Archive: volid, Protected: protected})
 	return err
 }
 

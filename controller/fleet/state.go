@@ -114,7 +114,7 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	if s.check, err = f.loadCheck(ctx, s.SpecID()); err != nil {
 		return Stored{}, err
 	}
-	if s.archives, err = f.Store.Volumes.Archives(ctx); err != nil {
+	if s.archives, err = f.loadArchives(ctx); err != nil {
 		return Stored{}, err
 	}
 	if s.unaccounted, err = f.findUnaccounted(ctx, s.Specs.Own, cmp.Or(sp, s.LastSpec)); err != nil {

@@ -60,7 +60,7 @@ func confirmedFields(s *homelabv1.Step) []string {
 	}
 
 	if restore := s.GetVmRestore(); restore != nil {
-		fields = append(fields, restore.GetArchive(), joinSorted(restore.GetStorages()))
+		fields = append(fields, restore.GetArchive(), joinSorted(restore.GetStorages()), s.GetEarlierVmRestore().GetArchive())
 	}
 
 	for _, t := range s.GetFiles().GetTargets() {

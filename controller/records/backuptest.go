@@ -62,6 +62,8 @@ func judgeContent(v *homelabv1.VolumeTest) (homelabv1.TestOutcome, string) {
 	hadFiles := v.GetPassedFiles() > 0
 	damaged := slices.DeleteFunc(slices.Clone(c.GetDamaged()), func(name string) bool { return slices.Contains(v.GetAccepted(), name) })
 	switch {
+	case v.GetArchiveDamaged():
+		return failed, v.GetReason()
 	case c == nil:
 		return notTested, v.GetReason()
 	case c.GetMissing() && hadFiles:
@@ -117,7 +119,7 @@ func (t BackupTest) WithFailuresAccepted() BackupTest {
 	next := t
 	next.Volumes = nil
 	for _, v := range t.Volumes {
-		if v.GetOutcome() == failed {
+		if v.GetOutcome() == failed && !v.GetArchiveDamaged() { // damage says nothing about the volume's new state
 			v = proto.CloneOf(v)
 			v.Outcome = notTested
 			v.Reason = "its failure was accepted"

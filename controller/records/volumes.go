@@ -141,10 +141,12 @@ type ArchiveList struct {
 	Listed   time.Time            `json:"listed,omitzero"`
 	VMIDs    []int32              `json:"vmids,omitempty"`
 	Archives []*homelabv1.Archive `json:"archives,omitempty"`
+	// Damaged are further archives, which count for nothing. Only a list for the planner has them apart.
+	Damaged []*homelabv1.Archive `json:"-"`
 	// Archived are all VMIDs that had archives at Listed. It is incomplete unless NamesAll is true, as in a list that an earlier release has stored.
 	Archived []int32 `json:"archived,omitempty"`
 	NamesAll bool    `json:"namesAll,omitempty"`
-	// NewestOfAll is true if Archives also has the newest archive of each other VMID.
+	// NewestOfAll is true if Archives also has the newest archives of each other VMID.
 	NewestOfAll bool `json:"newestOfAll,omitempty"`
 	// LastTask is the end of the last backup to the storage that was known at Asked, by the clock of its host.
 	LastTask time.Time `json:"lastTask,omitzero"`
@@ -155,6 +157,11 @@ type ArchiveList struct {
 	TotalBytes int64 `json:"totalBytes,omitempty"`
 	// Neighbours says where the storage's server ran at Listed, as Host saw it.
 	Neighbours *homelabv1.HostInspection `json:"neighbours,omitempty"`
+}
+
+// Has reports whether Archives has the archive with a volume id.
+func (l ArchiveList) Has(volid string) bool {
+	return slices.ContainsFunc(l.Archives, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid })
 }
 
 // Covers reports whether Archives has all archives that a VMID had at Listed.
@@ -174,6 +181,11 @@ type ProtectedArchive struct {
 	Passed bool `json:"passed,omitempty"`
 	// LostBy is the guest of which the archive is the newest with a lost volume, or empty.
 	LostBy string `json:"lostBy,omitempty"`
+}
+
+// DamagedArchive is an archive that a test or a restore has proven to be damaged.
+type DamagedArchive struct {
+	At time.Time `json:"at"`
 }
 
 // BackupStorages returns the storages that a host can write backups to, by the key of their ArchiveList. A job may enable a

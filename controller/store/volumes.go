@@ -10,6 +10,7 @@ const (
 	volumesKind     = "volumes"
 	archivesPrefix  = "archives/"
 	protectedPrefix = "protected/"
+	damagedPrefix   = "damaged/"
 )
 
 // VolumeTable holds the persistent volumes of each Spec, and the backups of VMs on each storage. Both come from observations,
@@ -49,4 +50,19 @@ func (t VolumeTable) PutProtected(ctx context.Context, a records.ProtectedArchiv
 // DeleteProtected forgets the protection of an archive.
 func (t VolumeTable) DeleteProtected(ctx context.Context, volid string) error {
 	return t.db.deleteKeys(ctx, nil, "forget the protection of "+volid, protectedPrefix+volid)
+}
+
+// Damaged returns the damaged archives, by volume id.
+func (t VolumeTable) Damaged(ctx context.Context) (map[string]records.DamagedArchive, error) {
+	return mapJSON[records.DamagedArchive](ctx, t.db, damagedPrefix)
+}
+
+// PutDamaged records that an archive is damaged.
+func (t VolumeTable) PutDamaged(ctx context.Context, volid string, a records.DamagedArchive) error {
+	return putJSON(ctx, t.db, nil, damagedPrefix+volid, a)
+}
+
+// DeleteDamaged forgets the damage of an archive.
+func (t VolumeTable) DeleteDamaged(ctx context.Context, volid string) error {
+	return t.db.deleteKeys(ctx, nil, "forget the damage of "+volid, damagedPrefix+volid)
 }

@@ -33,6 +33,8 @@ const (
 	ErrDenied Kind = "denied"
 	// ErrUnsupported means that this driver, host or version lacks the feature.
 	ErrUnsupported Kind = "unsupported"
+	// ErrDamaged means that stored data is proven to be damaged or cut short. It is never the result of a failure to read that data.
+	ErrDamaged Kind = "damaged"
 )
 
 // Error returns the name of the kind.

@@ -29,6 +29,7 @@ const (
 	RestoreFiles     Command = "volumes restore"
 	TestVolumes      Command = "volumes test"
 	ListBackups      Command = "volumes ls"
+	CreateBackup     Command = "backup create"
 	Drain            Command = "hosts drain"
 	Undrain          Command = "hosts undrain"
 	Update           Command = "update"

@@ -49,14 +49,15 @@ func (d *Driver) ListArchives(ctx context.Context, req *driverv1.ListArchivesReq
 	known := d.openArchiveCache(req.GetStorage(), backups)
 	defer known.save()
 	resp := &driverv1.ListArchivesResponse{}
+	newer := map[int32]int{}
 	for _, b := range backups {
-		isNewest := !slices.Contains(resp.ArchivedVmids, b.VMID)
-		if slices.Contains(req.GetVmids(), b.VMID) || (isNewest && req.GetNewestOfAll()) {
+		if slices.Contains(req.GetVmids(), b.VMID) || (req.GetNewestOfAll() && newer[b.VMID] < 2) { // the newest may prove damaged
 			resp.Archives = append(resp.Archives, d.describeArchive(ctx, storages[i], b, known))
 		}
-		if isNewest {
+		if newer[b.VMID] == 0 {
 			resp.ArchivedVmids = append(resp.ArchivedVmids, b.VMID)
 		}
+		newer[b.VMID]++
 	}
 	return resp, nil
 }

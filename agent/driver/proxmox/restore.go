@@ -26,7 +26,10 @@ func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiv
 
 	return d.changeVM(ctx, "restoring", req.GetIdentity(), unpackDeadline, report, func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
 		s.progressf(ctx, "restoring VM %d from %s", vmid, req.GetRestore().GetArchive())
-		if _, err := d.programs.Run(ctx, call, nil, report); err != nil {
+		if out, err := d.programs.Run(ctx, call, nil, report); err != nil {
+			if proof := parse.Damage(req.GetRestore().GetArchive(), out.Stdout+out.Stderr); proof != "" {
+				err = errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged: %s", proof)
+			}
 			return nil, err
 		}
 		return &homelabv1.VirtualMachine{Vmid: vmid}, s.verifyRestored(ctx, req.GetRestore())

@@ -140,7 +140,7 @@ func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
 func (st *State) FindHostWithArchive(volid string) string {
 	for _, h := range st.Fleet.SortedHosts {
 		list := backupStorage(st, h, parse.Storage(volid)).list
-		if h.Obs != nil && list.Failure == "" && slices.ContainsFunc(list.Archives, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid }) {
+		if h.Obs != nil && list.Failure == "" && list.Has(volid) {
 			return h.Name
 		}
 	}
@@ -174,7 +174,7 @@ func (st *State) UnprunedArchives() (all []*homelabv1.UnprunedArchive) {
 		}
 
 		hasNewer := map[int32]bool{}
-		for _, a := range list.Archives {
+		for _, a := range slices.Concat(list.Archives, list.Damaged) {
 			if st.isUnpruned(a, jobStorage{list: list}, hasNewer[a.GetVmid()]) {
 				host := min(list.Host, cmp.Or(byVolid[a.GetVolid()].GetHost(), list.Host))
 				byVolid[a.GetVolid()] = &homelabv1.UnprunedArchive{Volid: a.GetVolid(), Host: host, Bytes: a.GetBytes()}
@@ -193,6 +193,10 @@ func (st *State) isUnpruned(a *homelabv1.Archive, s jobStorage, hasNewer bool) b
 	name, owner := st.readMarker(a)
 	if !(owner.Ours || owner.Replaced) || a.GetProtected() || st.Desired.GuestsOfOtherSpecs[name] {
 		return false
+	}
+
+	if slices.Contains(s.list.Damaged, a) {
+		return true
 	}
 
 	for guest, record := range st.Desired.Guests {

@@ -37,11 +37,19 @@ func (st *State) MayNeedBackup(g *Guest) bool {
 
 // findBackup returns the newest backup of a guest that may need it, or nil. The last list of a storage still counts after the storage
 // was removed, because a newly installed host lacks all its storages.
-func findBackup(st *State, g *Guest) (newest *SavedVM) {
+func findBackup(st *State, g *Guest) *SavedVM {
 	if !st.MayNeedBackup(g) {
 		return nil
 	}
+	return findNewestBackup(st, g, "")
+}
 
+// FindEarlierBackup returns the backup before g.Backup, or nil.
+func (st *State) FindEarlierBackup(g *Guest) *SavedVM {
+	return findNewestBackup(st, g, g.Backup.GetVolid())
+}
+
+func findNewestBackup(st *State, g *Guest, except string) (newest *SavedVM) {
 	reachable := records.BackupStorages(g.Host.Name, g.Host.Obs)
 	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
 		list := st.Desired.Archives[key]
@@ -51,7 +59,7 @@ func findBackup(st *State, g *Guest) (newest *SavedVM) {
 		for _, a := range list.Archives {
 			b := &SavedVM{Archive: a, Reachable: reachable[key] != nil && list.Failure == ""}
 			kin := st.kinshipOf(a, st.lineageOf(g))
-			if (kin == ofThisVM || kin == ofLaterVM) && (newest == nil || b.isBetterThan(newest)) {
+			if (kin == ofThisVM || kin == ofLaterVM) && a.GetVolid() != except && (newest == nil || b.isBetterThan(newest)) {
 				newest = b
 			}
 		}

@@ -255,6 +255,7 @@ type Details struct {
 	ArchivePruning     *homelabv1.ArchivePruning
 	Files              *homelabv1.FileRestore
 	VMRestore          *homelabv1.VmRestore
+	EarlierVMRestore   *homelabv1.VmRestore
 }
 
 // Renaming names the VMs that get a guest's new name.

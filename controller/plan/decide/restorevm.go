@@ -31,8 +31,10 @@ func restoreLostVMs(p *planner) bool {
 		if d, reason := newVMRestore(p, g); reason.Blocks() {
 			blocked = append(blocked, g)
 		} else {
+			addEarlierRestore(p, g, &d)
 			p.add(d)
 			warnOfVMRestore(p, g)
+			warnOfFailedVolumes(p, g)
 		}
 	}
 	if p.isIdle() {

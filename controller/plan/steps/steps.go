@@ -14,9 +14,13 @@ import (
 
 // recipes has the recipe of each kind of decision.
 var recipes = map[decide.Kind]func(*chain){
-	decide.RollBack:  rollBack,
-	decide.Create:    createGuest,
-	decide.RestoreVM: func(c *chain) { c.addStep(homelabv1.Action_ACTION_RESTORE_VM, c.Reason).VmRestore = c.VMRestore },
+	decide.RollBack: rollBack,
+	decide.Create:   createGuest,
+	decide.RestoreVM: func(c *chain) {
+		s := c.addStep(homelabv1.Action_ACTION_RESTORE_VM, c.Reason)
+		s.VmRestore = c.VMRestore
+		s.EarlierVmRestore = c.EarlierVMRestore
+	},
 	decide.Recreate:  recreateGuest,
 	decide.Delete:    destroyGuest,
 	decide.Undo:      undoRecreation,

@@ -1827,9 +1827,11 @@ type VolumeTest struct {
 	// The damaged databases that a person has accepted.
 	Accepted []string `protobuf:"bytes,11,rep,name=accepted,proto3" json:"accepted,omitempty"`
 	// Whether backups.test should have led to a pass by now.
-	Overdue       bool `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Overdue bool `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	// Whether the test has failed because the whole archive is damaged.
+	ArchiveDamaged bool `protobuf:"varint,20,opt,name=archive_damaged,json=archiveDamaged,proto3" json:"archive_damaged,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VolumeTest) Reset() {
@@ -1942,6 +1944,13 @@ func (x *VolumeTest) GetAccepted() []string {
 func (x *VolumeTest) GetOverdue() bool {
 	if x != nil {
 		return x.Overdue
+	}
+	return false
+}
+
+func (x *VolumeTest) GetArchiveDamaged() bool {
+	if x != nil {
+		return x.ArchiveDamaged
 	}
 	return false
 }
@@ -2207,7 +2216,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12)\n" +
 	"\x10intact_databases\x18\x04 \x01(\x05R\x0fintactDatabases\x12\x18\n" +
 	"\adamaged\x18\x05 \x03(\tR\adamaged\x12\x1c\n" +
-	"\tunchecked\x18\x06 \x03(\tR\tunchecked\"\xd5\x03\n" +
+	"\tunchecked\x18\x06 \x03(\tR\tunchecked\"\xfe\x03\n" +
 	"\n" +
 	"VolumeTest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -2222,7 +2231,8 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x04good\x18\n" +
 	" \x01(\v2\x17.homelab.v1.ArchiveTimeR\x04good\x12\x1a\n" +
 	"\baccepted\x18\v \x03(\tR\baccepted\x12\x18\n" +
-	"\aoverdue\x18\f \x01(\bR\aoverdue\"\xf3\x01\n" +
+	"\aoverdue\x18\f \x01(\bR\aoverdue\x12'\n" +
+	"\x0farchive_damaged\x18\x14 \x01(\bR\x0earchiveDamaged\"\xf3\x01\n" +
 	"\rRestoreTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +

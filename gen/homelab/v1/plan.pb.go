@@ -902,9 +902,11 @@ type Step struct {
 	// For the steps of a restore of files, the files.
 	Files *FileRestore `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
 	// For the restore of a VM, the archive and the storages.
-	VmRestore     *VmRestore `protobuf:"bytes,1050,opt,name=vm_restore,json=vmRestore,proto3" json:"vm_restore,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	VmRestore *VmRestore `protobuf:"bytes,1050,opt,name=vm_restore,json=vmRestore,proto3" json:"vm_restore,omitempty"`
+	// The restore that takes its place if that archive proves damaged; unset if there is none.
+	EarlierVmRestore *VmRestore `protobuf:"bytes,1051,opt,name=earlier_vm_restore,json=earlierVmRestore,proto3" json:"earlier_vm_restore,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1409,6 +1411,13 @@ func (x *Step) GetFiles() *FileRestore {
 func (x *Step) GetVmRestore() *VmRestore {
 	if x != nil {
 		return x.VmRestore
+	}
+	return nil
+}
+
+func (x *Step) GetEarlierVmRestore() *VmRestore {
+	if x != nil {
+		return x.EarlierVmRestore
 	}
 	return nil
 }
@@ -2313,7 +2322,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x95\x13\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x13\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2397,7 +2406,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\apruning\x18\x87\b \x01(\v2\x1a.homelab.v1.ArchivePruningR\apruning\x12.\n" +
 	"\x05files\x18\x90\b \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x125\n" +
 	"\n" +
-	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x1a;\n" +
+	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x12D\n" +
+	"\x12earlier_vm_restore\x18\x9b\b \x01(\v2\x15.homelab.v1.VmRestoreR\x10earlierVmRestore\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
@@ -2637,31 +2647,32 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	27, // 18: homelab.v1.Step.pruning:type_name -> homelab.v1.ArchivePruning
 	28, // 19: homelab.v1.Step.files:type_name -> homelab.v1.FileRestore
 	29, // 20: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
-	2,  // 21: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	18, // 22: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	30, // 23: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	19, // 24: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 25: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 26: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	19, // 27: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 28: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	31, // 29: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 30: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 31: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 32: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	32, // 33: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 34: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 35: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 36: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	33, // 37: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 38: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 39: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 40: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	29, // 21: homelab.v1.Step.earlier_vm_restore:type_name -> homelab.v1.VmRestore
+	2,  // 22: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 23: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	30, // 24: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 25: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 26: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 27: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 28: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 29: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	31, // 30: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 31: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 32: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 33: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	32, // 34: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 35: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 36: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 37: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	33, // 38: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 39: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 40: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 41: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

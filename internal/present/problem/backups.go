@@ -33,7 +33,7 @@ func (j *judge) judgeBackup(b *controllerv1.BackupStatus) {
 		where = "in " + b.GetPlace()
 	}
 
-	p := j.add(BackupOverdue, Subject{Type: Fleet, Name: word}, hlctlFix("to create a backup now", "backup create"), "The backup %s is overdue", where)
+	p := j.add(BackupOverdue, Subject{Type: Fleet, Name: word}, remediation.CreateBackup.To("to create a backup now"), "The backup %s is overdue", where)
 	p.Detail = "the last backup was stored " + human.Span(j.now.Sub(at)) + " ago"
 	if b.GetFailed() != "" {
 		p.Title = "The backup " + where + " has failed"
@@ -65,7 +65,7 @@ func copiesOnOneHost(status *controllerv1.StatusResponse) List {
 			return nil
 		}
 		if offSite {
-			fix = hlctlFix("to write a backup to "+b.GetPlace(), "backup create")
+			fix = remediation.CreateBackup.To("to write a backup to " + b.GetPlace())
 		}
 		if b.GetOnRoot() {
 			fix = remediation.Manual(b.GetPlace() + " is on the host's root file system; mount a share there, or set backups.s3 in the Spec")

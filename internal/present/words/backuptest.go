@@ -56,6 +56,10 @@ func TestResult(t *homelabv1.VolumeTest) string {
 // FailedTestFixes returns the fixes after a failed test: the command that goes back to the protected backup, if there is one, and the
 // command that accepts the new state.
 func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept remediation.Fix) {
+	if t.GetArchiveDamaged() {
+		return remediation.CreateBackup.To("check the backup storage; to replace the archive", t.GetGuest()), remediation.TestVolumes.To("then", t.GetGuest())
+	}
+
 	accept = remediation.TestVolumes.To("if the new state is right", "--accept", t.GetGuest())
 	if t.GetGood() == nil {
 		return remediation.ListBackups.To("no backup has passed; to see the earlier ones", t.GetName()), accept

@@ -84,3 +84,19 @@ func HostAccess(config string, isOwn func(Drive) bool) (all []string) {
 	}
 	return all
 }
+
+var (
+	// provenDamage matches what zstd, gzip, lzop, vma and a Proxmox Backup Server say about wrong or missing bytes.
+	provenDamage = regexp.MustCompile(`Decoding error|premature end|invalid compressed data|unexpected end of file|Checksum error|` +
+		`Compressed data violation|wrong vma extent header|wrong CRC checksum|chunk with wrong digest`)
+	// missingEnd proves nothing if vma reads from a decompressor, which may have failed to read the storage.
+	missingEnd = regexp.MustCompile(`short vma extent|detected missing clusters`)
+)
+
+// Damage returns the words with which a failed restore proves that an archive is damaged, or "".
+func Damage(volid, output string) string {
+	if strings.HasSuffix(volid, ".vma") {
+		return cmp.Or(provenDamage.FindString(output), missingEnd.FindString(output))
+	}
+	return provenDamage.FindString(output)
+}

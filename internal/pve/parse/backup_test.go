@@ -49,3 +49,16 @@ func TestRestoreProgress(t *testing.T) {
 	percent, _ := parse.RestoreProgress("progress 45% (read 1932787712 bytes, duration 9 sec)")
 	expect.Equal(t, "percent", percent, 45)
 }
+
+func TestOnlyWrongOrMissingBytesProveDamage(t *testing.T) {
+	const short = "vma: restore failed - short vma extent (2738688 < 3801600)"
+	for _, c := range []struct{ volid, output, want string }{
+		{"nas:backup/a.vma.zst", "a.vma.zst : Decoding error (36) : Data corruption detected\n" + short, "Decoding error"},
+		{"nas:backup/a.vma.zst", "a.vma.zst : Read error (39) : premature end\n" + short, "premature end"},
+		{"nas:backup/a.vma", short, "short vma extent"},
+		{"nas:backup/a.vma.zst", "zstd: error 37 : Read error\n" + short, ""},
+		{"nas:backup/a.vma", "vma: restore failed - blk_pwrite to  failed (-28)", ""},
+	} {
+		expect.Equal(t, c.output, parse.Damage(c.volid, c.output), c.want)
+	}
+}

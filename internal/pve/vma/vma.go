@@ -12,10 +12,12 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // ErrDamaged means that an archive has a wrong checksum, is malformed, or is cut off. A failed read is never ErrDamaged.
-var ErrDamaged = errors.New("the archive is damaged")
+var ErrDamaged = errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged")
 
 func damagef(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...))

@@ -117,6 +117,9 @@ func (r *restore) extract() error {
 	saved := slices.DeleteFunc(r.conf.main.drives(), func(d drive) bool { return !r.isSaved(d) })
 	r.Printf("restore vma archive: %s\n", r.pipeline())
 	r.Printf("CFG: size: %d name: %s\n", len(r.text), backupConf)
+	if err := r.checkArchive(saved); err != nil {
+		return err
+	}
 	sizes := map[string]int64{}
 	for i, d := range saved {
 		_, size, err := disk.Info(filepath.Join(r.dir, d.key))

@@ -8,11 +8,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/homeiac/homelab/internal/pve/vma/vmatest"
 	"github.com/homeiac/homelab/lab/disk"
+	"github.com/homeiac/homelab/lab/pve/fail"
 )
 
 // With real Kubernetes, these files are in the folder beside a data disk and a system disk.
@@ -88,4 +90,47 @@ func (d *dump) compress(out io.Writer, a vmatest.Archive, isReal bool) error {
 		return err
 	}
 	return errors.Join(vmatest.Write(w, a), w.Close())
+}
+
+// checkArchive fails like the unpacking of a damaged archive. A copy of the VM that lacks a disk stands for a file that is cut short.
+func (r *restore) checkArchive(saved []drive) error {
+	file := strings.TrimSuffix(r.dir, disk.Tree(""))
+	info, err := os.Stat(file)
+	if err != nil || !strings.HasSuffix(file, ".zst") {
+		return nil //nolint:nilerr // the fault vzdump writes only the copy
+	}
+	for _, d := range saved {
+		if _, err := os.Stat(filepath.Join(r.dir, d.key)); err != nil {
+			if err := os.Truncate(file, info.Size()-1); err != nil {
+				return err
+			}
+		}
+	}
+
+	switch err := checkZstd(file); {
+	case err == nil:
+		return nil
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		r.Printf("%s : Read error (39) : premature end\n", filepath.Base(file))
+	default:
+		r.Printf("%s : Decoding error (36) : Data corruption detected\n", filepath.Base(file))
+	}
+	r.Printf("vma: restore failed - short vma extent (2738688 < 3801600)\n")
+	return fail.With(255, "command 'set -o pipefail && %s' failed: exit code 133", r.pipeline())
+}
+
+func checkZstd(file string) error {
+	in, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	decoder, err := zstd.NewReader(in, zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return err
+	}
+	defer decoder.Close()
+
+	_, err = io.Copy(io.Discard, decoder)
+	return err
 }

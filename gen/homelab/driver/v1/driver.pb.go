@@ -3576,7 +3576,7 @@ type ListArchivesRequest struct {
 	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The VMIDs.
 	Vmids []int32 `protobuf:"varint,2,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
-	// Whether to add the newest backup of each other VMID.
+	// Whether to add the two newest backups of each other VMID.
 	NewestOfAll   bool `protobuf:"varint,3,opt,name=newest_of_all,json=newestOfAll,proto3" json:"newest_of_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

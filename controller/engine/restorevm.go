@@ -1,0 +1,39 @@
+package engine
+
+import (
+	"errors"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/records"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// restoreVM sends the step that restores a VM. If its archive proves damaged, it goes on to the earlier one that the plan has named.
+func (r *run) restoreVM(s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
+	archive := s.GetVmRestore().GetArchive()
+	result, v := r.sendWithRetries(s)
+	if v.err == nil {
+		v.err = r.fleet.ChangeProtection(r.life, archive, func(p *records.ProtectedArchive) { p.Restored = r.fleet.Now() })
+	}
+	if !errors.Is(v.err, errdefs.ErrDamaged) {
+		return result, v
+	}
+
+	r.fleet.RecordDamage(r.life, archive)
+	if s.GetEarlierVmRestore() == nil {
+		v.err = remediation.Errorf("%s: %w\n%v", archive, v.err, remediation.Apply.To("to go on without that archive"))
+		return nil, v
+	}
+
+	earlier := proto.CloneOf(s)
+	earlier.VmRestore = s.GetEarlierVmRestore()
+	earlier.EarlierVmRestore = nil
+	r.progress.reportStepEvent(s, &homelabv1.Event{
+		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: archive + " is damaged, so " + earlier.GetVmRestore().GetArchive() + " is restored",
+	})
+	return r.restoreVM(earlier)
+}

@@ -1,0 +1,34 @@
+package decide
+
+import (
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
+)
+
+// addEarlierRestore names the archive that takes the place of the newest one, if the unpacking proves that to be damaged.
+func addEarlierRestore(p *planner, g *assess.Guest, d *Decision) {
+	earlier := *g
+	earlier.Backup = p.FindEarlierBackup(g)
+	if earlier.Backup == nil {
+		return
+	}
+
+	other, reason := newVMRestore(p, &earlier)
+	if !reason.Blocks() && other.Guest.VMID == d.Guest.VMID && other.Guest.UUID == d.Guest.UUID {
+		d.EarlierVMRestore = other.VMRestore
+		d.Reason += "; if that is damaged, from " + p.DescribeBackup(&earlier)
+	}
+}
+
+// warnOfFailedVolumes names the volumes that come back as they have failed their test. The other volumes are better in a newer archive.
+func warnOfFailedVolumes(p *planner, g *assess.Guest) {
+	for _, t := range g.Record.BackupTest.Volumes {
+		hasFailed := t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !t.GetArchiveDamaged()
+		if hasFailed && g.Backup.GetAt().AsTime().After(t.GetGood().GetAt().AsTime()) {
+			goBack, _ := words.FailedTestFixes(t, p.Now)
+			p.note(g, blocker.Warning(t.GetName()+" has failed its last test: "+t.GetReason()).With(goBack))
+		}
+	}
+}
