@@ -59,7 +59,9 @@ func (r *removal) showGuestOutcomes() {
 
 	const most = 6
 	if len(moved) > 0 {
-		r.printLine("%s", r.env.Wrap("Once the host's VMs are off, the next apply creates "+human.Abbreviate(moved, most)+", with new disks and the same addresses. To see what is lost: hlctl plan", 2))
+		text := "Once the host's VMs are off, the next apply brings back " + human.Abbreviate(moved, most) + ", with the same addresses. " +
+			"A guest with data is restored from its backup, if it has one. To see what is lost: hlctl plan"
+		r.printLine("%s", r.env.Wrap(text, 2))
 	}
 	if len(staying) > 0 {
 		r.printLine("%s", r.env.Wrap("The Spec still has "+human.Abbreviate(staying, most)+" on the removed host. Set another host or delete the entry, then run: hlctl plan", 2))

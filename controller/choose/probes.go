@@ -2,18 +2,15 @@ package choose
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/resolve"
-	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -54,7 +51,7 @@ func (c *Chooser) ProbeExplicitAddresses(ctx context.Context, req *request.Reque
 			hosts = c.Observer.Observe(ctx, targets)
 		}
 		last = &probeResults{probes: probes, at: c.Now()}
-		last.macs, _ = c.probeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), isUnreachable), hosts)
+		last.macs, _ = c.ProbeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), isUnreachable), hosts)
 		c.probed.Store(last)
 	}
 
@@ -64,7 +61,7 @@ func (c *Chooser) ProbeExplicitAddresses(ctx context.Context, req *request.Reque
 
 // answerProbes adds the results of probes to the answers for package resolve.
 func (c *Chooser) answerProbes(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState, answers *resolve.Answers) {
-	macs, failed := c.probeAddresses(ctx, probes, hosts)
+	macs, failed := c.ProbeAddresses(ctx, probes, hosts)
 	maps.Copy(answers.Unprobed, failed)
 	for _, p := range probes {
 		if failed[p.Host] != "" {
@@ -74,55 +71,4 @@ func (c *Chooser) answerProbes(ctx context.Context, probes []resolve.Probe, host
 			_, answers.InUse[a] = macs[a]
 		}
 	}
-}
-
-// probeAddresses asks the agents for the MACs of the machines that answer at addresses. failed has the errors, by host.
-func (c *Chooser) probeAddresses(ctx context.Context, probes []resolve.Probe, hosts map[string]fleet.HostState) (macs map[netip.Addr]string, failed map[string]string) {
-	macs = map[netip.Addr]string{}
-	failed = map[string]string{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-
-	for _, p := range probes {
-		wg.Go(func() {
-			found, err := c.probeOne(ctx, p, hosts[p.Host].Address)
-			mu.Lock()
-			defer mu.Unlock()
-			maps.Copy(macs, found)
-			if err != nil {
-				failed[p.Host] = err.Error()
-			}
-		})
-	}
-
-	wg.Wait()
-	return macs, failed
-}
-
-func (c *Chooser) probeOne(ctx context.Context, p resolve.Probe, agent string) (map[netip.Addr]string, error) {
-	client, err := c.Agents.Client(p.Host, agent)
-	if err != nil {
-		return nil, err
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, fleet.ListTimeout)
-	defer cancel()
-	req := &agentv1.ProbeAddressesRequest{Bridge: p.Bridge, Vlan: int32(p.VLAN)}
-	for _, a := range p.Addresses {
-		req.Addresses = append(req.Addresses, a.String())
-	}
-	resp, err := client.ProbeAddresses(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-
-	macs := map[netip.Addr]string{}
-	for _, used := range resp.GetInUse() {
-		a, err := netip.ParseAddr(used.GetAddress())
-		if err != nil {
-			return nil, fmt.Errorf("invalid response from the host agent: %w", err)
-		}
-		macs[a] = used.GetMac()
-	}
-	return macs, nil
 }

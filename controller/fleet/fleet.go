@@ -75,7 +75,7 @@ type PlanOptions struct {
 	TakeOver []string
 	// Delete are guests that left the Spec and that this apply deletes, each with the reason for people.
 	Delete map[string]string
-	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time.
+	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time, or for a lost guest.
 	Answering map[netip.Addr]string
 	// Inspection is empty unless the operation needs one.
 	Inspection assess.Inspection

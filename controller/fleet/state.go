@@ -36,6 +36,7 @@ type Stored struct {
 	lastSnapshot store.SnapshotStatus
 	check        records.ClusterCheck
 	archives     map[string]records.ArchiveList
+	protected    map[string]records.ProtectedArchive
 	Paused       string                        // why all changes are paused; empty when they are not
 	Drained      map[string]records.Drain      // by host
 	Removed      map[string]bool               // the hosts that a user has removed permanently
@@ -116,6 +117,11 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	}
 	if s.archives, err = f.loadArchives(ctx); err != nil {
 		return Stored{}, err
+	}
+	if f.Recovered {
+		if s.protected, err = f.Store.Volumes.Protected(ctx); err != nil {
+			return Stored{}, err
+		}
 	}
 	if s.unaccounted, err = f.findUnaccounted(ctx, s.Specs.Own, cmp.Or(sp, s.LastSpec)); err != nil {
 		return Stored{}, err
@@ -303,7 +309,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
-		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored,
+		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored, Protected: w.protected,
 	}
 }
 

@@ -27,8 +27,8 @@ func BlockedGuests(p *homelabv1.Plan) map[string]bool {
 	return guests
 }
 
-// PostponedGuests returns the guests whose recreation p leaves to the next plan, because it first brings back the guest of an
-// interrupted one.
+// PostponedGuests returns the guests whose recreation p leaves to the next plan, because it first brings back other guests,
+// or restores their VMs.
 func PostponedGuests(p *homelabv1.Plan) []string {
 	var guests []string
 	for _, n := range p.GetNotes() {

@@ -79,17 +79,21 @@ func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
 		want   string
 		change func(*backupStory)
 	}{
-		"a backup":                     {found, func(*backupStory) {}},
-		"from before an adoption":      {found, func(s *backupStory) { s.archive.Mark = "" }},
-		"on the same host":             {found + " (same host)", func(s *backupStory) { s.list.Shared = false }},
-		"a job without archives":       {"none", func(s *backupStory) { s.list.Archives = nil }},
-		"backup=0":                     {"none", func(s *backupStory) { s.archive.Disks = map[string]string{"scsi1": "local"} }},
-		"another VM with the VMID":     {"none", func(s *backupStory) { s.archive.Uuid, s.archive.Mark = uuidOf(1), "" }},
-		"a copy with another VMID":     {"none", func(s *backupStory) { s.archive.Vmid, s.archive.Mark = 203, "" }},
-		"a marker that is not valid":   {"none", func(s *backupStory) { s.archive.Mark = s.host.Vms[0].GetMark() }},
-		"older than the volume":        {"none", func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(day) }},
-		"older than the folder":        {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = s.ago(time.Hour) }},
-		"a folder of unknown age":      {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
+		"a backup":                   {found, func(*backupStory) {}},
+		"from before an adoption":    {found, func(s *backupStory) { s.archive.Mark = "" }},
+		"on the same host":           {found + " (same host)", func(s *backupStory) { s.list.Shared = false }},
+		"a job without archives":     {"none", func(s *backupStory) { s.list.Archives = nil }},
+		"backup=0":                   {"none", func(s *backupStory) { s.archive.Disks = map[string]string{"scsi1": "local"} }},
+		"another VM with the VMID":   {"none", func(s *backupStory) { s.archive.Uuid, s.archive.Mark = uuidOf(1), "" }},
+		"a copy with another VMID":   {"none", func(s *backupStory) { s.archive.Vmid, s.archive.Mark = 203, "" }},
+		"a marker that is not valid": {"none", func(s *backupStory) { s.archive.Mark = s.host.Vms[0].GetMark() }},
+		"older than the volume":      {"none", func(s *backupStory) { s.nodes.LocalVolumes[0].Created = s.ago(day) }},
+		"older than the folder":      {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = s.ago(time.Hour) }},
+		"a folder of unknown age":    {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
+		"the source of the VM's restore": {found, func(s *backupStory) {
+			s.folders.Disks[photosFolder].Created = nil
+			s.want.Protected = map[string]records.ProtectedArchive{s.archive.GetVolid(): {RestoredUUID: uuidOf(202)}}
+		}},
 		"the storage was removed":      {"none", func(s *backupStory) { s.host.Storages = s.host.Storages[:1] }},
 		"the storage fails":            {"unknown", func(s *backupStory) { s.list.Failure = "timeout" }},
 		"the storage is not listed":    {"unknown", func(s *backupStory) { s.list = records.ArchiveList{} }},

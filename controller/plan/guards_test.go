@@ -142,6 +142,7 @@ func mixedFleet(t *testing.T) *plantest.World {
 	addGuest(w.Spec, "k3s-4", "pve1", 204, spec.RoleAgent)
 	addGuest(w.Spec, "k3s-5", "pve2", 205, spec.RoleAgent)
 	addGuest(w.Spec, "db", "pve3", 206, "").DataDisks = slices.Clone(w.Spec.Guests["k3s-2"].DataDisks)
+	w.Spec.Guests["db"].Backup = true
 	mustApply(t, w, w.Plan())
 	w.PassTime(time.Hour)
 	return w

@@ -124,6 +124,9 @@ func TestLostVMIsRestoredOnlyWithProof(t *testing.T) {
 		"a hook script":          blocks("(hookscript)", withAccess("hookscript: nas:snippets/a.sh")),
 		"devices":                blocks("(hostpci0, usb0)", withAccess("hostpci0: 0000:00:02.0", "usb0: mapping=stick")),
 		"a foreign disk":         blocks("(scsi5)", withAccess("scsi5: local:vm-100-disk-0")),
+		"an unused volume":       blocks("(unused0)", withAccess("unused0: local:vm-100-disk-0,backup=0")),
+		"no disk at all":         blocks("is missing and would be replaced", func(s *story) { s.archiveOf(206).Disks = nil }),
+		"its address is in use":  blocks("another machine (MAC 02:00:00:00:00:01) answers", takeAddressOfDB),
 		"no marker":              blocks("qmrestore nas:backup/206.vma 206", func(s *story) { s.archiveOf(206).Mark = "" }),
 		"another fleet's marker": blocks("is missing and would be replaced", func(s *story) { s.archiveOf(206).Mark = s.archiveOf(205).GetMark() }),
 		"no system disk":         blocks("it has no system disk", func(s *story) { delete(s.archiveOf(206).Disks, "scsi0") }),
@@ -138,8 +141,10 @@ func TestLostVMIsRestoredOnlyWithProof(t *testing.T) {
 
 func TestOnlyANodeWithDataIsRestored(t *testing.T) {
 	checkPlanned(t, afterLossOf("k3s-4"), "restore_vm/pve1/k3s-4", guardCases{
-		"no data": blocks("create/pve1/k3s-4", noEvent),
-		"a claim": allows(func(s *story) { s.addClaim("k3s-4") }),
+		"no data":    blocks("create/pve1/k3s-4", noEvent),
+		"a claim":    allows(func(s *story) { s.addClaim("k3s-4") }),
+		"a hostPath": allows(addHostPath),
+		"no record":  allows(func(s *story) { s.forgetAfterRecovery("k3s-4") }),
 		"no record, and Kubernetes does not answer": allows(func(s *story) {
 			s.forgetAfterRecovery("k3s-4")
 			s.silenceCluster()
@@ -167,8 +172,9 @@ func TestOnlyANodeWithDataIsRestored(t *testing.T) {
 func TestEmptyVMNeedsANameAfterAnySignOfData(t *testing.T) {
 	withoutArchives := changed(afterLossOf("db", "k3s-4"), (*story).deleteArchives)
 	checkPlanned(t, withoutArchives, "create/pve1/k3s-4", guardCases{
-		"no sign": allows(noEvent),
-		"a claim": blocks("its node has the files of apps/photos", func(s *story) { s.addClaim("k3s-4") }),
+		"no sign":    allows(noEvent),
+		"a claim":    blocks("its node has the files of apps/photos", func(s *story) { s.addClaim("k3s-4") }),
+		"a hostPath": blocks("/opt/ha", addHostPath),
 		"a claim, and --destroy": allows(func(s *story) {
 			s.addClaim("k3s-4")
 			s.confirm("k3s-4")

@@ -71,17 +71,25 @@ func (pl *Planner) WithWorkloadData(ctx context.Context, req Request, w *fleet.S
 }
 
 // WithArchives returns p, or plans again after it has listed the backup storages that p depends on. The archives decide whether a
-// lost VM is restored. Those on the storage of the Spec's backup job decide the VMIDs of new guests, and what a new retention deletes.
+// lost VM is restored, and so does a probe of its addresses. Those on the storage of the Spec's backup job decide the VMIDs of new
+// guests, and what a new retention deletes.
 func (pl *Planner) WithArchives(ctx context.Context, req Request, w *fleet.State, p *homelabv1.Plan, maxAge time.Duration) *homelabv1.Plan {
 	isApply := w.Request.Op == nil && !w.Request.Heal
 	applyFollows := w.Request.Op.Is(assess.OpTakeBack, assess.OpRestore, assess.OpForgetCluster)
 	if (isApply || applyFollows) && pl.fleet.ListForLostVMs(ctx, req.Spec, w, maxAge) {
 		p = pl.Make(req.Spec, *w)
 	}
+	if slices.ContainsFunc(p.GetSteps(), bringsVMUp) && pl.fleet.ProbeAbsentGuests(ctx, req.Spec, w) {
+		p = pl.Make(req.Spec, *w)
+	}
 	if isApply && req.Spec.BackupStorage() != "" && pl.fleet.ListJobStorage(ctx, req.Spec, w, p, maxAge) {
 		return pl.Make(req.Spec, *w)
 	}
 	return p
+}
+
+func bringsVMUp(s *homelabv1.Step) bool {
+	return s.GetAction() == homelabv1.Action_ACTION_RESTORE_VM || s.GetAction() == homelabv1.Action_ACTION_START
 }
 
 // Complete adds to a plan what package plan does not know: the cost of its drains, the stage that follows, how the Spec

@@ -39,7 +39,7 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 		return
 	}
 
-	p.Next = &homelabv1.NextPart{}
+	p.Next = &homelabv1.NextPart{Recreates: goal.PostponedGuests(p)}
 	switch {
 	case len(action.RestoredGuests(p)) > 0: // what the restored guests need is known only once they exist
 	case p.GetForgetsCluster():
@@ -60,8 +60,6 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 		}
 		p.Next.Preview = renamePreview(p, pl.Make(req.Spec, after))
 		pl.addImpacts(ctx, req.Spec, after, p.GetNext().GetPreview())
-	default:
-		p.Next.Recreates = goal.PostponedGuests(p)
 	}
 	p.Digest = goal.Digest(p)
 

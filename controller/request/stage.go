@@ -71,6 +71,8 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		next.AllPhases = true
 		next.Tentative = true
 		return next, true
+	case req.Options.Op == nil && len(goal.PostponedGuests(p)) > 0:
+		return next, len(p.GetSteps()) > 0
 	case req.Options.Op == nil:
 		return next, slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
 			return action.VariantOf(s).Renames() || action.VariantOf(s) == action.ReclaimVM

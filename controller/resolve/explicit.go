@@ -46,3 +46,13 @@ func ExplicitAddressProbes(sp *spec.Spec, chosen *spec.Choices, guests map[strin
 	}
 	return probes
 }
+
+// GuestProbes returns the probes for the fixed addresses of a guest in a complete Spec.
+func GuestProbes(sp *spec.Spec, g *spec.Guest) (probes []Probe) {
+	for _, nic := range g.NICs {
+		if a, bridge := nic.Address.Addr(), sp.Hosts[g.Host].Bridges[nic.Network]; a.Is4() && bridge != "" {
+			probes = append(probes, Probe{Host: g.Host, Bridge: bridge, VLAN: sp.Networks[nic.Network].VLAN, Addresses: []netip.Addr{a}})
+		}
+	}
+	return probes
+}

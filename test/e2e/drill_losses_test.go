@@ -7,17 +7,25 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/test/expect"
 )
 
 // losses are the disasters in which VMs are gone.
 var losses = []disaster{
-	{name: "dead SSD without our backup", commands: 2, strike: func(d *drill) {
+	{name: "dead SSD without our backup", hasMoreData: true, commands: 2, strike: func(d *drill) {
 		d.replaceSSD("lvm")
 		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "hlctl apply -f homelab.yaml")
-		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "2 guests to restore")
-		expect.Equal(d.t, "protected archives", len(d.protectedArchives()), 2)
+		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded")
+		expect.Equal(d.t, "protected archives", len(d.protectedArchives()), 3)
+
+		d.mustAnswer("docker", "cat "+dockerFile, "secrets")
+		expect.Absent(d.t, d.shellOutput("worker-1", "ls /srv/media"), "film")
+		d.eventually("the archive counts as the claim's backup", func() (bool, string) {
+			r := d.hlctl("volumes", "-o", "json")
+			return strings.Contains(r.stdout, "backed-up"), r.String()
+		})
 	}},
 	{name: "dead SSD, and one VM restored before apply", commands: 2, strike: func(d *drill) {
 		d.replaceSSD("lvm")

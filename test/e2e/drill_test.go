@@ -21,6 +21,8 @@ type disaster struct {
 	name string
 	// hosts is the size of the Proxmox cluster. Zero means one standalone host.
 	hosts int
+	// hasMoreData gives the worker a disk that is excluded from backups, and adds the guest docker, which has no data disk.
+	hasMoreData bool
 	// strike causes the disaster, and does what a user of Proxmox would do without advice.
 	strike func(*drill)
 	// byHand carries out a step of a fix that has no command. Nil suits fixes whose words only explain.
@@ -37,7 +39,10 @@ type drill struct {
 	typed []string // the commands of hlctl so far
 }
 
-const drillFolder = k3s.StorageDir + "/pvc-photos_apps_photos"
+const (
+	drillFolder = k3s.StorageDir + "/pvc-photos_apps_photos"
+	dockerFile  = "/var/lib/vault"
+)
 
 // After each disaster, the test types only what hlctl prints. CI runs the first row.
 func TestDisasterEndsWithThePrintedCommands(t *testing.T) {
@@ -83,9 +88,18 @@ func newDrill(t *testing.T, row disaster) *drill {
 	d.spec = filepath.Join(t.TempDir(), "homelab.yaml")
 	mustWrite(t, filepath.Join(filepath.Dir(d.spec), "hello.yaml"), "apiVersion: v1\nkind: Namespace\nmetadata: {name: hello}\n")
 	text = strings.Replace(text, "\nk3s:\n", "\nk3s:\n  manifests: [hello.yaml]\n", 1)
+	if row.hasMoreData {
+		const role = "    k3s: {role: agent}\n"
+		text = strings.Replace(text, role, "      - {size: 8GiB, mount: /srv/media, backup: exclude}\n"+role, 1)
+		text += "  docker: {memory: 1GiB, vmid: 210, networks: [{network: lan, ip: 192.0.2.30/24}]}\n"
+	}
 	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net))
 
 	d.mustApply(d.spec, 0)
+	if row.hasMoreData {
+		d.mustAnswer("docker", "echo secrets | tee "+dockerFile, "secrets")
+		d.mustAnswer("worker-1", "echo film | tee /srv/media/film", "film")
+	}
 	d.addVolume("server-1", "worker-1", "photos", drillFolder)
 	d.mustDo(0, "k3s", "snapshot", "--name", "night")
 	d.backUpVMs()

@@ -39,6 +39,8 @@ type Desired struct {
 	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
 	Volumes  records.Volumes
 	Archives map[string]records.ArchiveList
+	// Protected are the archives that homelab protects from pruning, by volume id. They are read only after a recovery.
+	Protected map[string]records.ProtectedArchive
 	// JobSalt makes the ID of the Spec's backup job, and the tags of its archives, unique to the fleet.
 	JobSalt []byte
 	// Recovered is true if the Spec came from a backup, and was not applied since.
@@ -76,7 +78,7 @@ type Desired struct {
 	TakeOver []string
 	// Delete are guests that left the Spec and that this apply deletes, each with the reason for people.
 	Delete map[string]string
-	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time.
+	// Answering has the MACs of the machines that answer at addresses which the Spec uses for the first time, or for a lost guest.
 	Answering map[netip.Addr]string
 	// Inspection is empty unless the operation needs one.
 	Inspection Inspection

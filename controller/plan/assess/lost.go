@@ -1,7 +1,6 @@
 package assess
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -47,12 +46,6 @@ func findLost(st *State, g *Guest) {
 		return
 	}
 	g.Lost.HostRuns = slices.ContainsFunc(shown, st.Fleet.IsHostOn)
-}
-
-// LostClaims returns the claims whose volumes were only on a guest's lost VM.
-func (st *State) LostClaims(g *Guest) (claims []string, known bool) {
-	volumes, known := st.localVolumes(g, cmp.Or(g.Lost.Record.LastNode(), g.Want.NodeName()), g.Lost.UUID)
-	return claimsOf(volumes), known
 }
 
 // OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their replacement VM.

@@ -23,6 +23,17 @@ type SavedVM struct {
 // Storage returns the storage that has the archive.
 func (b *SavedVM) Storage() string { return parse.Storage(b.GetVolid()) }
 
+// HasDisk reports whether the archive has the disk of a slot.
+func (b *SavedVM) HasDisk(slot string) bool {
+	_, has := b.GetDisks()[slot]
+	return has
+}
+
+// restoredAccess returns the access to the host that the restored VM would have.
+func (b *SavedVM) restoredAccess() []string {
+	return slices.DeleteFunc(slices.Clone(b.GetHostAccess()), parse.IsExcludedDrive)
+}
+
 // MayNeedBackup reports whether a guest has had a VM, or may have had one, that is gone although no person or run has removed it.
 // Data disks in a placeholder VM are newer than any backup.
 func (st *State) MayNeedBackup(g *Guest) bool {
@@ -59,7 +70,8 @@ func findNewestBackup(st *State, g *Guest, except string) (newest *SavedVM) {
 		for _, a := range list.Archives {
 			b := &SavedVM{Archive: a, Reachable: reachable[key] != nil && list.Failure == ""}
 			kin := st.kinshipOf(a, st.lineageOf(g))
-			if (kin == ofThisVM || kin == ofLaterVM) && a.GetVolid() != except && (newest == nil || b.isBetterThan(newest)) {
+			isCandidate := a.GetVolid() != except && len(a.GetDisks()) > 0 // a job also saves a VM whose disks are all excluded
+			if (kin == ofThisVM || kin == ofLaterVM) && isCandidate && (newest == nil || b.isBetterThan(newest)) {
 				newest = b
 			}
 		}
@@ -110,12 +122,12 @@ func whyNotTrusted(g *Guest) string {
 	if b.GetMark() == "" {
 		return "it was made before the guest was adopted, and has no ownership marker"
 	}
-	if _, hasSystem := b.GetDisks()[diskslot.System]; !hasSystem && g.Record.Generation > 0 {
+	if !b.HasDisk(diskslot.System) && g.Record.Generation > 0 && !g.Want.Excludes(g.Want.DiskBackup) {
 		return "it has no system disk"
 	}
 
 	var keys []string
-	for _, setting := range b.GetHostAccess() {
+	for _, setting := range b.restoredAccess() {
 		if key, value, _ := strings.Cut(setting, ": "); !specAllows(g, key, value) {
 			keys = append(keys, key)
 		}

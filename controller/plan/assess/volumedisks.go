@@ -2,6 +2,7 @@ package assess
 
 import (
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/records"
@@ -122,14 +123,31 @@ func locateFolder(st *State, g *Guest, v *records.Volume) {
 	case slot == "":
 		v.Folder = records.FolderUnproven
 	default:
-		// The folder's age proves nothing after an undo, because the VM had another disk in between.
 		period := records.Period{From: st.Now, To: st.Now}
-		if len(v.Periods) == 0 && seen.GetCreated() != nil && g.Record.Disk.UUID == "" {
-			period.From = seen.GetCreated().AsTime()
+		if len(v.Periods) == 0 {
+			period.From = findFolderStart(st, g, seen)
 		}
 		v.MarkPresent(records.VolumeDisk{VMID: g.VMID, UUID: g.UUID, Slot: slot}, period)
 		v.Generation = generation
 	}
+}
+
+// findFolderStart returns since when a folder that has no record is known to be on its disk.
+func findFolderStart(st *State, g *Guest, seen *homelabv1.FolderDisk) time.Time {
+	start := st.Now
+	if seen.GetCreated() != nil && g.Record.Disk.UUID == "" { // after an undo, the VM had another disk in between
+		start = seen.GetCreated().AsTime()
+	}
+
+	// The disks of a restored VM came from its archive.
+	for _, list := range st.Desired.Archives {
+		for _, a := range list.Archives {
+			if before := a.GetAt().AsTime().Add(-time.Second); st.Desired.Protected[a.GetVolid()].RestoredUUID == g.UUID && before.Before(start) {
+				start = before
+			}
+		}
+	}
+	return start
 }
 
 // provenSlot returns the slot of a folder's disk, or "". The root file system of a VM with one disk needs no further proof.

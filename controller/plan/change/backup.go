@@ -29,8 +29,7 @@ func setBackups(h *homelabv1.Hardware, g *spec.Guest) {
 		return
 	}
 	for i, d := range allDisks(h) {
-		followsGuest := keys[i] == ""
-		d.Backup = backupOf(keys[i] == spec.BackupExclude || (followsGuest && !g.Backup))
+		d.Backup = backupOf(g.Excludes(keys[i]))
 	}
 }
 

@@ -70,6 +70,20 @@ func checkNewAddresses(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 }
 
+// checkAddressesSilent refuses to bring a guest back while another machine answers at its address. That may be the guest itself, with
+// newer data and even the same MAC.
+func checkAddressesSilent(p *planner, g *assess.Guest) blocker.Reason {
+	for _, nic := range g.Want.NICs {
+		if mac, answers := p.Desired.Answering[nic.Address.Addr()]; answers && g.WasAbsent() {
+			key := "guests." + g.Name
+			return blocker.Refused(fmt.Sprintf("another machine (MAC %s) answers at %s", mac, nic.Address.Addr())).With(
+				remediation.Manual("power off that machine, or change its address").Then(remediation.Apply),
+				p.EditKeyFix(key, "if the guest has moved to that machine, remove %s from the Spec", key))
+		}
+	}
+	return blocker.Reason{}
+}
+
 func checkAddressOwner(p *planner, g *assess.Guest, a netip.Addr) blocker.Reason {
 	owner := p.OtherAddressOwner(a)
 	if owner == "" {

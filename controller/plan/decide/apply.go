@@ -96,6 +96,8 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		return need{room: true}
 	case g.Situation == assess.Absent, g.Situation == assess.HalfBuilt, g.Situation == assess.Unfinished:
 		createGuest(p, g)
+	case g.AwaitsSystemDisk() && !p.policy.heal:
+		return replaceSystemDisk(p, g)
 	case g.Want.IsStandby():
 		return decideStandby(p, g)
 	case g.VM.GetHibernated():

@@ -161,6 +161,7 @@ func checkCreation(p *planner, g *assess.Guest) blocker.Reason {
 
 	f.Add(checkAddressOfDroppedGuest(p, g))
 	checkNewAddresses(p, g, &f)
+	f.Add(checkAddressesSilent(p, g))
 	if g.Want.IsK3sNode() && !p.ClusterExists {
 		f.Add(checkClusterAddresses(p))
 	}
@@ -342,7 +343,7 @@ func lostData(p *planner, g *assess.Guest) (lost []string) {
 		}
 	}
 
-	switch claims, known := p.LostClaims(g); {
+	switch claims, known := p.ClaimsOfLostVM(g); {
 	case r.Lifecycle().VM == records.VMDeleted:
 	case r.Role == "":
 		lost = append(lost, "all data on the system disk is lost")

@@ -97,6 +97,10 @@ func checkRecreatable(p *planner, g *assess.Guest, f *blocker.Reasons) {
 // other named guests, if neither it nor they have ever been healthy.
 func checkSafetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	const shown = 6
+	if g.AwaitsSystemDisk() { // it has no disk to lose
+		return blocker.Reason{}
+	}
+
 	t := p.Failures
 	unhealthy := t.Unhealthy
 	if named {
@@ -194,6 +198,7 @@ func checkNewVM(p *planner, old *assess.Guest, f *blocker.Reasons) {
 		f.Unknown("not recreated, because VMs may exist on hosts that cannot be checked: %s", blocker.JoinFirstReasons(p.Fleet.Unseen, 3))
 	}
 	f.Add(checkNameFree(p, g))
+	f.Add(checkAddressesSilent(p, old))
 	f.AddOnce(checkOldDisksFound(p, g))
 	f.AddOnce(checkRetainedElsewhere(old, g.Disks().Wanted()))
 	checkImageNames(p, g, f)
@@ -268,7 +273,7 @@ func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homela
 	switch claims, known := claimsOnDisk(p, g, diskslot.System); {
 	case retained != nil && len(claims) > 0:
 		warnOfClaimsOnOldDisk(p, g, claims)
-	case retained != nil:
+	case retained != nil, g.AwaitsSystemDisk():
 	case !known:
 		lost = append(lost, "the system disk may have persistent volumes")
 	case len(claims) > 0:

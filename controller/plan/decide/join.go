@@ -61,7 +61,8 @@ func joinNodes(p *planner, needs needs) {
 	joinAll(p, slices.DeleteFunc(nodes, func(g *assess.Guest) bool {
 		rejoins := p.has(g, Recreate) && p.ClusterExists // as part of its recreation
 		handledByOtherRule := p.has(g, Rename, Reclaim) || needs[g.Name].follow != "" || needs[g.Name].newK3s
-		return rejoins || p.joins(g) || handledByOtherRule
+		hasNoSystem := g.AwaitsSystemDisk() && !p.has(g, Recreate)
+		return rejoins || p.joins(g) || handledByOtherRule || hasNoSystem
 	}))
 	noteUnreachableCluster(p)
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// An empty disk replaces a missing data disk only if that disk is proven lost, and a person has confirmed the guest by name.
+// An empty disk replaces a missing data disk only if that disk is proven lost, and a person has confirmed the guest by name. A restored
+// VM needs no confirmation for the disks that the Spec excludes from backups.
 
 // missingSlots returns the slots of the guest's data disks that are neither in its VM nor in its placeholder VM.
 func missingSlots(g *assess.Guest) []string {
@@ -45,10 +46,17 @@ func checkEmptyDisks(p *planner, g *assess.Guest, slots []string, refusal blocke
 		return refusal.And(doubt)
 	}
 
-	if isLossConfirmed(p, g) {
+	if isLossConfirmed(p, g) || isLossExpected(p, g, slots) {
 		return blocker.Reason{}
 	}
 	return refusal.With(withDestroyFlags(remediation.Apply.To(""), "to give up its files, and continue with an empty disk", g.Name))
+}
+
+// isLossExpected reports whether a VM lacks the disks in the slots because it was just restored, and the Spec excludes them from backups.
+func isLossExpected(p *planner, g *assess.Guest, slots []string) bool {
+	isSaved := func(slot string) bool { return !slices.Contains(g.Disks().Excluded(), slot) }
+	justRestored := g.Restored() || slices.Contains(p.Desired.Restored, g.Name)
+	return justRestored && !p.policy.heal && !slices.ContainsFunc(slots, isSaved)
 }
 
 // checkOldDisksFound returns why a guest whose old data disks are not found gets no new VM.
@@ -95,6 +103,10 @@ func warnOfEmptyDisks(p *planner, g *assess.Guest, slots []string) {
 	if len(slots) == 0 {
 		return
 	}
+	if isLossExpected(p, g, slots) {
+		warnOfExcludedDisk(p, g, strings.Join(slots, ", "))
+		return
+	}
 
 	text := "data disk " + strings.Join(slots, ", ") + " is lost, and is replaced by an empty disk (--destroy " + g.Name + ")"
 	var claims []string
@@ -107,4 +119,8 @@ func warnOfEmptyDisks(p *planner, g *assess.Guest, slots []string) {
 	noteLostVolumes(p, g)
 	p.note(g, blocker.Warning(text+describeBackups(p, claims)))
 	p.requireConfirmation(g.Name)
+}
+
+func warnOfExcludedDisk(p *planner, g *assess.Guest, slots string) {
+	p.note(g, blocker.Warning("data disk "+slots+" is excluded from backups, and comes back empty"))
 }

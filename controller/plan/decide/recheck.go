@@ -195,7 +195,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 // stillNeedsRecreation reports whether the reason for a planned recreation still holds.
 func stillNeedsRecreation(p *planner, g *assess.Guest) bool {
 	// A guest that moves is recreated only while it cannot migrate.
-	return chooseRepair(p, g).kind == Recreate || (g.Target != nil && checkMigratable(p, g).Blocks())
+	return chooseRepair(p, g).kind == Recreate || g.AwaitsSystemDisk() || (g.Target != nil && checkMigratable(p, g).Blocks())
 }
 
 // recheckLeave returns why a guest must not leave the cluster now. The guest has no VM, or its VM or k3s is stopped.

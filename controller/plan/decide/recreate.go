@@ -59,6 +59,8 @@ func recreateReason(p *planner, g *assess.Guest) (Cause, string) {
 	switch {
 	case p.MissingSystemDisk(g) != nil:
 		return Interrupted, "resumes the interrupted recreation"
+	case g.AwaitsSystemDisk():
+		return Missing, "the VM was restored without its system disk, which is excluded from backups"
 	case g.Target != nil && g.Condition.Health != assess.Unhealthy:
 		why := cmp.Or(checkMigratable(p, g).Headline(), requested)
 		return SpecChanged, fmt.Sprintf("the Spec places the guest on %s; it is recreated there, because %s", g.Target.Name, why)
@@ -119,7 +121,7 @@ func addRecreation(p *planner, g *assess.Guest, l cluster.Removal, soaking *asse
 // alternativeToRecreation returns the command that may make a recreation needless, or the zero Fix.
 func alternativeToRecreation(p *planner, g *assess.Guest) remediation.Fix {
 	broken := g.Off() || g.Condition.Health == assess.Unhealthy
-	if !broken || p.IsRemovedServerWithData(g) || p.MissingSystemDisk(g) != nil {
+	if !broken || p.IsRemovedServerWithData(g) || p.MissingSystemDisk(g) != nil || g.LacksRestoredSystemDisk() {
 		return remediation.Fix{}
 	}
 	if fix := WakeFix("to start the existing VM instead", g); fix.Command == remediation.Start {
@@ -137,7 +139,7 @@ func refuseRecreation(p *planner, g *assess.Guest, reason blocker.Reason) {
 	switch until := electionDeadline(p, g, reason); {
 	case !until.IsZero():
 		reason = waitUntil(p, reason.As(blocker.Waiting).And(blocker.Info(fmt.Sprintf("this server may have been the etcd leader; waiting up to %s for a leader election", electionTime))), until)
-	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.IsRemovedServerWithData(g):
+	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), p.IsRemovedServerWithData(g), g.AwaitsSystemDisk():
 	case g.Off(), g.Hangs():
 		reason = reason.With(WakeFix("to start the existing VM", g))
 	}
@@ -151,7 +153,7 @@ func startInstead(p *planner, g *assess.Guest, reason blocker.Reason) bool {
 	answers := fact.IsYes(c.API) && fact.IsYes(c.Etcd) && c.Split == ""
 	unreachable := g.Want.IsK3sNode() && p.Spec.K3s != nil && !answers
 	switch {
-	case !g.Off(), reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, unreachable, p.Desired.Destroy[g.Name]:
+	case !g.Off(), g.AwaitsSystemDisk(), reason.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED, len(p.Fleet.Unseen) > 0, unreachable, p.Desired.Destroy[g.Name]:
 		return false
 	case checkChangeable(p, g).Blocks(), checkDisksUsable(g).Blocks(), g.Want.IsServer() && g.Host.CheckClock().Blocks():
 		return false
@@ -326,9 +328,7 @@ func noteNextInLine(p *planner, guests []*assess.Guest, first *assess.Guest) {
 			continue
 		}
 
-		reason := blocker.Info(outdatedPrefix(o) + "; the guest is recreated after " + first.Name + ", whose recreation was interrupted")
-		reason.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
-		p.note(g, reason)
+		postponeRecreation(p, g, blocker.Info(outdatedPrefix(o)+"; the guest is recreated after "+first.Name+", whose recreation was interrupted"))
 		if isOnlyServer(p, g) && p.Desired.Destroy[g.Name] {
 			p.note(g, warnOfOutage(p, g))
 		}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -35,6 +37,7 @@ func restoreLostVMs(p *planner) bool {
 			p.add(d)
 			warnOfVMRestore(p, g)
 			warnOfFailedVolumes(p, g)
+			warnOfUnsavedDisks(p, g)
 		}
 	}
 	if p.isIdle() {
@@ -56,7 +59,7 @@ func wantsBackup(p *planner, g *assess.Guest) bool {
 // newVMRestore returns the decision that restores a guest's backup, or why that is not possible now.
 func newVMRestore(p *planner, g *assess.Guest) (Decision, blocker.Reason) {
 	next, restore, reason := p.PrepareVMRestore(g)
-	reason = cmp.Or(g.Host.Blocked, checkLostVMIsOff(p, g), checkGoneFromLastHost(p, g), reason, checkNameFree(p, g), checkAddressOfDroppedGuest(p, g), g.Lacks)
+	reason = cmp.Or(g.Host.Blocked, checkLostVMIsOff(p, g), checkGoneFromLastHost(p, g), reason, checkNameFree(p, g), checkAddressOfDroppedGuest(p, g), checkAddressesSilent(p, g), g.Lacks)
 	if next.VMID == g.VMID {
 		reason = cmp.Or(reason, g.NoVMID)
 	}
@@ -72,6 +75,33 @@ func warnOfVMRestore(p *planner, g *assess.Guest) {
 	if g.Lost != nil {
 		p.note(g, blocker.Warning(fmt.Sprintf("VM %d on the removed host %s has the same address, and must not be started again", g.Lost.VMID, g.Lost.Host)))
 	}
+}
+
+// warnOfUnsavedDisks says what becomes of the disks that the Spec excludes, and that the guest's backup lacks.
+func warnOfUnsavedDisks(p *planner, g *assess.Guest) {
+	for _, slot := range slices.DeleteFunc(g.Disks().Excluded(), g.Backup.HasDisk) {
+		if slot != diskslot.System {
+			warnOfExcludedDisk(p, g, slot)
+		} else {
+			postponeRecreation(p, g, blocker.Warning("the system disk is excluded from backups, so the restored VM is recreated from its image"))
+		}
+	}
+}
+
+// replaceSystemDisk recreates a restored VM that has no system disk. A node can leave and join only once a server runs.
+func replaceSystemDisk(p *planner, g *assess.Guest) need {
+	mayStart := func(s *assess.Guest) bool { return s.Situation == assess.Stopped && !s.AwaitsSystemDisk() }
+	if g.Want.IsK3sNode() && !p.Cluster.Answers() && slices.ContainsFunc(p.servers, mayStart) {
+		postponeRecreation(p, g, blocker.Info("the guest gets its new system disk once the cluster is running"))
+		return need{}
+	}
+	return need{recreate: true}
+}
+
+// postponeRecreation announces that a later phase of the same command recreates a guest.
+func postponeRecreation(p *planner, g *assess.Guest, note blocker.Reason) {
+	note.Cause = homelabv1.Cause_CAUSE_ANOTHER_FIRST
+	p.note(g, note)
 }
 
 // checkEmptyVM returns why a guest that may have lost data gets no empty VM.

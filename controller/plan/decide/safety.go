@@ -323,7 +323,7 @@ func checkStartPermitted(p *planner, g *assess.Guest) blocker.Reason {
 	if p.Desired.Operation.Is(assess.OpStart) {
 		busy = g.CheckWakeable()
 	}
-	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.Quorum.CheckOutvote(g))
+	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.Quorum.CheckOutvote(g), checkAddressesSilent(p, g))
 }
 
 // checkDisksUsable returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is

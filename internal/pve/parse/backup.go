@@ -85,6 +85,13 @@ func HostAccess(config string, isOwn func(Drive) bool) (all []string) {
 	return all
 }
 
+// IsExcludedDrive reports whether a setting of HostAccess is a drive with backup=0. A restore turns such a line into a comment.
+func IsExcludedDrive(setting string) bool {
+	key, value, _ := strings.Cut(setting, ": ")
+	backup := Options(value, "file")["backup"]
+	return driveKey.MatchString(key) && !IsUnusedSlot(key) && backup != "" && !parseBool(backup)
+}
+
 var (
 	// provenDamage matches what zstd, gzip, lzop, vma and a Proxmox Backup Server say about wrong or missing bytes.
 	provenDamage = regexp.MustCompile(`Decoding error|premature end|invalid compressed data|unexpected end of file|Checksum error|` +
