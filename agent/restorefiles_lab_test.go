@@ -54,7 +54,7 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 	})
 	l.mustRun(1, startStep)
 	l.mustRun(1, bootStep)
-	l.runInGuest(1, savedFiles)
+	l.runInGuest(1, savedFiles+" && mkdir -p /opt/app && touch /opt/app/emptied.db")
 	l.runOnHost("vzdump", "201", "--storage", "local")
 	l.runInGuest(1, "mkdir /srv/data/new && touch /srv/data/photos/later && find /srv/data >/root/files")
 	config := l.config()
@@ -64,17 +64,21 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 		volume := path.Join("/srv/data", source)
 		files.Targets = append(files.Targets, &homelabv1.RestoreTarget{Name: volume, Mount: "/srv/data", Volume: volume, SourceSlot: "scsi1", Source: source, Entry: "test"})
 	}
+	files.Targets = append(files.Targets, &homelabv1.RestoreTarget{
+		Name: "on the system disk", Mount: "/", Volume: "/opt/app", SourceSlot: diskslot.System, Source: "opt/app", Entry: "test", Databases: []string{"emptied.db"},
+	})
 	out := &copyStream{ctx: t.Context()}
 
 	expect.NoError(t, "CopyFiles", l.agents[0].CopyFiles(&agentv1.CopyFilesRequest{Want: l.guest(1), Files: files, Tests: true}, out))
 
 	want := &agentv1.CopyFilesResponse{Contents: []*homelabv1.VolumeContent{
-		{Files: 2, IntactDatabases: 1},
+		{Files: 2, IntactDatabases: 1, Databases: []string{"index.db"}},
 		{Files: 1, Damaged: []string{"sonarr.db"}},
 		{},
 		{Missing: true},
 		{Missing: true},
-		{Files: 4, IntactDatabases: 1, Damaged: []string{"sonarr/sonarr.db"}},
+		{Files: 4, IntactDatabases: 1, Damaged: []string{"sonarr/sonarr.db"}, Databases: []string{"photos/index.db"}},
+		{Files: 1, Damaged: []string{"emptied.db"}},
 	}}
 	if diff := cmp.Diff(want, out.last, protocmp.Transform(), protocmp.IgnoreFields(&homelabv1.VolumeContent{}, "bytes")); diff != "" {
 		t.Errorf("the last message (-want +got):\n%s\nevents: %q", diff, out.events)

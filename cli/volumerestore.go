@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 func volumesRestoreCommand(env *command.Env) *cobra.Command {
@@ -33,8 +35,8 @@ is one of these:
   GUEST:/PATH            a file or folder on a data disk of any guest
 
 restore takes the newest version that a backup has, also of a file that was deleted days
-ago. If the backup lacks the path, restore changes nothing. To choose another version
-for --from, list them: hlctl volumes ls TARGET
+ago. It skips backups that have failed their test. If the backup lacks the path, restore
+changes nothing. To choose another version for --from: hlctl volumes ls TARGET
 
 Nothing is overwritten or deleted. What restore replaces is set aside, and --undo brings
 it back. Several targets come from the backups of the same night. If you have deleted an
@@ -112,6 +114,7 @@ type archiveDoc struct {
 	Archive      string  `json:"archive"`
 	At           *string `json:"at"`
 	DeletedClaim bool    `json:"deletedClaim"`
+	Test         string  `json:"test,omitempty"` // passed or failed
 }
 
 // printBackupsOf lists the backups of the volume that has a target.
@@ -119,6 +122,7 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 	type backup struct {
 		*homelabv1.ArchiveTime
 		deleted bool
+		outcome homelabv1.TestOutcome
 	}
 	var all []backup
 	for _, s := range problem.Specs(resp) {
@@ -128,7 +132,7 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 				continue
 			}
 			for _, a := range v.GetArchives() {
-				all = append(all, backup{a, slices.Contains(deleted, v)})
+				all = append(all, backup{a, slices.Contains(deleted, v), words.OutcomeIn(words.TestOf(s, v), a.GetVolid())})
 			}
 		}
 	}
@@ -141,15 +145,19 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 		if b.deleted {
 			remark = "of the deleted claim"
 		}
-		docs = append(docs, archiveDoc{b.GetVolid(), terminal.TimestampOrNull(b.GetAt()), b.deleted})
-		rows = append(rows, []terminal.Cell{terminal.Plain(words.BackupTime(b.GetAt().AsTime(), env.Now())), terminal.Plain(b.GetVolid()), terminal.Plain(remark)})
+		test := ""
+		if b.outcome != homelabv1.TestOutcome_TEST_OUTCOME_UNSPECIFIED {
+			test = human.Word(b.outcome, "TEST_OUTCOME_")
+		}
+		docs = append(docs, archiveDoc{b.GetVolid(), terminal.TimestampOrNull(b.GetAt()), b.deleted, test})
+		rows = append(rows, terminal.PlainRow(words.BackupTime(b.GetAt().AsTime(), env.Now()), b.GetVolid(), cmp.Or(test, "-"), remark))
 	}
 	return env.Print(docs, func() {
 		if len(rows) == 0 {
 			env.Println("No backup has " + target + ".")
 			return
 		}
-		env.PrintTable([]string{"TIME", "ARCHIVE", ""}, rows)
+		env.PrintTable([]string{"TIME", "ARCHIVE", "TESTED", ""}, rows)
 		env.Println("\nTo see their files: " + env.CommandLine(remediation.ListBackups, target+"/"))
 	})
 }

@@ -78,9 +78,9 @@ func volumesCommand(env *command.Env) *cobra.Command {
 		Use: "volumes", Short: "Show and test the backups of volumes, and restore files", Args: cobra.NoArgs,
 		Long: `volumes lists the persistent volumes of all Specs, each with its disk and the newest
 Proxmox backup that contains it. It also lists the hostPath folders in which
-applications keep data. USED is the usage of the whole data disk, and TESTED says when a
-backup last passed hlctl volumes test. JSON omits the other mounted data disks, which
-follow in the table, and the deleted claims whose files a disk or an archive still has.
+applications keep data. USED is the usage of the whole data disk, and TESTED is the result
+of the last test of a backup. JSON omits the other mounted data disks, which follow in
+the table, and the deleted claims whose files a disk or an archive still has.
 
   none         no archive is proven to contain the volume
   unknown      a storage did not respond, or the volume's disk is not proven
@@ -186,7 +186,7 @@ func showDeletedClaims(env *command.Env, resp *controllerv1.StatusResponse) {
 
 func volumeRow(s *controllerv1.StatusResponse, v *homelabv1.VolumeStatus, now time.Time) (row []terminal.Cell) {
 	name := human.Join(": ", problem.NameAmongSeveral(s), words.VolumeName(v))
-	for _, text := range []string{name, v.GetNode(), v.GetHost(), v.GetSlot(), words.UsedPercent(v.GetUsage()), words.Backup(v, now), words.LastPass(words.TestOf(s, v), now)} {
+	for _, text := range []string{name, v.GetNode(), v.GetHost(), v.GetSlot(), words.UsedPercent(v.GetUsage()), words.Backup(v, now), words.LastTest(words.TestOf(s, v), v, now)} {
 		row = append(row, terminal.Plain(cmp.Or(text, "-")))
 	}
 	return append(row, terminal.Plain(words.VolumeRemarks(v, now)))
@@ -203,8 +203,8 @@ func volumesText(resp *controllerv1.StatusResponse, now time.Time) string {
 			} else if v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP {
 				saved = append(saved, v)
 			}
-			if passed := words.TestOf(s, v).GetPassed(); passed != nil {
-				passes = append(passes, passed.AsTime())
+			if passed := words.PassedBackup(words.TestOf(s, v), v); passed != nil {
+				passes = append(passes, passed.GetAt().AsTime())
 			}
 		}
 	}
@@ -214,7 +214,7 @@ func volumesText(resp *controllerv1.StatusResponse, now time.Time) string {
 		parts = append(parts, terminal.Plural(len(saved), "volume is", "volumes are")+" in a Proxmox backup", words.GreatestBackupAge(saved, now))
 	}
 	if len(passes) > 0 {
-		parts = append(parts, fmt.Sprintf("%d passed a test at most %s ago", len(passes), human.Span(now.Sub(slices.MinFunc(passes, time.Time.Compare)))))
+		parts = append(parts, fmt.Sprintf("%d passed a test in a backup of at most %s ago", len(passes), human.Span(now.Sub(slices.MinFunc(passes, time.Time.Compare)))))
 	}
 	if len(waiting) > 0 {
 		parts = append(parts, terminal.Plural(len(waiting), "new volume waits", "new volumes wait")+" for a backup job")

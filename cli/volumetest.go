@@ -26,6 +26,7 @@ import (
 
 // volumeTestDoc is the test of a volume's backup in JSON. Result is passed, failed, not-tested or never.
 type volumeTestDoc struct {
+	Spec            string   `json:"spec,omitempty"`
 	Target          string   `json:"target"`
 	Guest           string   `json:"guest"`
 	Result          string   `json:"result"`
@@ -47,7 +48,8 @@ func volumeTestJSON(t *homelabv1.VolumeTest) *volumeTestDoc {
 
 	c := t.GetContent()
 	doc := &volumeTestDoc{
-		Target: t.GetName(), Guest: t.GetGuest(), Result: human.Word(t.GetOutcome(), "TEST_OUTCOME_"), Reason: t.GetReason(), Archive: t.GetArchive().GetVolid(),
+		Spec: t.GetSpec(), Target: t.GetName(), Guest: t.GetGuest(),
+		Result: human.Word(t.GetOutcome(), "TEST_OUTCOME_"), Reason: t.GetReason(), Archive: t.GetArchive().GetVolid(),
 		Files: c.GetFiles(), Bytes: c.GetBytes(), IntactDatabases: c.GetIntactDatabases(), Damaged: terminal.EmptyIfNil(c.GetDamaged()),
 		NotChecked: terminal.EmptyIfNil(c.GetUnchecked()), PassedAt: terminal.TimestampOrNull(t.GetPassed()), GoodArchive: t.GetGood().GetVolid(),
 	}
@@ -61,14 +63,14 @@ func volumesTestCommand(env *command.Env) *cobra.Command {
 	var o applyOptions
 	req := &controllerv1.TestVolumesRequest{}
 	cmd := &cobra.Command{
-		Use: "test [GUEST...]", Short: "Check that the newest backups hold the files",
-		Long: `test reads each guest's newest backup in full, and checks its data disks. It counts the
-files of each volume, and checks the integrity of each SQLite database. No live file
-changes, and nothing restarts.
+		Use: "test [GUEST|VOLUME...]", Short: "Check that the newest backups hold the files",
+		Long: `test reads each guest's newest backup in full. It counts the files of each volume, and
+checks each SQLite database. No live file changes, and nothing restarts.
 
-A volume fails if a database is damaged, or if it had files at the last test and is now
-empty or missing. The newest backup that has passed is protected from pruning. It stays
-protected after a failure, and after its guest is deleted.
+A volume fails if a database is damaged or emptied, or if it has lost all its files, or
+more than half and at least 20. The newest backup that has passed is protected from
+pruning until another one passes. After --accept VOLUME, later tests compare that volume
+with the accepted number of files.
 
 Exit code 0 if all volumes have passed, and 3 if one has failed or was not tested.`,
 		Example: "  hlctl volumes test\n  hlctl volumes test --accept worker",
@@ -213,11 +215,11 @@ func showTestResults(env *command.Env, results []*homelabv1.VolumeTest) {
 		}
 		if t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 			goBack, accept := words.FailedTestFixes(t, env.Now())
-			lines = append(lines, goBack.String(), accept.String())
+			lines = append(lines, goBack.ForSpec(t.GetSpec()).String(), accept.ForSpec(t.GetSpec()).String())
 		}
 
 		outcome := strings.ReplaceAll(human.Word(t.GetOutcome(), "TEST_OUTCOME_"), "-", " ")
-		rows = append(rows, terminal.PlainRow(t.GetName(), backup, outcome, strings.Join(lines, "\n")))
+		rows = append(rows, terminal.PlainRow(human.Join(": ", t.GetSpec(), t.GetName()), backup, outcome, strings.Join(lines, "\n")))
 	}
 	env.PrintTable([]string{"VOLUME", "BACKUP", "RESULT", ""}, rows)
 }

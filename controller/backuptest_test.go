@@ -4,14 +4,18 @@ import (
 	"context"
 	"errors"
 	"path"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -85,17 +89,35 @@ func newFleetWithBackup(t *testing.T) *sweptFleet {
 	return f
 }
 
+func (f *sweptFleet) applyBackups(keys string) string {
+	f.T.Helper()
+	f.Write("homelab.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {"+keys+"}\n"...))
+	return f.mustExit(0, "apply -f homelab.yaml --yes")
+}
+
 func (f *sweptFleet) enableWeeklyTests() {
 	f.T.Helper()
-	f.Write("homelab.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {test: weekly}\n"...))
-	expect.Contains(f.T, f.mustExit(0, "apply -f homelab.yaml --yes"), "backups.test")
+	expect.Contains(f.T, f.applyBackups("test: weekly"), "backups.test")
+}
+
+// passNight makes a backup with that many files after a while, prunes all but three archives and the protected ones, and lets the
+// controller do what is due.
+func (f *sweptFleet) passNight(after time.Duration, files int64) {
+	f.clock.advance(after - time.Hour)
+	f.addBackup(&homelabv1.VolumeContent{Files: files})
+	f.withLock(func() {
+		old := slices.Clone(f.files.archives[:max(0, len(f.files.archives)-3)])
+		f.files.archives = slices.DeleteFunc(f.files.archives, func(a *homelabv1.Archive) bool { return slices.Contains(old, a) && !a.GetProtected() })
+	})
+
+	f.c.watcher.RefreshArchives(f.T.Context())
+	f.c.reconcileOnce(f.T)
+	expect.NoError(f.T, "Check", f.c.watcher.Check(f.T.Context()))
 }
 
 func TestProtectionFollowsTheBackupsThatPass(t *testing.T) {
 	t.Parallel()
 	f := newFleetWithBackup(t)
-	_, doctor := f.hlctl(t.Context(), "doctor")
-	expect.Contains(t, doctor, "never tested")
 
 	expect.Contains(t, f.mustExit(0, "volumes test worker-1 --yes"), "3 files restored")
 	f.mustProtect("1.vma")
@@ -157,10 +179,14 @@ func TestUnattendedTestRunsOncePerIntervalUnlessPaused(t *testing.T) {
 
 	expect.Equal(t, "tests at first", testsAfter(0), 1)
 	expect.Equal(t, "bandwidth", f.files.tests[0].GetBandwidth(), 40<<20)
-	expect.Equal(t, "tests after six days", testsAfter(6*day), 1)
+	f.passNight(5*day, 3)
+	expect.Equal(t, "tests after five days", testsAfter(0), 1)
+	expect.Equal(t, "tests without a new backup", testsAfter(5*day), 1)
+	expect.Absent(t, f.mustExit(0, "status"), "overdue")
 
 	f.c.pauseNow(t, "not now")
-	expect.Equal(t, "tests during a pause", testsAfter(4*day), 1)
+	f.passNight(day, 3)
+	expect.Equal(t, "tests during a pause", testsAfter(2*day), 1)
 	expect.Contains(t, f.mustExit(0, "status"), "The test of the backup of worker-1 is overdue")
 
 	f.c.resumeNow(t, "")
@@ -168,7 +194,7 @@ func TestUnattendedTestRunsOncePerIntervalUnlessPaused(t *testing.T) {
 	expect.Absent(t, f.mustExit(0, "status"), "overdue")
 }
 
-func TestNoTestRunsUnattendedByDefault(t *testing.T) {
+func TestNoTestRunsUnattendedWithoutABackupStorage(t *testing.T) {
 	t.Parallel()
 	f := newFleetWithBackup(t)
 
@@ -239,4 +265,121 @@ func TestUnattendedTestGivesWay(t *testing.T) {
 			expect.Contains(t, f.describe(), "copies 0")
 		})
 	}
+}
+
+func TestUnattendedTestGivesWayToAPerson(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.enableWeeklyTests()
+	reads := make(chan struct{})
+	f.files.whileUnpacking = func() {
+		f.files.whileUnpacking = nil
+		close(reads)
+	}
+	sp := must(f.c.Specs(t.Context())).Managed()[0].Complete
+	f.c.reconciler.Reconcile(t.Context(), sp, must(f.c.ReadState(t.Context(), sp, rpc.ProbeGuests)))
+
+	<-reads
+	expect.Contains(t, f.mustExit(0, "volumes test worker-1 --yes"), "3 files restored")
+}
+
+func TestUnreadableVolumeIsANoteAndNeverOverdue(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.enableWeeklyTests()
+	f.withLock(func() { f.files.saved = &homelabv1.VolumeContent{Unsupported: "worker-1 needs python3"} })
+
+	f.c.reconcileOnce(t)
+	f.clock.advance(20 * day)
+
+	_, doctor := f.hlctl(t.Context(), "doctor")
+	expect.Contains(t, doctor, "The backup of apps/photos cannot be tested: worker-1 needs")
+	expect.Absent(t, doctor, "The test of the backup")
+}
+
+func TestRestoreSkipsABackupThatHasFailed(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.mustRun("volumes test worker-1 --yes")
+	f.addBackup(&homelabv1.VolumeContent{Files: 3, Damaged: []string{"app.db"}})
+	expect.Contains(t, f.mustExit(0, "volumes"), "passed (backup of")
+	f.mustExit(3, "volumes test apps/photos --yes")
+
+	expect.Contains(t, f.mustExit(0, "volumes ls apps/photos"), "2.vma failed", "1.vma passed")
+	expect.Contains(t, f.mustExit(2, "volumes restore apps/photos/app.db --dry-run"), "(1 h ago)", "has failed its test there", "--from 2.vma")
+
+	f.addBackup(&homelabv1.VolumeContent{Files: 3})
+	expect.Contains(t, f.mustExit(2, "volumes restore apps/photos --dry-run"), "may have the same fault", "--from 1.vma")
+
+	f.withLock(func() { f.files.archives = f.files.archives[1:2] })
+	f.mustRun("volumes")
+	_, refusal := f.hlctl(t.Context(), "volumes", "restore", "apps/photos", "--yes")
+	expect.Contains(t, refusal, "each backup", "--from 2.vma")
+	expect.Contains(t, f.mustExit(1, "volumes test --accept apps/fotos --yes"), "no guest or volume apps/fotos")
+}
+
+// newFleetWithNightlyBackups has only backups.storage, and 200 files in its first night.
+func newFleetWithNightlyBackups(t *testing.T) *sweptFleet {
+	t.Helper()
+	f := newFleetWithBackup(t)
+	f.applyBackups("storage: local")
+	f.passNight(day, 200)
+	return f
+}
+
+func (f *sweptFleet) addWebhook() *webhook {
+	hook := newWebhook(f.T)
+	must(f.c.client.AddNotifyUrl(f.T.Context(), &controllerv1.AddNotifyUrlRequest{Url: hook.url}))
+	return hook
+}
+
+// notifiedKinds returns the kind of each problem that was sent. It omits those whose remedy does not follow the test's clock.
+func (w *webhook) notifiedKinds() (kinds []string) {
+	for _, match := range regexp.MustCompile(`\((?:warning|critical), ([\w-]+)\)`).FindAllStringSubmatch(w.received(), -1) {
+		if !slices.Contains([]string{"certificate-expires", "backup-overdue", "snapshot-overdue"}, match[1]) {
+			kinds = append(kinds, match[1])
+		}
+	}
+	return kinds
+}
+
+func TestWipedLibraryIsReportedOnceAndComesBackAfterSixtyNights(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithNightlyBackups(t)
+	hook := f.addWebhook()
+
+	for range 60 {
+		f.passNight(day, 1)
+	}
+
+	expect.Equal(t, "tests", f.countTests(), 9)
+	waitUntil(t, "a notification", func() bool { return len(hook.notifiedKinds()) > 0 })
+	expect.DeepEqual(t, "notifications", hook.notifiedKinds(), []string{"backup-test-failed"})
+	message := hook.received()
+	expect.Contains(t, message, "only 1 file, but had 200 files")
+
+	goBack := regexp.MustCompile(`volumes restore \S+ --from [\w.]+`).FindString(message)
+	expect.Equal(t, "the printed command", goBack, "volumes restore apps/photos --from 2.vma")
+	f.mustProtect("2.vma")
+	goBack = strings.Replace(goBack, "2.vma", "local:backup/2.vma", 1) // hlctl knows a file name by Proxmox's prefix
+	expect.Contains(t, f.mustExit(0, goBack+" --yes"), "60 days ago")
+	expect.Contains(t, f.describe(), "restarts 1")
+}
+
+func TestSixtyHealthyNightsWithADownloadFolderSendNothing(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithNightlyBackups(t)
+	f.addBackup(&homelabv1.VolumeContent{})
+	f.mustExit(3, "volumes test apps/photos --yes")
+	f.mustExit(0, "volumes test --accept apps/photos --yes")
+	f.passNight(day, 0)
+	hook := f.addWebhook()
+
+	for night := range int64(60) {
+		f.passNight(day, night%2*300)
+	}
+
+	expect.None(t, "notifications", hook.notifiedKinds())
+	expect.Equal(t, "tests", f.countTests(), 11)
+	expect.Equal(t, "protected archives", len(f.files.protected()), 1)
 }

@@ -25,6 +25,8 @@ import (
 // sweptFiles is what restores of files change in worker-1. The fleet's mutex guards it.
 type sweptFiles struct {
 	archives []*homelabv1.Archive
+	backups  int // how many were ever made
+	job      *homelabv1.BackupJob
 	saved    *homelabv1.VolumeContent // what the newest archive has of each volume
 	tests    []*homelabv1.FileRestore
 	created  *timestamppb.Timestamp // when the claim was
@@ -56,8 +58,9 @@ func (f *sweptFleet) addBackup(content *homelabv1.VolumeContent) {
 	f.eachVM(func(vm *fakeVM) {
 		if vm.name == "worker-1" {
 			f.files.saved = content
+			f.files.backups++
 			f.files.archives = append(f.files.archives, &homelabv1.Archive{
-				Volid: fmt.Sprintf("local:backup/%d.vma", len(f.files.archives)+1), Vmid: vm.id.GetVmid(), Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(),
+				Volid: fmt.Sprintf("local:backup/%d.vma", f.files.backups), Vmid: vm.id.GetVmid(), Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(),
 				At: at, Disks: map[string]string{"scsi1": "local"},
 			})
 		}
@@ -76,6 +79,9 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 
 	const folder = k3s.StorageDir + "/pvc-1"
 	o.Storages[0].Content = append(o.Storages[0].Content, "backup")
+	if s.job != nil {
+		o.BackupJobs = []*homelabv1.BackupJob{proto.CloneOf(s.job)}
+	}
 	if s.isBackingUp {
 		o.Vms[0].Lock = "backup"
 	}

@@ -359,6 +359,8 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 		if err := f.files.swap(s.GetFiles()); err != nil {
 			return nil, err
 		}
+	case homelabv1.Action_ACTION_SCHEDULE:
+		f.files.job = s.GetBackupJob()
 	case homelabv1.Action_ACTION_REPLACE_PODS:
 		f.files.replacePods()
 	default:

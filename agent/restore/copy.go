@@ -3,11 +3,14 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/homeiac/homelab/agent/archive"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // copyRecordSuffix ends the name of the record of a copy.
@@ -60,6 +63,9 @@ func (r *Restorer) Test(ctx context.Context, req *agentv1.CopyFilesRequest, e st
 		contents = append(contents, content)
 		return err
 	})
+	if errors.Is(err, errdefs.ErrUnsupported) {
+		return slices.Repeat([]*homelabv1.VolumeContent{{Unsupported: err.Error()}}, len(req.GetFiles().GetTargets())), nil
+	}
 	return contents, err
 }
 

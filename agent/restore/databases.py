@@ -1,6 +1,7 @@
 """Checks the SQLite databases below the working directory, which is in the copy of a backup. It needs Python 3.6.
 
-The arguments are the seconds that one database may take, and the folders to leave out. The output is a VolumeContent as JSON.
+The arguments are the seconds that one database may take, the folders to leave out, and with a leading slash the files that were
+databases at an earlier test. The output is a VolumeContent as JSON.
 Each database is intact, damaged or unchecked. Damage needs proof that does not depend on the application's own code.
 """
 
@@ -20,10 +21,13 @@ except ImportError:
 
 INTACT, DAMAGED, UNCHECKED = "intact", "damaged", "unchecked"
 MAX_ENTRIES = 20
+MAX_DATABASES, MAX_NAME_LENGTH = 100, 300  # the names come back on a command line
 DATABASE_MAGIC = b"SQLite format 3\0"
 DATABASE_NAME = re.compile(rb"\.(db|sqlite[^/]*)$")
 MIN_PAGE_SIZE = 512
 JOURNAL_MAGIC = bytes.fromhex("d9d505f920a163d7")
+STRUCTURE_FINDING = "*** in database "
+MISSING_COLLATION = re.compile(r"no such collation sequence: (.*)")
 INDEX_FINDING = re.compile(r"(row \d+ missing from|non-unique entry in|wrong # of entries in) index (.*)", re.DOTALL)
 
 
@@ -52,8 +56,8 @@ def may_be_database(path, status):
     return stat.S_ISREG(status.st_mode) and (has_pages or DATABASE_NAME.search(path))
 
 
-def check_all(seconds, left_out):
-    """Yields the path, the verdict and the reason for each database, and for what cannot be read."""
+def check_all(seconds, left_out, known, databases):
+    """Yields the path, the verdict and the reason for each database, and for what cannot be read. It adds to databases."""
     paths = [b"/"]
     while paths:
         path = paths.pop()
@@ -62,7 +66,10 @@ def check_all(seconds, left_out):
             if stat.S_ISDIR(status.st_mode) and path not in left_out:
                 paths += [os.path.join(path, name) for name in sorted(os.listdir(path), reverse=True)]
             elif may_be_database(path, status) and read_at(path, 0, len(DATABASE_MAGIC)) == DATABASE_MAGIC:
+                databases.append(path)
                 yield (path, *check_file(path, seconds))
+            elif path in known and stat.S_ISREG(status.st_mode):  # it is empty, cut short, or has lost its header
+                yield path, DAMAGED, ""
         except FileNotFoundError:  # SQLite has removed a journal
             pass
         except OSError as error:
@@ -127,17 +134,44 @@ def check_database(path):
         db.execute("PRAGMA locking_mode = EXCLUSIVE")  # then SQLite ignores the file -shm
         db.execute("PRAGMA ignore_check_constraints = ON")
 
+        return check_integrity(db)
+    except sqlite3.Error as error:
+        return DAMAGED if is_malformed(error) else UNCHECKED, str(error)
+
+
+def is_malformed(error):
+    """Python has SQLite's error codes only since 3.11. A schema that is too new has the same code, but another text."""
+    return str(error) == "database disk image is malformed"
+
+
+def check_integrity(db):
+    try:
         # With the default of 100, findings that prove nothing could hide one that does.
         for (finding,) in db.execute("PRAGMA integrity_check(1000000)"):
             if is_proof(db, finding):
                 return DAMAGED, ""
-    except sqlite3.Error as error:
-        # Python has SQLite's error codes only since 3.11. A schema that is too new has the same code, but another text.
-        return DAMAGED if str(error) == "database disk image is malformed" else UNCHECKED, str(error)
+    except sqlite3.OperationalError as error:  # the application has its own collation or function
+        return check_structure(db, str(error))
 
     if finding != "ok":
         return UNCHECKED, "only its application can judge this: " + finding
     return open_virtual_tables(db)
+
+
+def check_structure(db, reason):
+    """quick_check does not compare the entries of an index, but it needs each collation to exist."""
+    try:
+        findings = db.execute("PRAGMA quick_check(1000000)").fetchall()
+    except sqlite3.OperationalError as error:
+        missing = MISSING_COLLATION.fullmatch(str(error))
+        if not missing:
+            raise
+        db.create_collation(missing.group(1), lambda a, b: (a > b) - (a < b))
+        return check_structure(db, reason)
+
+    if any(finding.startswith(STRUCTURE_FINDING) for (finding,) in findings):
+        return DAMAGED, ""
+    return UNCHECKED, reason + "; quick_check has found no damage"
 
 
 def open_virtual_tables(db):
@@ -152,7 +186,7 @@ def open_virtual_tables(db):
 
 def is_proof(db, finding):
     """Accepts only findings about the structure of the file, and about indexes that no function computes."""
-    if finding.startswith("*** in database "):
+    if finding.startswith(STRUCTURE_FINDING):
         return True
     match = INDEX_FINDING.fullmatch(finding)
     if not match:
@@ -183,15 +217,24 @@ def shorten(entries):
 
 def main():
     seconds = float(sys.argv[1])
-    left_out = [b"/" + os.fsencode(name) for name in sys.argv[2:]]
+    left_out = [b"/" + os.fsencode(name) for name in sys.argv[2:] if not name.startswith("/")]
+    known = {name.encode("utf-8", "surrogateescape") for name in sys.argv[2:] if name.startswith("/")}
     confine()
 
     found = {INTACT: [], DAMAGED: [], UNCHECKED: []}
-    for path, verdict, reason in check_all(seconds, left_out):
+    databases = []
+    for path, verdict, reason in check_all(seconds, left_out, known, databases):
         name = decode(path[1:])
         found[verdict].append("%s: %.200s" % (name, reason) if verdict == UNCHECKED else name)
 
-    print(json.dumps({"intact_databases": len(found[INTACT]), "damaged": shorten(found[DAMAGED]), "unchecked": shorten(found[UNCHECKED])}))
+    names = [decode(path[1:]) for path in sorted(databases, key=len) if len(path) <= MAX_NAME_LENGTH]
+    content = {
+        "intact_databases": len(found[INTACT]),
+        "damaged": shorten(found[DAMAGED]),
+        "unchecked": shorten(found[UNCHECKED]),
+        "databases": [name for name in names if name not in found[DAMAGED]][:MAX_DATABASES],
+    }
+    print(json.dumps(content))
 
 
 main()

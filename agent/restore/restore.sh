@@ -12,6 +12,7 @@
 #
 # The file was-empty says that the restore has found no files to set aside.
 verb=$1 top=${2%/} entry=$3 volume=$4 path=$5 disk_file=$6 source=$7 program=$8
+shift 8 # the rest are for the program of a scan
 export LC_ALL=C
 set -e
 store=$top/.hl-restore
@@ -138,6 +139,10 @@ mount_part() {
 			mount -t ext4 -o "$options" "$disk_file" $backup
 		;;
 	xfs) mount -t xfs -o "$options,nouuid" "$disk_file" $backup ;;
+	btrfs | zfs_member | LVM2_member | crypto_LUKS) # the volume may be there, beside a /boot with ext4
+		unreadable=1
+		return 0
+		;;
 	*) return 0 ;;
 	esac
 	mounted=1
@@ -147,6 +152,7 @@ mount_part() {
 mount_backup() {
 	mkdir -p $backup
 	tried=
+	unreadable=
 	for part in 0,0 $(partx -rg -o START,SECTORS "$disk_file" 2>/dev/null | tr ' ' ,); do
 		mounted=
 		mount_part $((${part%,*} * 512)) $((${part#*,} * 512))
@@ -157,6 +163,7 @@ mount_backup() {
 		umount $backup
 	done
 	[ -n "$tried" ] || refuse file-system
+	[ -z "$unreadable" ] || refuse file-system
 	refuse missing "" ""
 }
 
@@ -231,7 +238,7 @@ scan() {
 	echo "$files ${used%%[!0-9]*}"
 
 	cd "./$source"
-	[ -n "$source" ] || set -- .hl-restore lost+found
+	[ -n "$source" ] || set -- .hl-restore lost+found "$@"
 	nice -n 19 python3 -I -B -c "$program" 1800 "$@"
 
 	cd /
@@ -378,7 +385,8 @@ discard() {
 case $verb in
 check) check ;;
 check-undo) check_undo ;;
-copy | scan) $verb ;;
+copy) copy ;;
+scan) scan "$@" ;;
 swap | undo | discard)
 	finish
 	$verb

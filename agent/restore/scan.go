@@ -17,8 +17,9 @@ import (
 var databasesScript string
 
 const (
-	// maxEntries is also the limit of databases.py, but a guest is not trusted to keep it.
+	// maxEntries and maxDatabases are also the limits of databases.py, but a guest is not trusted to keep them.
 	maxEntries     = 20
+	maxDatabases   = 100
 	maxEntryLength = 1000
 )
 
@@ -33,7 +34,11 @@ func scanVolume(ctx context.Context, shell Shell, t target, disk savedDisk) (*ho
 	if res.Exit == exitRefused && (refusal == "missing" || refusal == "link") {
 		return &homelabv1.VolumeContent{Missing: true}, nil
 	}
-	if err := t.checkResult(verbScan, res); err != nil {
+	err = t.checkResult(verbScan, res)
+	if res.Exit == exitRefused && (refusal == "file-system" || refusal == "no-fuse") {
+		return &homelabv1.VolumeContent{Unsupported: strings.TrimPrefix(err.Error(), t.GetName()+": ")}, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 
@@ -60,14 +65,15 @@ func parseScan(out string) (_ *homelabv1.VolumeContent, ok bool) {
 		Files:           files,
 		Bytes:           kib << 10,
 		IntactDatabases: found.GetIntactDatabases(),
-		Damaged:         escapeEntries(found.GetDamaged()),
-		Unchecked:       escapeEntries(found.GetUnchecked()),
+		Damaged:         escapeEntries(found.GetDamaged(), maxEntries),
+		Unchecked:       escapeEntries(found.GetUnchecked(), maxEntries),
+		Databases:       escapeEntries(found.GetDatabases(), maxDatabases),
 	}, true
 }
 
 // escapeEntries limits a list from a guest, and makes each entry safe for one line of a terminal.
-func escapeEntries(entries []string) (safe []string) {
-	for _, entry := range entries[:min(len(entries), maxEntries)] {
+func escapeEntries(entries []string, limit int) (safe []string) {
+	for _, entry := range entries[:min(len(entries), limit)] {
 		var line strings.Builder
 		for _, r := range fmt.Sprintf("%.*s", maxEntryLength, entry) {
 			if strconv.IsPrint(r) {

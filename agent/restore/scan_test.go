@@ -29,6 +29,7 @@ func TestBackupIsScannedOnARealDisk(t *testing.T) {
 	}
 
 	run("databases", (*realGuest).scanDatabases)
+	run("emptied databases", (*realGuest).scanEmptiedDatabases)
 	run("count", (*realGuest).countFiles)
 	run("missing", (*realGuest).scanMissingFolders)
 	run("under writes", (*realGuest).scanImagesTakenUnderWrites)
@@ -76,7 +77,8 @@ var verdicts = map[string]string{
 	"cut_short":                  "0 intact; damaged db",
 	"torn":                       "0 intact; damaged db",
 	"torn_behind_other_findings": "0 intact; damaged db",
-	"own_collation":              "0 intact; unchecked db: no such collation",
+	"own_collation":              "0 intact; unchecked db: no such collation sequence: mine; quick_check has found no damage",
+	"own_collation_zeroed":       "0 intact; damaged db",
 	"own_function":               "0 intact; unchecked db: unknown function",
 	"own_module":                 "0 intact; unchecked db: no such module",
 	"own_tokenizer":              "0 intact; unchecked db: unknown tokenizer",
@@ -110,6 +112,20 @@ func (g *realGuest) scanDatabases() {
 	expect.Equal(g.t, "links", describeDatabases(g.scan("links")), "0 intact")
 	expect.DeepEqual(g.t, "the end of a long list", g.scan("many").GetDamaged()[maxEntries-2:], []string{"18", "and 6 more"})
 	expect.Equal(g.t, "the live disk and the files outside", g.sh(describeLive), live)
+}
+
+func (g *realGuest) scanEmptiedDatabases() {
+	g.writeVolumes("intact")
+	g.sh(`cd "$disk/intact"; mkdir scan; mv db scan; : >emptied; : >new.db; head -c 4096 /dev/zero >zeroed`)
+	g.backUp()
+	t := g.target(path.Join(disk, "intact"), "")
+	t.Databases = []string{"scan/db", "emptied", "zeroed", "deleted"}
+
+	content, err := scanVolume(g.t.Context(), g, t, g.savedDisk())
+
+	expect.NoError(g.t, "scan", err)
+	expect.Equal(g.t, "verdicts", describeDatabases(content), "1 intact; damaged emptied; damaged zeroed")
+	expect.DeepEqual(g.t, "databases", content.GetDatabases(), []string{"scan/db"})
 }
 
 func (g *realGuest) countFiles() {

@@ -89,14 +89,23 @@ func checkCanRead(ctx context.Context, shell *guest.Shell, name string) error {
 
 	res, err := shell.Run(ctx, "command -v python3 && [ -e /dev/fuse ]", nil)
 	if err == nil && res.Exit != 0 {
-		return errdefs.Errorf(errdefs.ErrRefused, "%s needs python3 and FUSE to read a backup\n%s", name, seeManualSteps)
+		return asUnsupported(errdefs.Errorf(errdefs.ErrRefused, "%s needs python3 and FUSE to read a backup\n%s", name, seeManualSteps))
 	}
 	return err
 }
 
+// asUnsupported marks a refusal that no later attempt can avoid. Its outermost kind stays ErrRefused.
+func asUnsupported(refusal error) error {
+	return errdefs.Errorf(errdefs.ErrRefused, "%w", errdefs.Errorf(errdefs.ErrUnsupported, "%w", refusal))
+}
+
 // buildScript returns the command for a verb. program is the Python script that the verb needs.
 func (t target) buildScript(v verb, program string) string {
-	return "sh -c " + sh.Quote(sh.WithArgs(restoreScript, string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), t.GetPath(), savedDiskFile, t.GetSource(), program))
+	args := []string{string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), t.GetPath(), savedDiskFile, t.GetSource(), program}
+	for _, name := range t.GetDatabases() {
+		args = append(args, "/"+name)
+	}
+	return "sh -c " + sh.Quote(sh.WithArgs(restoreScript, args...))
 }
 
 // checkResult returns the refusal or the failure of restore.sh.
@@ -125,7 +134,7 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 
 	switch kind {
 	case "missing":
-		listing := cmp.Or(strings.TrimSpace(strings.Join(escapeEntries(details[1:]), "\n  ")), "nothing")
+		listing := cmp.Or(strings.TrimSpace(strings.Join(escapeEntries(details[1:], maxEntries), "\n  ")), "nothing")
 		return remediation.Textf("the backup does not have that path; in %s, it has:\n  %s\nno file was changed\n%v", t.volumeName()+details[0], listing, older)
 	case "empty":
 		return remediation.Textf("the volume is empty in that backup\n%v", older)

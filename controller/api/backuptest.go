@@ -8,12 +8,14 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/reconcile"
+	"github.com/homeiac/homelab/controller/records"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // TestVolumes tests the newest backups of guests.
@@ -29,9 +31,9 @@ func (s *Service) TestVolumes(req *controllerv1.TestVolumesRequest, stream contr
 	}
 
 	if req.GetAccept() && len(req.GetGuests()) == 0 {
-		return errdefs.Errorf(errdefs.ErrInvalid, "name the guests whose new state you accept")
+		return errdefs.Errorf(errdefs.ErrInvalid, "name the volumes or guests whose new state you accept")
 	}
-	specs, guests, err := s.findGuestsToTest(ctx, req.GetGuests())
+	specs, names, err := s.findSpecsToTest(ctx, req.GetGuests())
 	if err != nil {
 		return err
 	}
@@ -45,12 +47,18 @@ func (s *Service) TestVolumes(req *controllerv1.TestVolumesRequest, stream contr
 
 	p := &homelabv1.Plan{}
 	var tests []reconcile.BackupTest
+	known := map[string]bool{}
 	for _, sp := range specs {
-		more, err := s.planBackupTests(ctx, sp, guests, req, p)
+		more, err := s.planBackupTests(ctx, sp, names, req.GetAccept(), p, known)
 		if err != nil {
 			return err
 		}
 		tests = append(tests, more...)
+	}
+	for _, name := range names {
+		if !known[name] {
+			return errdefs.Errorf(errdefs.ErrNotFound, "there is no guest or volume %s; %v", name, remediation.ListBackups.To("to see the volumes and their guests"))
+		}
 	}
 	if err := stream.Send(&controllerv1.TestVolumesResponse{Plan: p}); err != nil || req.GetDryRun() {
 		return err
@@ -62,8 +70,8 @@ func (s *Service) TestVolumes(req *controllerv1.TestVolumesRequest, stream contr
 	})
 }
 
-// findGuestsToTest returns the Specs that the caller means, and the guests that the names stand for.
-func (s *Service) findGuestsToTest(ctx context.Context, names []string) (specs []*spec.Spec, guests []string, err error) {
+// findSpecsToTest returns the Specs that the caller means, and the names with each pool replaced by its guests.
+func (s *Service) findSpecsToTest(ctx context.Context, names []string) (specs []*spec.Spec, expanded []string, err error) {
 	set, err := s.Fleet.Specs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -73,18 +81,12 @@ func (s *Service) findGuestsToTest(ctx context.Context, names []string) (specs [
 			specs = append(specs, one.Complete)
 		}
 	}
-
-	guests = set.ExpandPools(names...)
-	for _, name := range guests {
-		if !slices.ContainsFunc(specs, func(sp *spec.Spec) bool { return sp.Guests[name] != nil }) {
-			return nil, nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest %s; %v", name, remediation.ListBackups.To("to see the guests that have volumes"))
-		}
-	}
-	return specs, guests, nil
+	return specs, set.ExpandPools(names...), nil
 }
 
-// planBackupTests adds the tests for the guests of a Spec to p, and returns them. Without guests, it takes all that have data.
-func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, guests []string, req *controllerv1.TestVolumesRequest, p *homelabv1.Plan) (tests []reconcile.BackupTest, _ error) {
+// planBackupTests adds the tests for the guests of a Spec to p, and returns them. Without names, it takes all guests that have data.
+// It adds the names of the Spec's guests and volumes to known.
+func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, names []string, accept bool, p *homelabv1.Plan, known map[string]bool) (tests []reconcile.BackupTest, _ error) {
 	w, err := s.Fleet.Observe(ctx, sp, fleet.PlanOptions{}, true)
 	if err != nil {
 		return nil, err
@@ -92,16 +94,26 @@ func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, guests []s
 
 	st := s.Fleet.Assess(sp, w)
 	for _, g := range st.Guests {
-		if len(guests) > 0 && !slices.Contains(guests, g.Name) {
-			continue
-		}
-
 		t := plan.MakeBackupTest(st, g)
-		if len(t.Targets)+len(t.Others) == 0 {
+		volumes := slices.Concat(t.Targets, t.Others)
+		known[g.Name] = true
+		named := records.Acceptance{All: slices.Contains(names, g.Name)}
+		for _, v := range volumes {
+			known[v.GetName()] = true
+			if slices.Contains(names, v.GetName()) {
+				named.Volumes = append(named.Volumes, v.GetName())
+			}
+		}
+		isWanted := len(names) == 0 || named.All || len(named.Volumes) > 0
+		if !isWanted || len(volumes) == 0 {
 			continue
 		}
 
-		tests = append(tests, reconcile.BackupTest{Spec: sp, Guest: g.Name, Accept: req.GetAccept()})
+		test := reconcile.BackupTest{Spec: sp, Guest: g.Name}
+		if accept {
+			test.Accept = named
+		}
+		tests = append(tests, test)
 		if t.Step != nil {
 			p.Steps = append(p.Steps, t.Step)
 		}
@@ -111,11 +123,18 @@ func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, guests []s
 			}
 		}
 		for _, v := range g.Record.BackupTest.Volumes {
-			if req.GetAccept() && v.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
-				text := v.GetName() + " is accepted, although " + v.GetReason() + "; the last good backup may then be pruned"
-				p.Notes = append(p.Notes, blocker.Warning(text).Note(g.Name, g.Want.Host))
+			if test.Accept.Covers(v) {
+				p.Notes = append(p.Notes, warnOfAcceptance(v, test.Accept).Note(g.Name, g.Want.Host))
 			}
 		}
 	}
 	return tests, nil
+}
+
+func warnOfAcceptance(v *homelabv1.VolumeTest, a records.Acceptance) blocker.Reason {
+	text := v.GetName() + " is accepted, although " + v.GetReason() + "; the last good backup may then be pruned"
+	if a.KeepsCount(v) {
+		text += "\nlater tests compare the volume with " + human.Files(v.GetContent().GetFiles()) + ", however many it gets"
+	}
+	return blocker.Warning(text)
 }

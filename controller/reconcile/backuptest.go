@@ -26,19 +26,26 @@ const unattendedBandwidth = 40 << 20
 type BackupTest struct {
 	Spec   *spec.Spec
 	Guest  string
-	Accept bool // the failures of the last test become the normal state
+	Accept records.Acceptance
 
 	unattended bool
 }
 
 // TestBackups tests one backup after the other, and sends their events and results. When ctx ends, no further test begins.
 func (r *Reconciler) TestBackups(ctx context.Context, tests []BackupTest, send func(*controllerv1.TestVolumesResponse)) error {
-	if !r.testing.CompareAndSwap(false, true) {
+	if !r.testRequested.CompareAndSwap(false, true) {
 		return errdefs.Errorf(errdefs.ErrBusy, "another backup is being tested; %v", remediation.ListBackups.To("to see the results afterwards"))
 	}
-	defer r.testing.Store(false)
+	defer r.testRequested.Store(false)
 	r.runs.Add(1)
 	defer r.runs.Done()
+
+	for !r.testing.CompareAndSwap(false, true) { // an unattended test gives way
+		if !sleep.For(ctx, r.engine.Timing.Poll) {
+			return ctx.Err()
+		}
+	}
+	defer r.testing.Store(false)
 
 	for _, t := range tests {
 		if why := r.whyTestMustEnd(ctx, t); why != "" {
@@ -60,10 +67,8 @@ func (r *Reconciler) testBackup(ctx context.Context, t BackupTest, report func(*
 		return nil, err
 	}
 	rec := w.Guests[t.Guest]
-	if t.Accept {
-		rec.BackupTest = rec.BackupTest.WithFailuresAccepted()
-		w.Guests[t.Guest] = rec
-	}
+	rec.BackupTest = rec.BackupTest.WithAccepted(t.Accept)
+	w.Guests[t.Guest] = rec
 
 	st := r.fleet.Assess(t.Spec, w)
 	planned := plan.MakeBackupTest(st, st.Guest(t.Guest))
@@ -81,7 +86,14 @@ func (r *Reconciler) testBackup(ctx context.Context, t BackupTest, report func(*
 			}
 		}
 	}()
-	return r.engine.TestBackup(ctx, t.Spec, rec, planned, report)
+
+	results, err := r.engine.TestBackup(ctx, t.Spec, rec, planned, report)
+	if len(w.Others) > 0 {
+		for _, v := range results {
+			v.Spec = t.Spec.Name
+		}
+	}
+	return results, err
 }
 
 // whyTestMustEnd says what a test must give way to now, or returns "". A periodic snapshot would otherwise end each long test.
@@ -96,6 +108,9 @@ func (r *Reconciler) whyTestMustEnd(ctx context.Context, t BackupTest) string {
 		return ""
 	}
 
+	if r.testRequested.Load() {
+		return "a user has begun a test"
+	}
 	if holder, held, _ := r.fleet.Store.RunLock.Holder(ctx); held && holder.By != BySnapshots && holder.By != ByPruning {
 		return "a run has begun"
 	}
@@ -139,9 +154,6 @@ func (r *Reconciler) testBackupIfDue(sp *spec.Spec, w fleet.State) {
 			return
 		}
 
-		listing, cancel := context.WithTimeout(r.life, fleet.RequestedListTimeout)
-		defer cancel()
-		_, _ = r.fleet.ListArchives(listing, 0) // the test then takes the newest backup that is known
 		if _, err := r.testBackup(r.life, t, func(*homelabv1.Event) {}); err != nil {
 			r.fleet.Log.Warn("backup not tested", "guest", t.Guest, "error", err)
 		}

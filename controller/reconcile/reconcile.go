@@ -41,8 +41,9 @@ type Reconciler struct {
 	cancels   cancelRegistry
 	tasks     sync.Map // the *specTasks of each store.SpecID
 
-	testing      atomic.Bool  // the test of a backup is in progress
-	fileRestores atomic.Int32 // how many restores of files are being planned or carried out
+	testing       atomic.Bool  // the test of a backup is in progress
+	testRequested atomic.Bool  // a person's test is in progress, or waits for an unattended one to end
+	fileRestores  atomic.Int32 // how many restores of files are being planned or carried out
 }
 
 // New returns the Reconciler of a fleet.

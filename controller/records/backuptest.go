@@ -2,7 +2,9 @@ package records
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -36,7 +38,8 @@ func (t BackupTest) Of(name string) *homelabv1.VolumeTest {
 	return nil
 }
 
-// Judge returns the results of an attempt. found has each volume with its content, or else with the reason why it was not tested.
+// Judge returns the results of an attempt. found has each volume with its content, or else with the reason why it was not tested,
+// and with its outcomes in the archives that still exist.
 func (t BackupTest) Judge(found []*homelabv1.VolumeTest, now time.Time) (results []*homelabv1.VolumeTest) {
 	for _, one := range found {
 		last := t.Of(one.GetName())
@@ -46,10 +49,19 @@ func (t BackupTest) Judge(found []*homelabv1.VolumeTest, now time.Time) (results
 		v.PassedFiles = last.GetPassedFiles()
 		v.Good = last.GetGood()
 		v.Accepted = last.GetAccepted()
+		v.AcceptedFiles = cmp.Or(last, v).AcceptedFiles
+		v.Databases = last.GetDatabases()
+		v.Unsupported = v.GetUnsupported() || v.GetContent().GetUnsupported() != ""
 		v.Outcome, v.Reason = judgeContent(v)
+		if v.GetOutcome() != notTested {
+			v.Outcomes = map[string]homelabv1.TestOutcome{}
+			maps.Copy(v.GetOutcomes(), one.GetOutcomes())
+			v.Outcomes[v.GetArchive().GetVolid()] = v.GetOutcome()
+		}
 		if v.GetOutcome() == passed {
 			v.Passed = timestamppb.New(now)
 			v.PassedFiles = v.GetContent().GetFiles()
+			v.Databases = v.GetContent().GetDatabases()
 			v.Accepted = v.GetContent().GetDamaged() // a database that was repaired counts again
 		}
 		results = append(results, v)
@@ -66,18 +78,39 @@ func judgeContent(v *homelabv1.VolumeTest) (homelabv1.TestOutcome, string) {
 		return failed, v.GetReason()
 	case c == nil:
 		return notTested, v.GetReason()
+	case c.GetUnsupported() != "":
+		return notTested, c.GetUnsupported()
 	case c.GetMissing() && hadFiles:
 		return failed, cmp.Or(v.GetReason(), "the backup lacks the volume") + ", but it had " + human.Files(v.GetPassedFiles())
 	case c.GetMissing():
 		return notTested, "the newest backup does not have it"
-	case c.GetFiles() == 0 && hadFiles:
-		return failed, "it is empty, but had " + human.Files(v.GetPassedFiles())
+	case hasLostFiles(v) && c.GetFiles() == 0:
+		return failed, "it is empty, but had " + human.Files(expectedFiles(v))
+	case hasLostFiles(v):
+		return failed, "it has only " + human.Files(c.GetFiles()) + ", but had " + human.Files(expectedFiles(v))
 	case len(damaged) == 1:
 		return failed, damaged[0] + " is damaged"
 	case len(damaged) > 1:
 		return failed, human.Abbreviate(damaged, 3) + " are damaged"
 	}
 	return passed, ""
+}
+
+// minLostFiles keeps a small volume from failing when its application removes a few files.
+const minLostFiles = 20
+
+// hasLostFiles reports whether a volume has lost all its files, or most of them.
+func hasLostFiles(v *homelabv1.VolumeTest) bool {
+	left := v.GetContent().GetFiles()
+	lost := expectedFiles(v) - left
+	return lost > left && (left == 0 || lost >= minLostFiles)
+}
+
+func expectedFiles(v *homelabv1.VolumeTest) int64 {
+	if v.AcceptedFiles != nil {
+		return v.GetAcceptedFiles()
+	}
+	return v.GetPassedFiles()
 }
 
 // GoodArchive returns the archive that the results let take the place of the protected one, or nil. Something must have passed in that
@@ -114,19 +147,56 @@ func (t BackupTest) WithResults(results []*homelabv1.VolumeTest, good *homelabv1
 	return next
 }
 
-// WithFailuresAccepted returns the record in which the state that has failed the last test is the normal one.
-func (t BackupTest) WithFailuresAccepted() BackupTest {
-	next := t
-	next.Volumes = nil
-	for _, v := range t.Volumes {
-		if v.GetOutcome() == failed && !v.GetArchiveDamaged() { // damage says nothing about the volume's new state
-			v = proto.CloneOf(v)
-			v.Outcome = notTested
-			v.Reason = "its failure was accepted"
-			v.PassedFiles = v.GetContent().GetFiles()
-			v.Accepted = v.GetContent().GetDamaged()
+// Acceptance names the failures whose state a person has accepted as the normal one.
+type Acceptance struct {
+	All bool
+	// Volumes also keep their accepted number of files for all later tests.
+	Volumes []string
+}
+
+// Covers reports whether a result is a failure that is accepted. A damaged archive says nothing about the state of a volume.
+func (a Acceptance) Covers(v *homelabv1.VolumeTest) bool {
+	return v.GetOutcome() == failed && !v.GetArchiveDamaged() && (a.All || slices.Contains(a.Volumes, v.GetName()))
+}
+
+// KeepsCount reports whether later tests of a volume compare with the number of files that has failed.
+func (a Acceptance) KeepsCount(v *homelabv1.VolumeTest) bool {
+	return slices.Contains(a.Volumes, v.GetName()) && !v.GetContent().GetMissing() && hasLostFiles(v)
+}
+
+// WithAccepted returns the record in which the accepted failures are the normal state.
+func (t BackupTest) WithAccepted(a Acceptance) BackupTest {
+	t.Volumes = slices.Clone(t.Volumes)
+	for i, last := range t.Volumes {
+		if !a.Covers(last) {
+			continue
 		}
-		next.Volumes = append(next.Volumes, v)
+
+		v := proto.CloneOf(last)
+		t.Volumes[i] = v
+		v.Outcome = notTested
+		v.Reason = "its failure was accepted"
+		v.PassedFiles = v.GetContent().GetFiles()
+		v.Accepted = v.GetContent().GetDamaged()
+		if a.KeepsCount(last) {
+			v.AcceptedFiles = new(v.GetPassedFiles())
+		} else if hasLostFiles(last) {
+			v.AcceptedFiles = nil
+		}
 	}
-	return next
+	return t
+}
+
+// withGuest returns the record of a guest that is renamed. The name of a volume without a claim begins with that of its guest.
+func (t BackupTest) withGuest(name string) BackupTest {
+	t.Volumes = slices.Clone(t.Volumes)
+	for i, old := range t.Volumes {
+		v := proto.CloneOf(old)
+		v.Guest = name
+		if folder, ok := strings.CutPrefix(v.GetName(), old.GetGuest()+":"); ok {
+			v.Name = name + ":" + folder
+		}
+		t.Volumes[i] = v
+	}
+	return t
 }

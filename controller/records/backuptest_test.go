@@ -15,7 +15,7 @@ type testSeries struct{ BackupTest }
 func (s *testSeries) try(archive string, a *homelabv1.VolumeContent) *homelabv1.VolumeTest {
 	now := time.Unix(1e9, 0)
 	from := &homelabv1.ArchiveTime{Volid: archive}
-	found := []*homelabv1.VolumeTest{{Name: "a", Archive: from, Content: a}, {Name: "b", Archive: from, Content: &homelabv1.VolumeContent{Files: 1}}}
+	found := []*homelabv1.VolumeTest{{Name: "a", Guest: "g", Archive: from, Content: a}, {Name: "b", Archive: from, Content: &homelabv1.VolumeContent{Files: 1}}}
 	results := s.Judge(found, now)
 	s.BackupTest = s.WithResults(results, GoodArchive(results), now)
 	return results[0]
@@ -30,6 +30,11 @@ func TestOnlyAProofFailsAVolume(t *testing.T) {
 		good        string
 	}{
 		"fewer files":              {&content{Files: 9}, &content{Files: 1}, passed, "new"},
+		"19 files lost":            {&content{Files: 20}, &content{Files: 1}, passed, "new"},
+		"20 files lost":            {&content{Files: 21}, &content{Files: 1}, failed, "old"},
+		"half lost":                {&content{Files: 200}, &content{Files: 100}, passed, "new"},
+		"more than half lost":      {&content{Files: 200}, &content{Files: 99}, failed, "old"},
+		"unsupported":              {&content{Files: 9}, &content{Unsupported: "no FUSE"}, notTested, "old"},
 		"emptied":                  {&content{Files: 9}, &content{}, failed, "old"},
 		"gone":                     {&content{Files: 9}, &content{Missing: true}, failed, "old"},
 		"always empty":             {&content{}, &content{}, passed, "new"},
@@ -68,10 +73,56 @@ func TestAcceptedDamageCoversOnlyThatDatabaseUntilItIsRepaired(t *testing.T) {
 	}
 	var s testSeries
 	s.try("1", withDamage("x.db"))
-	s.BackupTest = s.WithFailuresAccepted()
+	s.BackupTest = s.WithAccepted(Acceptance{All: true})
 
 	expect.Equal(t, "the accepted damage", s.try("2", withDamage("x.db")).GetOutcome(), passed)
 	expect.Equal(t, "other damage", s.try("3", withDamage("x.db", "y.db")).GetReason(), "y.db is damaged")
 	s.try("4", withDamage())
 	expect.Equal(t, "damage after a repair", s.try("5", withDamage("x.db")).GetOutcome(), failed)
+}
+
+func TestAcceptedCountLastsOnlyForANamedVolume(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		accept Acceptance
+		counts []int64 // the second is accepted
+		want   homelabv1.TestOutcome
+	}{
+		"a download folder":              {Acceptance{Volumes: []string{"a"}}, []int64{200, 0, 300, 0}, passed},
+		"a tidied library":               {Acceptance{Volumes: []string{"a"}}, []int64{900, 100, 400, 50}, passed},
+		"a tidied library that is wiped": {Acceptance{Volumes: []string{"a"}}, []int64{900, 100, 60, 49}, failed},
+		"its guest":                      {Acceptance{All: true}, []int64{200, 0, 300, 0}, failed},
+		"another volume":                 {Acceptance{Volumes: []string{"b"}}, []int64{200, 0, 0}, failed},
+	} {
+		var s testSeries
+		for i, files := range c.counts {
+			s.try("x", &homelabv1.VolumeContent{Files: files})
+			if i == 1 {
+				s.BackupTest = s.WithAccepted(c.accept)
+			}
+		}
+		expect.Equal(t, name, s.Of("a").GetOutcome(), c.want)
+	}
+}
+
+func TestAcceptedDatabaseLeavesTheCountGuarded(t *testing.T) {
+	t.Parallel()
+	var s testSeries
+	s.try("1", &homelabv1.VolumeContent{Files: 2, Damaged: []string{"x.db"}})
+	s.BackupTest = s.WithAccepted(Acceptance{Volumes: []string{"a"}})
+	s.try("2", &homelabv1.VolumeContent{Files: 200})
+
+	expect.Equal(t, "outcome", s.try("3", &homelabv1.VolumeContent{Files: 2}).GetOutcome(), failed)
+}
+
+func TestResultsFollowARenamedGuest(t *testing.T) {
+	t.Parallel()
+	old := Guest{Name: "docker"}
+	old.BackupTest.Volumes = []*homelabv1.VolumeTest{{Name: "docker:/srv", Guest: "docker", PassedFiles: 7}, {Name: "docker/photos", Guest: "docker"}}
+
+	renamed := old.WithName("apps").BackupTest
+
+	expect.Equal(t, "files of the disk", renamed.Of("apps:/srv").GetPassedFiles(), 7)
+	expect.Equal(t, "guest of the claim", renamed.Of("docker/photos").GetGuest(), "apps")
+	expect.Equal(t, "the old record", old.BackupTest.Of("docker:/srv").GetGuest(), "docker")
 }

@@ -263,6 +263,7 @@ func (r Guest) IsBeforeFirstBoot() bool {
 // WithName returns the record under another name.
 func (r Guest) WithName(name string) Guest {
 	r.Name = name
+	r.BackupTest = r.BackupTest.withGuest(name)
 	if k, ok := mark.ParseRetainedDisk(r.RollbackDiskVM.Name); ok {
 		k.Guest = name
 		r.RollbackDiskVM.Name = k.Name()

@@ -56,7 +56,7 @@ func (s *settings) compareBackups(last, next *spec.Backups) {
 		s.add("backups.retention", false, "%s -> %s", cmp.Or(last.Retention, "default"), cmp.Or(next.Retention, "default"))
 	}
 
-	if was, is := cmp.Or(last.Test, spec.TestOff), cmp.Or(next.Test, spec.TestOff); was != is {
+	if was, is := last.TestSchedule(), next.TestSchedule(); was != is && last.Test != next.Test {
 		s.add("backups.test", false, "%s -> %s", was, is)
 	}
 

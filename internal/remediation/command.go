@@ -100,7 +100,7 @@ func (c Command) IsReadOnly() bool {
 // the whole fleet.
 var perSpecCommands = []Command{
 	Apply, Plan, Destroy, Update, FetchImages, PruneImages, RecreateOutdated, ClearOrphans, K3sStatus, K3sMembers, Upgrade, Snapshot, Restore, Kubeconfig, Defrag, K3sLogs,
-	RestoreFiles,
+	RestoreFiles, TestVolumes,
 	ShowSpec, "k3s kubeconfig", Import,
 }
 

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 	"time"
@@ -18,7 +19,7 @@ type Backups struct {
 	Schedule string `json:",omitzero"`
 	// Retention is the value of prune-backups for the job's archives, or "" to leave that to the storage or the default.
 	Retention string `json:",omitzero"`
-	// Test says how often the controller tests the backups of volumes; "" for never.
+	// Test says how often the controller tests the backups of volumes; "" for the default, which TestSchedule returns.
 	Test BackupTest `json:",omitzero"`
 
 	Folder string // absolute path on a host; "" for none
@@ -37,13 +38,21 @@ const (
 	TestMonthly BackupTest = "monthly"
 )
 
+// TestSchedule returns backups.test, or its default.
+func (b *Backups) TestSchedule() BackupTest {
+	if b.Storage == "" {
+		return cmp.Or(b.Test, TestOff)
+	}
+	return cmp.Or(b.Test, TestWeekly)
+}
+
 // BackupTestInterval returns how often the controller tests the backups of the Spec's volumes, or 0 for never.
 func (s *Spec) BackupTestInterval() time.Duration {
 	const day = 24 * time.Hour
 	if s.Backups == nil {
 		return 0
 	}
-	return map[BackupTest]time.Duration{TestWeekly: 7 * day, TestMonthly: 30 * day}[s.Backups.Test]
+	return map[BackupTest]time.Duration{TestWeekly: 7 * day, TestMonthly: 30 * day}[s.Backups.TestSchedule()]
 }
 
 // DefaultBackupsKeep applies if the Spec has no backups.keep.

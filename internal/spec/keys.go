@@ -546,8 +546,8 @@ var Keys = []Key{
 		How: "the plan lists the archives that will be deleted",
 	},
 	{
-		Path: "backups.test", Form: oneOf(TestOff, TestWeekly, TestMonthly).withDefault("off"),
-		Description: "how often the controller [tests the backups of volumes](volumes.md#test-the-backups). Each test writes a whole VM to the host's disk", Change: Live,
+		Path: "backups.test", Form: oneOf(TestOff, TestWeekly, TestMonthly),
+		Description: "how often the controller [tests the backups of volumes](volumes.md#test-the-backups). Defaults to `weekly` with `backups.storage`, and otherwise to `off`", Change: Live,
 	},
 	{
 		Path: "backups.folder", Form: textForm("path on a host", "/mnt/pve/nas/homelab", hostPathPattern),

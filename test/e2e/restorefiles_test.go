@@ -21,7 +21,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	l := newSteadyLab(t, options{hosts: 1, more: []string{"--layout", "lvm"}})
 	l.addExportedNAS()
 	l.changeSpec(func(d doc) {
-		d["backups"] = doc{"storage": "nas"}
+		d["backups"] = doc{"storage": "nas", "test": "off"} // the stages choose which backup is tested
 		merge(d, doc{"guests": doc{
 			"k3s-1": doc{"dataDisks": []doc{{"slot": "scsi1", "size": "1GiB", "mount": k3s.StorageDir}}},
 			"web":   doc{"host": "pve1", "dataDisks": []doc{{"slot": "scsi1", "size": "1GiB", "mount": "/srv"}}},

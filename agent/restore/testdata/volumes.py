@@ -77,6 +77,11 @@ def own_collation(name="mine"):
     create("CREATE INDEX i ON t (v COLLATE %s);" % name, prepare=lambda db: db.create_collation(name, lambda a, b: (a < b) - (a > b)))
 
 
+def own_collation_zeroed():
+    own_collation()
+    write("db", bytes(PAGE), 3 * PAGE)
+
+
 def own_nocase():
     own_collation("NOCASE")
 

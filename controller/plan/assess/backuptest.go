@@ -8,11 +8,14 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 const (
-	// testRetry is the pause after an attempt that has opened no backup. An attempt may have written a whole VM.
+	// testRetry is the pause after an attempt that has opened no backup. An attempt may have read a whole archive.
 	testRetry = 24 * time.Hour
+	// testLead lets the backup of the same weekday count, although the last test has ended some hours after its backup began.
+	testLead = 12 * time.Hour
 	// testGrace is how long a test may be late. It allows for two retries.
 	testGrace = 2*testRetry + time.Hour
 )
@@ -65,7 +68,7 @@ func (st *State) BackupTestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
 		case slices.Contains(all, last):
 		case last != nil:
 			last = proto.CloneOf(last)
-			last.Overdue = st.isTestOverdue(last)
+			last.Overdue = st.isTestOverdue(last, v)
 			all = append(all, last)
 		case v.GetBackup() != nil:
 			all = append(all, &homelabv1.VolumeTest{Name: words.TargetOf(v), Guest: g.Name})
@@ -74,23 +77,57 @@ func (st *State) BackupTestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
 	return all
 }
 
-func (st *State) isTestOverdue(v *homelabv1.VolumeTest) bool {
+// isTestOverdue reports whether a test is late although it has been attempted, or has had a backup to read for a day.
+func (st *State) isTestOverdue(t *homelabv1.VolumeTest, v *homelabv1.VolumeStatus) bool {
 	interval := st.Spec.BackupTestInterval()
-	due := v.GetSince().AsTime()
-	if v.GetPassed() != nil {
-		due = v.GetPassed().AsTime().Add(interval)
+	due := t.GetSince().AsTime()
+	if t.GetPassed() != nil {
+		due = t.GetPassed().AsTime().Add(interval)
 	}
-	return interval > 0 && st.Now.Sub(due) > testGrace
+	if interval == 0 || t.GetUnsupported() || st.Now.Sub(due) <= testGrace {
+		return false
+	}
+
+	return t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_NOT_TESTED || slices.ContainsFunc(v.GetArchives(), func(a *homelabv1.ArchiveTime) bool {
+		return a.GetAt().AsTime().After(due.Add(-testLead)) && st.Now.Sub(a.GetAt().AsTime()) > testRetry
+	})
 }
 
-// IsBackupTestDue reports whether backups.test asks for a test of the guest's backup now.
+// IsBackupTestDue reports whether backups.test asks for a test of the guest's backup now. A new backup makes a test due, and the
+// time alone does not, so that a test begins while the storage is awake.
 func (st *State) IsBackupTestDue(g *Guest) bool {
 	interval := st.Spec.BackupTestInterval()
 	last := g.Record.BackupTest
-	if interval == 0 || st.Now.Sub(last.Opened) < interval || st.Now.Sub(last.Tried) < testRetry {
+	due := last.Opened.Add(interval - testLead)
+	if interval == 0 || st.Now.Before(due) || st.Now.Sub(last.Tried) < testRetry {
 		return false
 	}
-	return len(st.BackupTestsOf(g)) > 0 || len(last.Volumes) > 0
+
+	newest, _ := st.NewestBackupOf(g)
+	return newest != nil && timeOfBackup(newest).After(due) && (len(st.BackupTestsOf(g)) > 0 || len(last.Volumes) > 0)
+}
+
+// OutcomesOf returns the results of a volume's tests in the archives that still exist.
+func (st *State) OutcomesOf(t *homelabv1.VolumeTest) map[string]homelabv1.TestOutcome {
+	outcomes := map[string]homelabv1.TestOutcome{}
+	for _, list := range st.Desired.Archives {
+		for _, a := range list.Archives {
+			if outcome := words.OutcomeIn(t, a.GetVolid()); outcome != homelabv1.TestOutcome_TEST_OUTCOME_UNSPECIFIED {
+				outcomes[a.GetVolid()] = outcome
+			}
+		}
+	}
+	return outcomes
+}
+
+// TestsOfTarget returns the last tests of the volumes that have files of a target.
+func (st *State) TestsOfTarget(t *FileTarget) (all []*homelabv1.VolumeTest) {
+	for _, v := range st.DataToTest(t.Guest) {
+		if last := t.Guest.Record.BackupTest.Of(words.TargetOf(v)); last != nil && diskslot.Overlap(v.GetPath(), t.FullPath()) {
+			all = append(all, last)
+		}
+	}
+	return all
 }
 
 // RunsBackupOn reports whether Proxmox is backing up a VM on a host.

@@ -69,6 +69,8 @@ type FileTarget struct {
 	Doubt   string
 	// Lacking are the backups that a plan has removed from Backups, because their file lists lack the target.
 	Lacking []FileBackup
+	// Failed are those that it has removed because the target has failed its test in them.
+	Failed []FileBackup
 }
 
 // FileBackup is a backup that has a target's volume.

@@ -108,6 +108,7 @@ func noteOtherBackups(p *planner, req *assess.FilesRequest, work []fileWork) {
 		if hasFrom(req) {
 			warnOfMissingTarget(p, w)
 		} else {
+			noteFailedTests(p, w)
 			noteVersion(p, w)
 		}
 	}

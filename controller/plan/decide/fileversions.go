@@ -9,11 +9,14 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// selectBackups leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it.
+// selectBackups leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it,
+// and in which it has not failed a test.
 func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
 	for i, b := range t.Backups {
 		t.Backups[i].Listed = req.Listed[b.Saved]
@@ -33,13 +36,47 @@ func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) b
 		}
 	}
 	t.Backups = slices.DeleteFunc(t.Backups, assess.FileBackup.Lacks)
-	if len(t.Backups) > 0 || len(t.Lacking) == 0 {
+
+	tests := p.TestsOfTarget(t)
+	hasFailed := func(b assess.FileBackup) bool {
+		return slices.ContainsFunc(tests, func(test *homelabv1.VolumeTest) bool {
+			return words.OutcomeIn(test, b.Volid()) == homelabv1.TestOutcome_TEST_OUTCOME_FAILED
+		})
+	}
+	t.Failed = slices.DeleteFunc(slices.Clone(t.Backups), func(b assess.FileBackup) bool { return !hasFailed(b) })
+	t.Backups = slices.DeleteFunc(t.Backups, hasFailed)
+
+	switch {
+	case len(t.Backups) == 0 && len(t.Failed) > 0:
+		return blocker.Refused("each backup that may have " + t.Name + " has failed its test").With(useFailedBackup(t))
+	case len(t.Backups) > 0 || len(t.Lacking) == 0:
 		return blocker.Reason{}
 	}
 
 	return blocker.Refused(human.Join("; ", "no backup has "+t.Name+" in its list of files", t.Doubt)).With(
 		remediation.ListBackups.To("to see what its folder has and had", path.Dir(t.Name)+"/"),
 		remediation.RestoreFiles.To("to search the newest backup anyway", t.Name, "--from", path.Base(t.Lacking[0].Volid())))
+}
+
+func useFailedBackup(t *assess.FileTarget) remediation.Fix {
+	return remediation.RestoreFiles.To("to use a failed backup anyway", t.Name, "--from", path.Base(t.Failed[0].Volid()))
+}
+
+// noteFailedTests names the newer backups that were skipped, and warns of a backup that was made after one that has failed.
+func noteFailedTests(p *planner, w fileWork) {
+	skipped := slices.DeleteFunc(slices.Clone(w.Failed), func(b assess.FileBackup) bool { return b.At().Before(w.backup.At()) })
+	if len(skipped) > 0 {
+		p.note(w.Guest, blocker.Warning("skipped, because "+w.Name+" has failed its test there: the backup of "+listBackupTimes(p, skipped)).With(useFailedBackup(w.FileTarget)))
+	}
+
+	for _, test := range p.TestsOfTarget(w.FileTarget) {
+		good := test.GetGood()
+		filesAreFaulty := test.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !test.GetArchiveDamaged()
+		if filesAreFaulty && good != nil && w.backup.At().After(good.GetAt().AsTime()) {
+			text := fmt.Sprintf("the backup of %s may have the same fault as the one in which %s has failed its test: %s", p.FormatTime(w.backup.At()), test.GetName(), test.GetReason())
+			p.note(w.Guest, blocker.Warning(text).With(remediation.RestoreFiles.To("to use the backup that has passed", w.Name, "--from", path.Base(good.GetVolid()))))
+		}
+	}
 }
 
 // preferIndexed returns the first of the choices, or a later one that has the same files and can be read faster.
@@ -74,7 +111,7 @@ func noteVersion(p *planner, w fileWork) {
 
 	listed := slices.IndexFunc(w.Backups, assess.FileBackup.Has)
 	switch {
-	case b.Has() && b.Volid() == newest.Volid():
+	case b.Has() && b.Volid() == newest.Volid() && len(w.Failed) == 0:
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the newest version of %s (%s)", when, w.Name, human.Size(b.Listed.GetBytes()))))
 	case hasSameVersion(b, newest) && b.Indexed:
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the same version of %s as that of %s, and is faster to read because it is indexed",

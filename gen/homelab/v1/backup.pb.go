@@ -213,7 +213,7 @@ const (
 	TestOutcome_TEST_OUTCOME_UNSPECIFIED TestOutcome = 0
 	// The files were restored, and no database is damaged.
 	TestOutcome_TEST_OUTCOME_PASSED TestOutcome = 1
-	// A database is damaged, or a volume that had files is empty or missing.
+	// A database is damaged, or a volume has lost most of its files.
 	TestOutcome_TEST_OUTCOME_FAILED TestOutcome = 2
 	// The backup could not be opened.
 	TestOutcome_TEST_OUTCOME_NOT_TESTED TestOutcome = 3
@@ -1724,7 +1724,11 @@ type VolumeContent struct {
 	// The databases that are proven damaged, below the volume's folder.
 	Damaged []string `protobuf:"bytes,5,rep,name=damaged,proto3" json:"damaged,omitempty"`
 	// What could not be checked, each with its reason.
-	Unchecked     []string `protobuf:"bytes,6,rep,name=unchecked,proto3" json:"unchecked,omitempty"`
+	Unchecked []string `protobuf:"bytes,6,rep,name=unchecked,proto3" json:"unchecked,omitempty"`
+	// The SQLite databases in which no damage was found. The list is limited.
+	Databases []string `protobuf:"bytes,7,rep,name=databases,proto3" json:"databases,omitempty"`
+	// Why this guest or this disk cannot be read by design. The other fields are then empty.
+	Unsupported   string `protobuf:"bytes,8,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1801,6 +1805,20 @@ func (x *VolumeContent) GetUnchecked() []string {
 	return nil
 }
 
+func (x *VolumeContent) GetDatabases() []string {
+	if x != nil {
+		return x.Databases
+	}
+	return nil
+}
+
+func (x *VolumeContent) GetUnsupported() string {
+	if x != nil {
+		return x.Unsupported
+	}
+	return ""
+}
+
 // VolumeTest is the last test of a volume's backup.
 type VolumeTest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1830,8 +1848,18 @@ type VolumeTest struct {
 	Overdue bool `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
 	// Whether the test has failed because the whole archive is damaged.
 	ArchiveDamaged bool `protobuf:"varint,20,opt,name=archive_damaged,json=archiveDamaged,proto3" json:"archive_damaged,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the volume was not tested because it cannot be read by design. Its test is never overdue.
+	Unsupported bool `protobuf:"varint,25,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
+	// The databases that had no damage when the volume last passed.
+	Databases []string `protobuf:"bytes,21,rep,name=databases,proto3" json:"databases,omitempty"`
+	// The number of files that a person has accepted for this volume. Later counts are compared with it, and not with passed_files.
+	AcceptedFiles *int64 `protobuf:"varint,22,opt,name=accepted_files,json=acceptedFiles,proto3,oneof" json:"accepted_files,omitempty"`
+	// In which backups the volume has passed or failed, by their volume ids.
+	Outcomes map[string]TestOutcome `protobuf:"bytes,23,rep,name=outcomes,proto3" json:"outcomes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=homelab.v1.TestOutcome"`
+	// The guest's Spec; set only in the response to a test, if the fleet has several Specs.
+	Spec          string `protobuf:"bytes,24,opt,name=spec,proto3" json:"spec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VolumeTest) Reset() {
@@ -1955,6 +1983,41 @@ func (x *VolumeTest) GetArchiveDamaged() bool {
 	return false
 }
 
+func (x *VolumeTest) GetUnsupported() bool {
+	if x != nil {
+		return x.Unsupported
+	}
+	return false
+}
+
+func (x *VolumeTest) GetDatabases() []string {
+	if x != nil {
+		return x.Databases
+	}
+	return nil
+}
+
+func (x *VolumeTest) GetAcceptedFiles() int64 {
+	if x != nil && x.AcceptedFiles != nil {
+		return *x.AcceptedFiles
+	}
+	return 0
+}
+
+func (x *VolumeTest) GetOutcomes() map[string]TestOutcome {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
+func (x *VolumeTest) GetSpec() string {
+	if x != nil {
+		return x.Spec
+	}
+	return ""
+}
+
 // RestoreTarget is a volume, or a file or folder in a volume.
 type RestoreTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,8 +2039,10 @@ type RestoreTarget struct {
 	Entry string `protobuf:"bytes,8,opt,name=entry,proto3" json:"entry,omitempty"`
 	// The volume id of the backup before the chosen one, as advice if that lacks the path; empty if there is none.
 	EarlierArchive string `protobuf:"bytes,9,opt,name=earlier_archive,json=earlierArchive,proto3" json:"earlier_archive,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For a test, the files below the volume's folder that were SQLite databases. One that has lost its header is damaged.
+	Databases     []string `protobuf:"bytes,10,rep,name=databases,proto3" json:"databases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreTarget) Reset() {
@@ -2071,6 +2136,13 @@ func (x *RestoreTarget) GetEarlierArchive() string {
 		return x.EarlierArchive
 	}
 	return ""
+}
+
+func (x *RestoreTarget) GetDatabases() []string {
+	if x != nil {
+		return x.Databases
+	}
+	return nil
 }
 
 var File_homelab_v1_backup_proto protoreflect.FileDescriptor
@@ -2209,14 +2281,16 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x12\x12\n" +
 	"\x04undo\x18\x04 \x01(\bR\x04undo\x12\x1c\n" +
 	"\tbandwidth\x18\x06 \x01(\x03R\tbandwidthJ\x04\b\x03\x10\x04J\x04\b\x05\x10\x06R\astorageR\n" +
-	"spare_vmid\"\xb8\x01\n" +
+	"spare_vmid\"\xf8\x01\n" +
 	"\rVolumeContent\x12\x18\n" +
 	"\amissing\x18\x01 \x01(\bR\amissing\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12)\n" +
 	"\x10intact_databases\x18\x04 \x01(\x05R\x0fintactDatabases\x12\x18\n" +
 	"\adamaged\x18\x05 \x03(\tR\adamaged\x12\x1c\n" +
-	"\tunchecked\x18\x06 \x03(\tR\tunchecked\"\xfe\x03\n" +
+	"\tunchecked\x18\x06 \x03(\tR\tunchecked\x12\x1c\n" +
+	"\tdatabases\x18\a \x03(\tR\tdatabases\x12 \n" +
+	"\vunsupported\x18\b \x01(\tR\vunsupported\"\xa9\x06\n" +
 	"\n" +
 	"VolumeTest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -2232,7 +2306,16 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	" \x01(\v2\x17.homelab.v1.ArchiveTimeR\x04good\x12\x1a\n" +
 	"\baccepted\x18\v \x03(\tR\baccepted\x12\x18\n" +
 	"\aoverdue\x18\f \x01(\bR\aoverdue\x12'\n" +
-	"\x0farchive_damaged\x18\x14 \x01(\bR\x0earchiveDamaged\"\xf3\x01\n" +
+	"\x0farchive_damaged\x18\x14 \x01(\bR\x0earchiveDamaged\x12 \n" +
+	"\vunsupported\x18\x19 \x01(\bR\vunsupported\x12\x1c\n" +
+	"\tdatabases\x18\x15 \x03(\tR\tdatabases\x12*\n" +
+	"\x0eaccepted_files\x18\x16 \x01(\x03H\x00R\racceptedFiles\x88\x01\x01\x12@\n" +
+	"\boutcomes\x18\x17 \x03(\v2$.homelab.v1.VolumeTest.OutcomesEntryR\boutcomes\x12\x12\n" +
+	"\x04spec\x18\x18 \x01(\tR\x04spec\x1aT\n" +
+	"\rOutcomesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x17.homelab.v1.TestOutcomeR\x05value:\x028\x01B\x11\n" +
+	"\x0f_accepted_files\"\x91\x02\n" +
 	"\rRestoreTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +
@@ -2243,7 +2326,9 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"sourceSlot\x12\x16\n" +
 	"\x06source\x18\a \x01(\tR\x06source\x12\x14\n" +
 	"\x05entry\x18\b \x01(\tR\x05entry\x12'\n" +
-	"\x0fearlier_archive\x18\t \x01(\tR\x0eearlierArchive*\x94\x01\n" +
+	"\x0fearlier_archive\x18\t \x01(\tR\x0eearlierArchive\x12\x1c\n" +
+	"\tdatabases\x18\n" +
+	" \x03(\tR\tdatabases*\x94\x01\n" +
 	"\x0fBackupSelection\x12 \n" +
 	"\x1cBACKUP_SELECTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19BACKUP_SELECTION_SELECTED\x10\x01\x12!\n" +
@@ -2282,7 +2367,7 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_homelab_v1_backup_proto_goTypes = []any{
 	(BackupSelection)(0),          // 0: homelab.v1.BackupSelection
 	(Coverage)(0),                 // 1: homelab.v1.Coverage
@@ -2307,40 +2392,43 @@ var file_homelab_v1_backup_proto_goTypes = []any{
 	(*VolumeTest)(nil),            // 20: homelab.v1.VolumeTest
 	(*RestoreTarget)(nil),         // 21: homelab.v1.RestoreTarget
 	nil,                           // 22: homelab.v1.Archive.DisksEntry
-	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
-	(*DiskMount)(nil),             // 24: homelab.v1.DiskMount
+	nil,                           // 23: homelab.v1.VolumeTest.OutcomesEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*DiskMount)(nil),             // 25: homelab.v1.DiskMount
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	23, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	24, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
 	22, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
 	8,  // 2: homelab.v1.ArchivePruning.deletes:type_name -> homelab.v1.JudgedArchive
 	8,  // 3: homelab.v1.ArchivePruning.releases:type_name -> homelab.v1.JudgedArchive
 	8,  // 4: homelab.v1.ArchivePruning.keeps:type_name -> homelab.v1.JudgedArchive
 	10, // 5: homelab.v1.JobHandover.job:type_name -> homelab.v1.BackupJob
 	6,  // 6: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
-	23, // 7: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	24, // 7: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
 	1,  // 8: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
 	14, // 9: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
 	14, // 10: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
 	16, // 11: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
-	24, // 12: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
+	25, // 12: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
 	2,  // 13: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
 	0,  // 14: homelab.v1.VolumeStatus.selection:type_name -> homelab.v1.BackupSelection
 	17, // 15: homelab.v1.VolumeStatus.archives:type_name -> homelab.v1.ArchiveTime
-	23, // 16: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
-	23, // 17: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
+	24, // 16: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
+	24, // 17: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
 	21, // 18: homelab.v1.FileRestore.targets:type_name -> homelab.v1.RestoreTarget
 	3,  // 19: homelab.v1.VolumeTest.outcome:type_name -> homelab.v1.TestOutcome
 	17, // 20: homelab.v1.VolumeTest.archive:type_name -> homelab.v1.ArchiveTime
 	19, // 21: homelab.v1.VolumeTest.content:type_name -> homelab.v1.VolumeContent
-	23, // 22: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
-	23, // 23: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
+	24, // 22: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
+	24, // 23: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
 	17, // 24: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	23, // 25: homelab.v1.VolumeTest.outcomes:type_name -> homelab.v1.VolumeTest.OutcomesEntry
+	3,  // 26: homelab.v1.VolumeTest.OutcomesEntry.value:type_name -> homelab.v1.TestOutcome
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -2349,13 +2437,14 @@ func file_homelab_v1_backup_proto_init() {
 		return
 	}
 	file_homelab_v1_guest_proto_init()
+	file_homelab_v1_backup_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -28,22 +28,17 @@ func (j *judge) judgeBackupTests(g *controllerv1.GuestStatus) {
 	}
 }
 
-// OfUntestedBackups returns a remark for each cluster with backups that have never passed a test. Only doctor shows it.
+// OfUntestedBackups returns a remark for each guest with a volume that a test cannot read by design. Only doctor shows it.
 func OfUntestedBackups(status *controllerv1.StatusResponse) (all List) {
 	for _, s := range Specs(status) {
-		var names []string
 		for _, g := range s.GetGuests() {
-			for _, t := range g.GetTests() {
-				if t.GetPassed() == nil && t.GetOutcome() != homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
-					names = append(names, t.GetName())
-				}
+			if i := slices.IndexFunc(g.GetTests(), (*homelabv1.VolumeTest).GetUnsupported); i >= 0 {
+				t := g.GetTests()[i]
+				p := remarkOnCluster(s, BackupUntested, "The backup of "+t.GetName()+" cannot be tested", remediation.Manual("to check it by hand, see "+words.FilesWithoutHomelab))
+				p.Subject = guestSubject(g)
+				p.Detail = human.FirstLine(t.GetReason())
+				all = append(all, p)
 			}
-		}
-
-		if len(names) > 0 {
-			p := remarkOnCluster(s, BackupUntested, "Some backups were never tested", remediation.TestVolumes.To("to test them"))
-			p.Detail = human.Abbreviate(names, maxNames)
-			all = append(all, p)
 		}
 	}
 	return all

@@ -172,7 +172,7 @@ var clusterKinds = []KindInfo{
 	},
 	{
 		Kind: BackupTestFailed, Check: CheckVolumes, Severity: Warning,
-		Meaning: "[A test](volumes.md#test-the-backups) has found a damaged database in a volume's backup, or no files where there were some",
+		Meaning: "[A test](volumes.md#test-the-backups) has found a damaged database in a volume's backup, or most of its files are gone",
 	},
 	{
 		Kind: BackupTestOverdue, Check: CheckVolumes, Severity: Warning,
@@ -180,7 +180,7 @@ var clusterKinds = []KindInfo{
 	},
 	{
 		Kind: BackupUntested, Check: CheckVolumes, Severity: Info,
-		Meaning: "No backup of a volume has passed a test. Reported only by `doctor`",
+		Meaning: "The test cannot read a volume's backup. Reported only by `doctor`",
 	},
 	{
 		Kind: BackupKeyOnHost, Check: CheckBackups, Severity: Info,

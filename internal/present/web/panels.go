@@ -85,14 +85,12 @@ func backupRows(r *report, now time.Time) (rows []panelRow) {
 				row.Detail = "disk " + v.Used.Word + " full"
 			}
 
-			switch test := words.TestOf(s, data[i]); {
-			case test.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED:
+			test := words.TestOf(s, data[i])
+			if test != nil {
+				row.Detail = human.Join(", ", "test: "+words.LastTest(test, data[i], now), row.Detail)
+			}
+			if test.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 				row.State.Class = warn
-				row.Detail = human.Join(", ", "has failed its test", row.Detail)
-			case test.GetPassed() != nil:
-				row.Detail = human.Join(", ", "tested "+words.LastPass(test, now), row.Detail)
-			case test != nil:
-				row.Detail = human.Join(", ", "never tested", row.Detail)
 			}
 			rows = append(rows, row)
 		}

@@ -23,17 +23,49 @@ func TestOf(s *controllerv1.StatusResponse, v *homelabv1.VolumeStatus) *homelabv
 	return nil
 }
 
-// LastPass says in a few words when a volume's backup last passed its test. t may be nil.
-func LastPass(t *homelabv1.VolumeTest, now time.Time) string {
+// OutcomeIn returns whether a volume has passed or failed in an archive, if it was tested there. t may be nil.
+func OutcomeIn(t *homelabv1.VolumeTest, volid string) homelabv1.TestOutcome {
+	switch {
+	case len(t.GetOutcomes()) > 0:
+	case t.GetArchive().GetVolid() == volid && t.GetOutcome() != homelabv1.TestOutcome_TEST_OUTCOME_NOT_TESTED: // a record of d8e9ef2
+		return t.GetOutcome()
+	case t.GetGood().GetVolid() == volid:
+		return homelabv1.TestOutcome_TEST_OUTCOME_PASSED
+	}
+	return t.GetOutcomes()[volid]
+}
+
+// PassedBackup returns the newest backup in which a volume has passed, or nil.
+func PassedBackup(t *homelabv1.VolumeTest, v *homelabv1.VolumeStatus) *homelabv1.ArchiveTime {
+	for _, a := range v.GetArchives() {
+		if OutcomeIn(t, a.GetVolid()) == homelabv1.TestOutcome_TEST_OUTCOME_PASSED {
+			return a
+		}
+	}
+	return nil
+}
+
+// LastTest says in a few words how a volume's last test has ended. It stands beside the age of the newest backup, so it names any
+// other backup that it is about. t may be nil.
+func LastTest(t *homelabv1.VolumeTest, v *homelabv1.VolumeStatus, now time.Time) string {
+	tested := PassedBackup(t, v)
+	result := "passed"
 	switch {
 	case t == nil:
 		return ""
 	case t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED:
-		return "failed"
-	case t.GetPassed() == nil:
-		return "never"
+		tested = t.GetArchive()
+		result = "failed"
+	case t.GetUnsupported():
+		return "not possible"
+	case tested == nil:
+		return "not yet"
 	}
-	return human.Span(now.Sub(t.GetPassed().AsTime())) + " ago"
+
+	if tested.GetVolid() == v.GetBackup().GetArchive().GetVolid() {
+		return result
+	}
+	return result + " (backup of " + human.Span(now.Sub(tested.GetAt().AsTime())) + " ago)"
 }
 
 // TestResult says what a test has found. It claims of other files than SQLite databases only that they were restored.
@@ -60,7 +92,7 @@ func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept rem
 		return remediation.CreateBackup.To("check the backup storage; to replace the archive", t.GetGuest()), remediation.TestVolumes.To("then", t.GetGuest())
 	}
 
-	accept = remediation.TestVolumes.To("if the new state is right", "--accept", t.GetGuest())
+	accept = remediation.TestVolumes.To("if the new state is right", "--accept", t.GetName())
 	if t.GetGood() == nil {
 		return remediation.ListBackups.To("no backup has passed; to see the earlier ones", t.GetName()), accept
 	}

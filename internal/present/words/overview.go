@@ -66,7 +66,7 @@ func Backups(specs []*controllerv1.StatusResponse, now time.Time) string {
 			if v.GetSelection() != homelabv1.BackupSelection_BACKUP_SELECTION_EXCLUDED {
 				all = append(all, v)
 			}
-			if t := TestOf(s, v); t.GetPassed() != nil && t.GetOutcome() != homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
+			if t := TestOf(s, v); PassedBackup(t, v) != nil && t.GetOutcome() != homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 				tested++
 			}
 		}
@@ -83,5 +83,5 @@ func Backups(specs []*controllerv1.StatusResponse, now time.Time) string {
 	if len(saved) == 0 {
 		return text
 	}
-	return human.Join(", ", text, GreatestBackupAge(saved, now), fmt.Sprint(tested, " tested"))
+	return human.Join(", ", text, GreatestBackupAge(saved, now), fmt.Sprint(tested, " with a tested backup"))
 }

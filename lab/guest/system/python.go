@@ -18,8 +18,9 @@ const sqliteHeader = "SQLite format 3\x00"
 
 // databaseReport is the output of the product's script that checks SQLite databases.
 type databaseReport struct {
-	Intact  int      `json:"intact_databases"`
-	Damaged []string `json:"damaged"`
+	Intact    int      `json:"intact_databases"`
+	Damaged   []string `json:"damaged"`
+	Databases []string `json:"databases"`
 }
 
 // python3 stands in for the product's scripts, and runs no other: python3 OPTIONS -c SCRIPT ARGUMENTS.
@@ -36,9 +37,10 @@ func (o *OS) python3(ctx context.Context, c *shell.Call) int {
 	return c.Refuse("this script")
 }
 
-func checkDatabases(c *shell.Call, leftOut []string) int {
+// checkDatabases takes the folders to leave out, and with a leading slash the files that were databases.
+func checkDatabases(c *shell.Call, args []string) int {
 	var report databaseReport
-	if err := report.addFolder(c, ".", leftOut); err != nil {
+	if err := report.addFolder(c, ".", args); err != nil {
 		return c.Fail("%v", err)
 	}
 	if err := json.NewEncoder(c.Stdout).Encode(report); err != nil {
@@ -47,7 +49,7 @@ func checkDatabases(c *shell.Call, leftOut []string) int {
 	return 0
 }
 
-func (r *databaseReport) addFolder(c *shell.Call, folder string, leftOut []string) error {
+func (r *databaseReport) addFolder(c *shell.Call, folder string, args []string) error {
 	entries, err := c.FS().ReadDir(c.Abs(folder))
 	if err != nil {
 		return err
@@ -56,11 +58,11 @@ func (r *databaseReport) addFolder(c *shell.Call, folder string, leftOut []strin
 	for _, entry := range entries {
 		name := path.Join(folder, entry.Name())
 		switch {
-		case slices.Contains(leftOut, name):
+		case slices.Contains(args, name):
 		case entry.IsDir():
-			err = r.addFolder(c, name, leftOut)
+			err = r.addFolder(c, name, args)
 		case entry.Type().IsRegular():
-			err = r.addFile(c, name)
+			err = r.addFile(c, name, slices.Contains(args, "/"+name))
 		}
 		if err != nil {
 			return err
@@ -70,7 +72,7 @@ func (r *databaseReport) addFolder(c *shell.Call, folder string, leftOut []strin
 }
 
 // addFile reads only the header of other files, which may be as large as their disk.
-func (r *databaseReport) addFile(c *shell.Call, name string) error {
+func (r *databaseReport) addFile(c *shell.Call, name string, wasDatabase bool) error {
 	file, err := c.FS().OpenFile(c.Abs(name), os.O_RDONLY, 0)
 	if err != nil {
 		return err
@@ -79,6 +81,9 @@ func (r *databaseReport) addFile(c *shell.Call, name string) error {
 
 	header := make([]byte, len(sqliteHeader))
 	if _, err := file.ReadAt(header, 0); err != nil || string(header) != sqliteHeader {
+		if wasDatabase {
+			r.Damaged = append(r.Damaged, name)
+		}
 		return nil // a short file is no database
 	}
 	data, err := io.ReadAll(file)
@@ -90,6 +95,7 @@ func (r *databaseReport) addFile(c *shell.Call, name string) error {
 		r.Damaged = append(r.Damaged, name)
 	} else {
 		r.Intact++
+		r.Databases = append(r.Databases, name)
 	}
 	return nil
 }

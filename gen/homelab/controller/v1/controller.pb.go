@@ -8344,7 +8344,7 @@ func (x *GuestBackup) GetStorage() string {
 // TestVolumesRequest asks for a test of the newest backups of guests.
 type TestVolumesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guests or their pools; empty for all.
+	// The guests, their pools or their volumes; empty for all.
 	Guests []string `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty"`
 	// Whether the failures of the last test count as the normal state from now on.
 	Accept bool `protobuf:"varint,2,opt,name=accept,proto3" json:"accept,omitempty"`
