@@ -87,6 +87,10 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 
 	l.runInGuest(1, `[ "$(find /srv/data)" = "$(cat /root/files)" ]`)
 	expect.Equal(t, "configuration", l.config(), config)
+
+	l.runInGuest(1, "rm /dev/fuse")
+	expect.NoError(t, "CopyFiles without FUSE", l.agents[0].CopyFiles(&agentv1.CopyFilesRequest{Want: l.guest(1), Files: files, Tests: true}, out))
+	expect.Contains(t, out.last.GetContents()[0].GetUnsupported(), "needs python3 and FUSE")
 	records, _ := os.ReadDir(l.agents[0].restorer.Dir)
 	expect.Equal(t, "records", len(records), 0)
 

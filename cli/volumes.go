@@ -78,9 +78,9 @@ func volumesCommand(env *command.Env) *cobra.Command {
 		Use: "volumes", Short: "Show and test the backups of volumes, and restore files", Args: cobra.NoArgs,
 		Long: `volumes lists the persistent volumes of all Specs, each with its disk and the newest
 Proxmox backup that contains it. It also lists the hostPath folders in which
-applications keep data. USED is the usage of the whole data disk, and TESTED is the result
-of the last test of a backup. JSON omits the other mounted data disks, which follow in
-the table, and the deleted claims whose files a disk or an archive still has.
+applications keep data. USED is the usage of the whole data disk, and TESTED is the
+result of the last test. JSON omits the other mounted data disks, which follow in the
+table, and the deleted claims whose files a disk or an archive still has.
 
   none         no archive is proven to contain the volume
   unknown      a storage did not respond, or the volume's disk is not proven

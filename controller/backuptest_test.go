@@ -383,3 +383,14 @@ func TestSixtyHealthyNightsWithADownloadFolderSendNothing(t *testing.T) {
 	expect.Equal(t, "tests", f.countTests(), 11)
 	expect.Equal(t, "protected archives", len(f.files.protected()), 1)
 }
+
+func TestResultsNameTheirSpecAmongSeveral(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.mustRun("volumes test --yes")
+	f.addBackup(&homelabv1.VolumeContent{})
+	f.Write("homelab.yaml", []byte("apiVersion: homelab/v1\nname: other\nhosts: {pve1: {}}\nguests: {}\n"))
+	f.mustRun("apply -f homelab.yaml --new-spec other --yes")
+
+	expect.Contains(t, f.mustExit(3, "volumes test --yes"), "lab: apps/photos", "hlctl --spec lab volumes restore", "hlctl --spec lab volumes test --accept")
+}

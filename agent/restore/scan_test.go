@@ -30,6 +30,7 @@ func TestBackupIsScannedOnARealDisk(t *testing.T) {
 
 	run("databases", (*realGuest).scanDatabases)
 	run("emptied databases", (*realGuest).scanEmptiedDatabases)
+	run("unknown file system", (*realGuest).scanUnknownFileSystem)
 	run("count", (*realGuest).countFiles)
 	run("missing", (*realGuest).scanMissingFolders)
 	run("under writes", (*realGuest).scanImagesTakenUnderWrites)
@@ -152,6 +153,12 @@ func (g *realGuest) scanMissingFolders() {
 	for _, source := range []string{"new", "new/below", "out", "in", "above/outside", "file"} {
 		expect.Equal(g.t, source+" is missing", g.scan(source).GetMissing(), true)
 	}
+}
+
+func (g *realGuest) scanUnknownFileSystem() {
+	g.sh(`head -c 1M /dev/zero >/run/backup`)
+
+	expect.Contains(g.t, g.scan("pvc-1").GetUnsupported(), "neither ext4 nor XFS")
 }
 
 func (g *realGuest) scanImagesTakenUnderWrites() {

@@ -147,6 +147,36 @@ func TestBackupAndPruningStopNoRestoreAndNoTest(t *testing.T) {
 	expect.Equal(t, "the test", plan.MakeBackupTest(st, st.Guest("worker")).Step.GetAction(), copyFiles)
 }
 
+func TestOnlyALastingObstacleMakesABackupUntestable(t *testing.T) {
+	for name, c := range map[string]struct {
+		ssh  *homelabv1.Fact
+		want bool
+	}{
+		"no SSH":    {fact.No("refused"), true},
+		"a timeout": {fact.Unknown("timeout"), false},
+	} {
+		s := newRestoreStory(t)
+		s.updateRecords()
+		s.worker.Ssh = c.ssh
+
+		st := assess.Of(s.want, s.seen, s.now)
+		expect.Equal(t, name, plan.MakeBackupTest(st, st.Guest("worker")).Others[0].GetUnsupported(), c.want)
+	}
+}
+
+func TestVolumeOnTheSystemDiskIsTested(t *testing.T) {
+	s := newRestoreStory(t)
+	s.want.Volumes.All = nil
+	for _, disk := range s.folders.GetDisks() {
+		disk.Slot = "scsi0"
+	}
+	s.archive.Disks["scsi0"] = "local"
+	s.updateRecords()
+
+	st := assess.Of(s.want, s.seen, s.now)
+	expect.Equal(t, "the disk", plan.MakeBackupTest(st, st.Guest("worker")).Step.GetFiles().GetTargets()[0].GetSourceSlot(), "scsi0")
+}
+
 func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {
 	targets := func(names ...string) func(*restoreStory) {
 		return func(s *restoreStory) { s.request.Targets = names }
