@@ -114,6 +114,8 @@ func checkEmptyVM(p *planner, g *assess.Guest) blocker.Reason {
 	addStorage := remediation.Manual("to get the VM back, add the storage with its backup in Proxmox").Then(remediation.Apply)
 	sign := describeEarlierLife(p, g)
 	switch unknown := p.WhyBackupUnknown(g); {
+	case checkAddressesSilent(p, g).Blocks(): // an empty VM is refused too
+		return checkAddressesSilent(p, g).WithPrefix("not restored: ")
 	case g.Backup != nil:
 		_, reason := newVMRestore(p, g)
 		reason = cmp.Or(reason, blocker.Refused("this command restores no VM").With(remediation.Apply.To("to restore it")))
