@@ -15,9 +15,11 @@ import (
 // losses are the disasters in which VMs are gone.
 var losses = []disaster{
 	{name: "dead SSD without our backup", hasMoreData: true, commands: 2, strike: func(d *drill) {
+		damaged := d.addDamagedArchive(210)
 		d.replaceSSD("lvm")
 		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "hlctl apply -f homelab.yaml")
-		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded")
+		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded", "if that is damaged", filepath.Base(damaged)+" is damaged")
+		expect.Absent(d.t, strings.Join(d.protectedArchives(), " "), damaged)
 		expect.Equal(d.t, "protected archives", len(d.protectedArchives()), 3)
 
 		d.mustAnswer("docker", "cat "+dockerFile, "secrets")

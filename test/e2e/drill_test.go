@@ -267,3 +267,17 @@ func (d *drill) saveSSHAccess() func(guest, line string) (ok bool, output string
 		return err == nil, string(out)
 	}
 }
+
+// addDamagedArchive backs up a VM once more, flips a bit in the checksum of that archive, and returns its file.
+func (d *drill) addDamagedArchive(vmid int) string {
+	d.t.Helper()
+	d.typeOnHost("pve1", fmt.Sprintf("vzdump %d --storage nas --compress zstd", vmid))
+	files, _ := filepath.Glob(fmt.Sprintf("%s/dump/vzdump-qemu-%d-*.vma.zst", d.nas, vmid)) // the pattern is valid
+	newest := slices.Max(files)
+
+	content, err := os.ReadFile(newest)
+	expect.NoError(d.t, "ReadFile", err)
+	content[len(content)-1] ^= 1
+	mustWrite(d.t, newest, string(content))
+	return newest
+}
