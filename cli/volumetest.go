@@ -203,7 +203,8 @@ func showTestResults(env *command.Env, results []*homelabv1.VolumeTest) {
 	}
 
 	var rows [][]terminal.Cell
-	for _, t := range results {
+	for _, group := range words.GroupUnreadVolumes(results) {
+		t := group.Test
 		backup := "-"
 		if t.GetArchive() != nil {
 			backup = words.BackupTime(t.GetArchive().GetAt().AsTime(), env.Now())
@@ -220,6 +221,9 @@ func showTestResults(env *command.Env, results []*homelabv1.VolumeTest) {
 
 		outcome := strings.ReplaceAll(human.Word(t.GetOutcome(), "TEST_OUTCOME_"), "-", " ")
 		rows = append(rows, terminal.PlainRow(human.Join(": ", t.GetSpec(), t.GetName()), backup, outcome, strings.Join(lines, "\n")))
+		for _, name := range group.Names[1:] {
+			rows = append(rows, terminal.PlainRow(human.Join(": ", t.GetSpec(), name), backup, outcome, "for the same reason"))
+		}
 	}
 	env.PrintTable([]string{"VOLUME", "BACKUP", "RESULT", ""}, rows)
 }

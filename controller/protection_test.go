@@ -131,3 +131,19 @@ func TestRestoredArchiveStaysProtectedUntilItsVMHasANewBackup(t *testing.T) {
 	f.mustRun("volumes")
 	f.mustProtect("")
 }
+
+func TestFailureAdvisesNoArchiveThatIsGone(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.mustExit(0, "volumes test worker-1 --yes")
+	f.addBackup(&homelabv1.VolumeContent{})
+	f.mustExit(3, "volumes test worker-1 --yes")
+	expect.Contains(t, f.mustExit(0, "status"), "--from 1.vma")
+
+	f.withLock(func() { f.files.archives = f.files.archives[1:] })
+	f.mustRun("volumes")
+
+	status := f.mustExit(0, "status")
+	expect.Contains(t, status, "has failed its test")
+	expect.Absent(t, status, "1.vma")
+}

@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -117,9 +118,9 @@ func (s *Service) planBackupTests(ctx context.Context, sp *spec.Spec, names []st
 		if t.Step != nil {
 			p.Steps = append(p.Steps, t.Step)
 		}
-		for _, v := range t.Others {
-			if v.GetContent() == nil {
-				p.Notes = append(p.Notes, blocker.Skipped(v.GetName()+" is not tested: "+v.GetReason()).Note(g.Name, g.Want.Host))
+		for _, same := range words.GroupUnreadVolumes(t.Others) {
+			if v := same.Test; v.GetContent() == nil {
+				p.Notes = append(p.Notes, blocker.Skipped("no test of "+human.Enumerate(same.Names)+": "+v.GetReason()).Note(g.Name, g.Want.Host))
 			}
 		}
 		for _, v := range g.Record.BackupTest.Volumes {

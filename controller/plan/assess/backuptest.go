@@ -58,14 +58,14 @@ func (st *State) BackupTestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
 	record := g.Record.BackupTest
 	for _, v := range record.Volumes {
 		if v.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
-			all = append(all, v)
+			all = append(all, st.withoutLostGoodArchive(v))
 		}
 	}
 
 	for _, v := range st.DataToTest(g) {
 		last := record.Of(words.TargetOf(v))
 		switch {
-		case slices.Contains(all, last):
+		case last.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED:
 		case last != nil:
 			last = proto.CloneOf(last)
 			last.Overdue = st.isTestOverdue(last, v)
@@ -75,6 +75,19 @@ func (st *State) BackupTestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
 		}
 	}
 	return all
+}
+
+// withoutLostGoodArchive keeps a failure from advising an archive that is gone, or that has proven damaged since.
+func (st *State) withoutLostGoodArchive(t *homelabv1.VolumeTest) *homelabv1.VolumeTest {
+	for _, list := range st.Desired.Archives {
+		if list.Has(t.GetGood().GetVolid()) {
+			return t
+		}
+	}
+
+	t = proto.CloneOf(t)
+	t.Good = nil
+	return t
 }
 
 // isTestOverdue reports whether a test is late although it has been attempted, or has had a backup to read for a day.

@@ -24,7 +24,7 @@ func addEarlierRestore(p *planner, g *assess.Guest, d *Decision) {
 
 // warnOfFailedVolumes names the volumes that come back as they have failed their test. The other volumes are better in a newer archive.
 func warnOfFailedVolumes(p *planner, g *assess.Guest) {
-	for _, t := range g.Record.BackupTest.Volumes {
+	for _, t := range p.BackupTestsOf(g) {
 		hasFailed := t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !t.GetArchiveDamaged()
 		if hasFailed && g.Backup.GetAt().AsTime().After(t.GetGood().GetAt().AsTime()) {
 			goBack, _ := words.FailedTestFixes(t, p.Now)

@@ -12,10 +12,10 @@ import (
 
 // judgeBackupTests adds a problem for each of the guest's volumes whose backup has failed its test, and one for the overdue tests.
 func (j *judge) judgeBackupTests(g *controllerv1.GuestStatus) {
-	for _, t := range g.GetTests() {
-		if t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
+	for _, group := range words.GroupUnreadVolumes(g.GetTests()) {
+		if t := group.Test; t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 			goBack, accept := words.FailedTestFixes(t, j.now)
-			p := j.add(BackupTestFailed, Subject{Type: Cluster, Name: t.GetName()}, goBack, "The backup of %s has failed its test", t.GetName())
+			p := j.add(BackupTestFailed, Subject{Type: Cluster, Name: t.GetName()}, goBack, "The backup of %s has failed its test", human.Abbreviate(group.Names, maxNames))
 			p.Detail = t.GetReason()
 			p.Else = accept
 		}

@@ -3,6 +3,7 @@ package words
 import (
 	"fmt"
 	"path"
+	"slices"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -99,4 +100,25 @@ func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept rem
 
 	purpose := "the backup of " + BackupTime(t.GetGood().GetAt().AsTime(), now) + " has passed, and is protected; to go back"
 	return remediation.RestoreFiles.To(purpose, t.GetName(), "--from", path.Base(t.GetGood().GetVolid())), accept
+}
+
+// TestGroup is one result, with the volumes that have it.
+type TestGroup struct {
+	Test  *homelabv1.VolumeTest
+	Names []string
+}
+
+// GroupUnreadVolumes joins the volumes of a guest that one reason has kept from being read. Each other result is a group of its own.
+func GroupUnreadVolumes(tests []*homelabv1.VolumeTest) (groups []TestGroup) {
+	for _, t := range tests {
+		i := slices.IndexFunc(groups, func(g TestGroup) bool {
+			return g.Test.GetContent() == nil && t.GetContent() == nil && g.Test.GetGuest() == t.GetGuest() && g.Test.GetReason() == t.GetReason()
+		})
+		if i < 0 {
+			groups = append(groups, TestGroup{t, []string{t.GetName()}})
+		} else {
+			groups[i].Names = append(groups[i].Names, t.GetName())
+		}
+	}
+	return groups
 }
