@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/lab/pve"
+	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // standIn replaces a command of the guide that needs make, a terminal, a running pod, the internet, or a shell on a real host.
@@ -96,6 +99,13 @@ func (g *guideReader) scenes() map[string]func() {
 // addNAS does what the quick start has the reader do in Proxmox.
 func (g *guideReader) addNAS() {
 	g.l.addExportedNAS()
+	for _, host := range g.l.hostNames() { // the lab's default is too small for the retention
+		h, err := pve.Open(g.l.path("hosts", host))
+		expect.NoError(g.l.t, "Open", err)
+		expect.NoError(g.l.t, "Update", h.Update(func(c *node.Config) {
+			c.Storages = append(c.Storages, node.StorageConfig{Name: "nas", Type: "nfs", TotalBytes: 1 << 40})
+		}))
+	}
 	g.must("hlctl volumes") // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
 }
 
