@@ -394,3 +394,21 @@ func TestResultsNameTheirSpecAmongSeveral(t *testing.T) {
 
 	expect.Contains(t, f.mustExit(3, "volumes test --yes"), "lab: apps/photos", "hlctl --spec lab volumes restore", "hlctl --spec lab volumes test --accept")
 }
+
+func TestPlanOfARestoreCancelsNoTest(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if s.GetAction() == homelabv1.Action_ACTION_COPY_FILES {
+			files := &controllerv1.FilesRequest{Targets: []string{"apps/photos"}}
+			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE_FILES, Files: files}
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			_, err := f.c.client.Plan(ctx, &controllerv1.PlanRequest{Operation: op})
+			expect.NoError(t, "Plan", err)
+		}
+		return do()
+	}))
+
+	f.mustExit(0, "volumes test worker-1 --yes")
+}

@@ -231,9 +231,9 @@ scan() {
 	[ -z "$rest" ] || refuse missing
 
 	cd $backup
-	find "./$source" ! -type d ! -path './.hl-restore/*' ! -path './lost+found/*' -printf . >$backup.files
-	files=$(wc -c <$backup.files)
-	rm $backup.files
+	find "./$source" ! -type d ! -path './.hl-restore/*' ! -path './lost+found/*' -printf . >$backup.count
+	files=$(wc -c <$backup.count)
+	rm $backup.count
 	used=$(du -sk --exclude=./.hl-restore --exclude=./lost+found "./$source")
 	echo "$files ${used%%[!0-9]*}"
 

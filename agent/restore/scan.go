@@ -25,7 +25,7 @@ const (
 
 // scanVolume counts the files of a target on a saved disk, and checks its databases.
 func scanVolume(ctx context.Context, shell Shell, t target, disk savedDisk) (*homelabv1.VolumeContent, error) {
-	res, err := runWithDisk(ctx, shell, disk, lockedWithOwnMounts+t.buildScript(verbScan, databasesScript))
+	res, err := runWithDisk(ctx, shell, disk, scanLocked+ownMounts+t.buildScript(verbScan, databasesScript))
 	if err != nil {
 		return nil, err
 	}

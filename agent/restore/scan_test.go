@@ -36,6 +36,7 @@ func TestBackupIsScannedOnARealDisk(t *testing.T) {
 	run("under writes", (*realGuest).scanImagesTakenUnderWrites)
 	run("time limit", (*realGuest).scanTooSlowly)
 	run("no SQLite", (*realGuest).scanWithoutSQLite)
+	run("beside a plan", (*realGuest).checkDuringScan)
 	run("priority", (*realGuest).scanAtLowPriority)
 	for _, tool := range []string{"find", "wc", "du", "nice", "mount"} {
 		run("failure of "+tool, func(g *realGuest) { g.scanWithBroken(tool) })
@@ -208,6 +209,13 @@ func (g *realGuest) scanWithBroken(tool string) {
 
 	_, err := g.tryScan("pvc-1")
 	expect.Error(g.t, err, errdefs.ErrRefused, "the scan has failed")
+}
+
+func (g *realGuest) checkDuringScan() {
+	g.backUp()
+	g.replaceTool("du", `flock -n /run/hl-restore.lock $real "$@"`)
+
+	expect.Equal(g.t, "the files", g.scan("pvc-1").GetFiles(), 8)
 }
 
 func (g *realGuest) scanAtLowPriority() {

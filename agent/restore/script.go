@@ -52,8 +52,11 @@ const exitRefused = 3
 // locked precedes a script that must not run beside another. A script outlives its connection.
 const locked = "flock /run/hl-restore.lock "
 
-// lockedWithOwnMounts precedes a script that mounts a saved disk. A private namespace would keep the volumes of other pods mounted.
-const lockedWithOwnMounts = "exec " + locked + "unshare -m --propagation slave "
+// scanLocked precedes a scan, which does not use the live disk. So the check for a plan does not wait for a test.
+const scanLocked = "flock /run/hl-restore-scan.lock "
+
+// ownMounts precedes a script that mounts a saved disk. A private namespace would keep the volumes of other pods mounted.
+const ownMounts = "unshare -m --propagation slave "
 
 const seeManualSteps = "to get files back by hand, see docs/reference/volumes.md#restore-files-without-homelab"
 
@@ -74,7 +77,7 @@ func runScript(ctx context.Context, shell Shell, v verb, t target) error {
 
 // copyTarget copies a target from a saved disk into its entry.
 func copyTarget(ctx context.Context, shell Shell, t target, disk savedDisk) error {
-	res, err := runWithDisk(ctx, shell, disk, lockedWithOwnMounts+t.buildScript(verbCopy, contentsScript))
+	res, err := runWithDisk(ctx, shell, disk, locked+ownMounts+t.buildScript(verbCopy, contentsScript))
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/status"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -31,9 +30,6 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 		return nil, err
 	}
 
-	if req.Is(assess.OpRestoreFiles) {
-		defer s.Reconciler.SuspendBackupTests(ctx)()
-	}
 	p, w, err := s.Planner.Plan(ctx, req)
 	if err == nil && s.Watcher.RefreshArchivesAfterLoss(ctx) {
 		p, w, err = s.Planner.Plan(ctx, req)

@@ -38,7 +38,7 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	acquire := r.acquireLock
 	restoresFiles := req.Is(assess.OpRestoreFiles)
 	if restoresFiles {
-		defer r.SuspendBackupTests(ctx)()
+		defer r.suspendBackupTests(ctx)()
 		report := func(e *homelabv1.Event) {
 			responses.Put(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}})
 		}

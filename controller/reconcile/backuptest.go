@@ -122,9 +122,9 @@ func (r *Reconciler) whyTestMustEnd(ctx context.Context, t BackupTest) string {
 	return ""
 }
 
-// SuspendBackupTests waits until a test has given way to a restore of files, and lets none begin until resume is called. A guest can have
-// only one backup mounted.
-func (r *Reconciler) SuspendBackupTests(ctx context.Context) (resume func()) {
+// suspendBackupTests waits until a test has given way to a restore of files, and lets none begin until resume is called. The restore then has
+// the storage to itself.
+func (r *Reconciler) suspendBackupTests(ctx context.Context) (resume func()) {
 	r.fileRestores.Add(1)
 	for r.testing.Load() {
 		if !sleep.For(ctx, r.engine.Timing.Poll) {
