@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // sweepsAll is false for a sample of one point in each step. Any other value of SWEEP is the seed of that sample.
@@ -132,7 +133,7 @@ func (s *sweep) recordRun(name string, in *injector) {
 		return
 	}
 
-	points := slices.DeleteFunc(slices.Clone(in.seen), func(p faultPoint) bool { return p.fault == absorbedStall })
+	points := xslices.Without(in.seen, func(p faultPoint) bool { return p.fault == absorbedStall })
 	s.found[name] = len(points)
 	s.absorbed[name] = len(in.seen) - len(points)
 	s.pending[name] = points

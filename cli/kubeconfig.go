@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,6 +28,7 @@ import (
 	"github.com/homeiac/homelab/internal/sys/durable"
 	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/textfile"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 func kubeconfigCommand(env *command.Env) *cobra.Command {
@@ -230,7 +230,7 @@ func mergeContext(into, from map[string]any, name string) error {
 		if !ok && into[list] != nil {
 			return fmt.Errorf("%s is not a list", list)
 		}
-		have = slices.DeleteFunc(slices.Clone(have), func(e any) bool {
+		have = xslices.Without(have, func(e any) bool {
 			m, _ := e.(map[string]any)
 			return m["name"] == name
 		})

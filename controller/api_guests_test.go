@@ -3,7 +3,6 @@ package controller
 import (
 	"errors"
 	"io"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -84,7 +84,7 @@ func TestWhyListsFullHistoryOfGuest(t *testing.T) {
 	if now.GetHealth() != controllerv1.Health_HEALTH_HEALTHY {
 		t.Errorf("guest = %v, want it healthy", now)
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(entries), func(e string) bool { return !strings.HasPrefix(e, "seen unwell") })); n != 1 {
+	if n := len(xslices.Filter(entries, func(e string) bool { return strings.HasPrefix(e, "seen unwell") })); n != 1 {
 		t.Errorf("unwell is told %d times:\n%s", n, strings.Join(entries, "\n"))
 	}
 
@@ -180,7 +180,7 @@ func TestRepairOfGuestThatNeverRecoversIsSuspendedWithOneNotice(t *testing.T) {
 		t.Errorf("guest = %v, want it parked", now)
 	}
 	for _, kind := range []string{"parked ", "refused "} {
-		if n := len(slices.DeleteFunc(slices.Clone(entries), func(e string) bool { return !strings.HasPrefix(e, kind) })); n != 1 {
+		if n := len(xslices.Filter(entries, func(e string) bool { return strings.HasPrefix(e, kind) })); n != 1 {
 			t.Errorf("%q is told %d times:\n%s", kind, n, strings.Join(entries, "\n"))
 		}
 	}

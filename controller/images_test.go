@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -221,7 +222,7 @@ func TestOutdatedGuestsAreRecreatedOneAfterTheOther(t *testing.T) {
 		}
 	}
 	order := []string{"join/pve2/k3s-2", "soak/pve2/k3s-2", "stop/pve1/k3s-1", "join/pve1/k3s-1", "soak/pve1/k3s-1", "stop/pve3/k3s-3"}
-	if got := slices.DeleteFunc(slices.Clone(f.steps), func(id string) bool { return !slices.Contains(order, id) }); !slices.Equal(got, order) {
+	if got := xslices.Filter(f.steps, func(id string) bool { return slices.Contains(order, id) }); !slices.Equal(got, order) {
 		t.Errorf("order of steps = %v, want %v", got, order)
 	}
 

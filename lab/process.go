@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // programs are the names of the executables whose processes can be a lab's.
@@ -155,13 +157,13 @@ func terminateProcesses(grace time.Duration, pids ...int) error {
 	if waitGone(grace, pids...) == nil {
 		return nil
 	}
-	return killProcesses(slices.DeleteFunc(slices.Clone(pids), hasExited)...)
+	return killProcesses(xslices.Without(pids, hasExited)...)
 }
 
 func waitGone(timeout time.Duration, pids ...int) error {
 	deadline := time.Now().Add(timeout)
 	for {
-		left := slices.DeleteFunc(slices.Clone(pids), hasExited)
+		left := xslices.Without(pids, hasExited)
 		if len(left) == 0 {
 			return nil
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // fakeDeployment is a Deployment on the cordoned Node a, beside the Node b.
@@ -65,7 +66,7 @@ func (s *fakeDeployment) isGone(r *replica) bool {
 }
 
 func (s *fakeDeployment) readyCount() int {
-	return len(slices.DeleteFunc(slices.Clone(s.pods), func(r *replica) bool { return !r.serves() }))
+	return len(xslices.Filter(s.pods, func(r *replica) bool { return r.serves() }))
 }
 
 var errUnreachable = errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")

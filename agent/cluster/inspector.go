@@ -24,6 +24,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Inspector inspects guests for an observation, and remembers what it learns about them.
@@ -275,7 +276,7 @@ func probeFolders(ctx context.Context, sh *guest.Shell, req *agentv1.LookRequest
 	if len(req.GetFolders())+len(req.GetWant().GetHardware().GetDataDisks()) == 0 || !seen.GetMountsKnown() {
 		return
 	}
-	folders := slices.DeleteFunc(slices.Clone(req.GetFolders()), func(folder string) bool {
+	folders := xslices.Without(req.GetFolders(), func(folder string) bool {
 		return slices.ContainsFunc(seen.GetMounts(), func(m *homelabv1.Mount) bool { return m.GetMounted() && diskslot.Overlap(m.GetPath(), folder) })
 	})
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/pve/diskslot"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
@@ -34,7 +35,7 @@ func (e entry) slot() string {
 // userOptions returns the options that a user has chosen for the file system, such as noatime. It skips those that say when
 // to mount, because they could contradict bootOptions.
 func (e entry) userOptions() string {
-	return strings.Join(slices.Insert(slices.DeleteFunc(slices.Clone(e.options), func(o string) bool {
+	return strings.Join(slices.Insert(xslices.Without(e.options, func(o string) bool {
 		return strings.HasPrefix(o, "x-") || strings.HasPrefix(o, "comment=") || slices.Contains([]string{"defaults", "nofail", "noauto", "_netdev"}, o)
 	}), 0, "defaults"), ",")
 }
@@ -88,7 +89,7 @@ func (t fstab) withDisk(d disk, options string) fstab {
 }
 
 func (t fstab) withoutSlot(slot string) fstab {
-	return slices.DeleteFunc(slices.Clone(t), func(e entry) bool { return e.slot() == slot })
+	return xslices.Without(t, func(e entry) bool { return e.slot() == slot })
 }
 
 // k3sGuardDropIn returns a drop-in for k3s's unit that fails its start while a disk is not mounted, or "" without disks. systemd

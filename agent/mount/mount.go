@@ -20,6 +20,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 var (
@@ -166,7 +167,7 @@ func (j *job) readState(ctx context.Context) error {
 
 // entriesToUnmount returns the agent's fstab lines whose mounts are no longer wanted.
 func (j *job) entriesToUnmount() fstab {
-	return slices.DeleteFunc(slices.Clone(j.table), func(e entry) bool {
+	return xslices.Without(j.table, func(e entry) bool {
 		folder, named := j.req.Folders[e.slot()]
 		return !named || folder == e.folder
 	})

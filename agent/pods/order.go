@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // group is a pod's place in the order. The groups are those of the kubelet's shutdown.
@@ -54,7 +55,7 @@ func groupByVolumes(namespace string, hasClaim bool) group {
 }
 
 func filterPods(pods []*pod, keep func(*pod) bool) []*pod {
-	return slices.DeleteFunc(slices.Clone(pods), func(p *pod) bool { return !keep(p) })
+	return xslices.Filter(pods, func(p *pod) bool { return keep(p) })
 }
 
 func applicationPods(running []*pod) []*pod {

@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // beginCreate writes the intent for a create, before any part of the VM exists. It keeps an open
@@ -41,7 +42,7 @@ func (s *intentKeeper) beginCreate(ctx context.Context, id *homelabv1.Identity, 
 // extendIntent adds storages to an intent and writes it. It records the VMID's existing volumes on those
 // storages as not ours.
 func (s *intentKeeper) extendIntent(ctx context.Context, intent *homelabv1.Intent, storages []string) (*homelabv1.Intent, error) {
-	more := slices.DeleteFunc(slices.Clone(storages), func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
+	more := xslices.Without(storages, func(name string) bool { return slices.Contains(intent.GetStorages(), name) })
 	begun := s.intents.Get(intent.GetIdentity().GetVmid()) != nil
 	addsStorages := len(intent.GetStorages()) > 0 && len(more) > 0
 	if !begun || addsStorages {

@@ -3,12 +3,13 @@ package command
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Group is a line in the help of hlctl itself: a purpose, and its commands in the order of their use.
@@ -134,7 +135,7 @@ func (g Group) commands(root *cobra.Command) (cmds []*cobra.Command) {
 // commandList returns a row for each of some commands below parent.
 func commandList(parent *cobra.Command, cmds []*cobra.Command, l layout) string {
 	var rows []row
-	for _, cmd := range slices.DeleteFunc(slices.Clone(cmds), func(c *cobra.Command) bool { return c.Hidden }) {
+	for _, cmd := range xslices.Without(cmds, func(c *cobra.Command) bool { return c.Hidden }) {
 		rows = append(rows, row{strings.TrimPrefix(cmd.CommandPath(), parent.CommandPath()+" "), cmd.Short})
 	}
 	return l.formatTable(rows)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hbollon/go-edlib"
 	"github.com/spf13/cobra"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Suggestions say what to suggest for an unknown command. All commands are written without the program's name. A command
@@ -122,8 +124,8 @@ func (s Suggestions) closestMatches(cmd *cobra.Command, word string) []string {
 	beginsReading := slices.ContainsFunc(s.Reading, func(path string) bool { return strings.HasPrefix(path, word) })
 
 	for slips := range min(3, len(word)) {
-		near := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool {
-			return edlib.OSADamerauLevenshteinDistance(word, c.Name()) != slips
+		near := xslices.Filter(cmd.Commands(), func(c *cobra.Command) bool {
+			return edlib.OSADamerauLevenshteinDistance(word, c.Name()) == slips
 		})
 		if reading := pathsInList(near, s.Reading); len(reading) > 0 {
 			return reading
@@ -136,7 +138,7 @@ func (s Suggestions) closestMatches(cmd *cobra.Command, word string) []string {
 		}
 	}
 
-	begun := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !strings.HasPrefix(c.Name(), word) })
+	begun := xslices.Filter(cmd.Commands(), func(c *cobra.Command) bool { return strings.HasPrefix(c.Name(), word) })
 	return pathsInList(begun, s.Reading)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/text/redact"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 func (g *Guest) put(key string, value *yaml.Node) { setKey(g.entry, key, value) }
@@ -126,7 +127,7 @@ func (g *Guest) putDisks(n *names) {
 		g.note("the system disk is on %s; if the guest is recreated, the new disk will be on %s", system.GetStorage(), usual)
 	}
 
-	data := slices.DeleteFunc(slices.Clone(hw.GetDataDisks()), func(d *homelabv1.Disk) bool { return d == system })
+	data := xslices.Without(hw.GetDataDisks(), func(d *homelabv1.Disk) bool { return d == system })
 	all := sequenceNode()
 	for _, d := range data {
 		if !diskslot.IsData(d.GetSlot()) || d.GetStorage() == "" || d.GetSizeBytes() == 0 {

@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Text returns the additions to the file: the guests, and what they need. It omits the key guests if the file has
@@ -76,7 +77,7 @@ func (im *Import) sectionYAML(key string, indent int) (string, error) {
 	value := valueOfKey(im.adds, key)
 	if key == "guests" {
 		for _, g := range im.Guests {
-			earlier := slices.DeleteFunc(slices.Clone(g.comments), func(line string) bool { return slices.Contains(g.Notes, line) })
+			earlier := xslices.Without(g.comments, func(line string) bool { return slices.Contains(g.Notes, line) })
 			value.Content[keyIndex(value, g.Name)].HeadComment = strings.Join(append(earlier, g.Notes...), "\n")
 		}
 	}

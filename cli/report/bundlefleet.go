@@ -23,6 +23,7 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/text/redact"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
@@ -70,7 +71,7 @@ func (b *bundle) addFleet(ctx context.Context, env *command.Env, a answers) {
 
 	b.add("runs", "", a.runsErr)
 	latest := firstOf(a.runs, bundledRuns)
-	failed := slices.DeleteFunc(slices.Clone(a.runs[len(latest):]), func(r *controllerv1.RunRecord) bool { return !hasFailed(r) })
+	failed := xslices.Filter(a.runs[len(latest):], func(r *controllerv1.RunRecord) bool { return hasFailed(r) })
 	for _, r := range slices.Concat(latest, firstOf(failed, bundledRuns)) {
 		start(func() { b.addRun(ctx, c, r) })
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 var update = flag.Bool("update", false, "write words.txt again")
@@ -52,7 +54,7 @@ func TestVocabularyMatchesTheMessages(t *testing.T) {
 		}
 		return
 	}
-	if missing := slices.DeleteFunc(slices.Clone(words), newVocabulary(nil).allows); len(missing) > len(words)/50 {
+	if missing := xslices.Without(words, newVocabulary(nil).allows); len(missing) > len(words)/50 {
 		t.Errorf("reports leave out %q; to add them: go test ./cli/report -run Vocabulary -update", missing)
 	}
 }

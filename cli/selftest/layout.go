@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Layout is what a test will create. It comes from the controller's plans, before anything is changed.
@@ -280,7 +281,7 @@ func (t *Test) placeServers(ctx context.Context, servers, workers []string) ([]s
 }
 
 func countOccurrences(names []string, name string) int {
-	return len(slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other != name }))
+	return len(xslices.Filter(names, func(other string) bool { return other == name }))
 }
 
 func guestIn(all []*controllerv1.GuestStatus, name string) *controllerv1.GuestStatus {

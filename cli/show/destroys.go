@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	lost "github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // DestructiveSteps returns the steps of a plan that destroy something, keyed by the VM, template or file.
@@ -35,7 +36,7 @@ func DestroysMore(shown, now *homelabv1.Plan) string {
 	maps.Copy(announced, DestructiveSteps(shown.GetNext().GetPreview()))
 	maps.Copy(destroyed, DestructiveSteps(now.GetNext().GetPreview()))
 
-	names := slices.DeleteFunc(slices.Clone(now.GetNext().GetRecreates()), func(guest string) bool {
+	names := xslices.Without(now.GetNext().GetRecreates(), func(guest string) bool {
 		return slices.Contains(shown.GetNext().GetRecreates(), guest)
 	})
 	for key, s := range destroyed {

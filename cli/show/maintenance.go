@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Maintenance shows all phases of an update or a reboot as one run: lines for their events, and one report.
@@ -28,7 +29,7 @@ type Maintenance struct {
 // NewMaintenance returns the Maintenance for a confirmed plan.
 func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
 	shown := MergePhases(phasesOf(p))
-	updateSteps := slices.DeleteFunc(slices.Clone(shown.GetSteps()), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
+	updateSteps := xslices.Without(shown.GetSteps(), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
 	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: updateSteps})
 	if slices.ContainsFunc(phasesOf(p), func(phase *homelabv1.Plan) bool { return phase.GetSpec() != p.GetSpec() }) {
 		whole.spec = ""
@@ -57,7 +58,7 @@ func (m *Maintenance) AddPhase(phase *RunState, sum *homelabv1.Summary) {
 	for _, key := range phase.order {
 		g := phase.guests[key]
 		machine := whole.guestProgress(g.Guest, g.host)
-		machine.Done = append(machine.Done, slices.DeleteFunc(slices.Clone(g.Done), isDownload)...)
+		machine.Done = append(machine.Done, xslices.Without(g.Done, isDownload)...)
 		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || firstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
 			m.rebooting = machine
 			m.rebooted[machine] = false // an interrupted phase is repeated

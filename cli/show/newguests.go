@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // newGuests is the part of a plan that one table and a few sentences stand for: the guests that are only created, and
@@ -98,7 +99,7 @@ func (t *newGuests) remainingGroups(all []*group) []*group {
 	rest := make([]*group, len(all))
 	for i, g := range all {
 		left := *g
-		left.steps = slices.DeleteFunc(slices.Clone(g.steps), func(s *homelabv1.Step) bool { return t.has(g.guest) || t.covers(s) })
+		left.steps = xslices.Without(g.steps, func(s *homelabv1.Step) bool { return t.has(g.guest) || t.covers(s) })
 		if len(left.steps) == 0 {
 			left.effect = nil
 		}
@@ -112,7 +113,7 @@ func (t *newGuests) otherChoices(all []*homelabv1.Choice) []*homelabv1.Choice {
 	if len(t.rows) == 0 {
 		return all
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(c *homelabv1.Choice) bool { return c.GetSection() != "guests" || t.has(c.GetName()) })
+	return xslices.Without(all, func(c *homelabv1.Choice) bool { return c.GetSection() != "guests" || t.has(c.GetName()) })
 }
 
 func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Printer shows plans and runs on a terminal.
@@ -66,7 +67,7 @@ func groupByGuest(p *homelabv1.Plan) []*group {
 		return at(s.GetGuest(), homes[s.GetGuest()])
 	}
 
-	steps := slices.DeleteFunc(slices.Clone(p.GetSteps()), IsImageStep)
+	steps := xslices.Without(p.GetSteps(), IsImageStep)
 	// A guest's place is that of the step that must wait for the updates of other guests, if it has one.
 	isNodeUpdate := func(s *homelabv1.Step) bool { return isDisruptive(s) || action.Of(s.GetAction()).Joins }
 	hasNodeUpdate := map[string]bool{}
@@ -191,7 +192,7 @@ func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
 		}
 		table = newGuestsOf(p, all)
 	}
-	images := slices.DeleteFunc(slices.Clone(p.GetSteps()), table.covers)
+	images := xslices.Without(p.GetSteps(), table.covers)
 	blocks := pr.blocks(table.remainingGroups(all))
 
 	pr.showAssignedValues(table.otherChoices(p.GetChoices()))

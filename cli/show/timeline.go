@@ -9,6 +9,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Timeline collects when the steps of a run ran, and draws a bar for each.
@@ -41,7 +42,7 @@ func (t *Timeline) RecordEvent(e *homelabv1.Event) {
 
 // Print draws the bars within columns, and names the slowest step. It prints nothing for a single step.
 func (t *Timeline) Print(out io.Writer, columns int) {
-	steps := slices.DeleteFunc(slices.Clone(t.steps), func(s timedStep) bool { return s.end.IsZero() })
+	steps := xslices.Without(t.steps, func(s timedStep) bool { return s.end.IsZero() })
 	if len(steps) < 2 {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // maxCopiesToTry is how many of the hosts' files a backup tries for one cluster: both copies of the newest two snapshots.
@@ -75,5 +76,5 @@ func snapshotCandidates(clusters fleet.Clusters, copies []snapshotCopy) (all []c
 }
 
 func filterCopies(copies []snapshotCopy, match func(snapshotCopy) bool) []snapshotCopy {
-	return slices.DeleteFunc(slices.Clone(copies), func(c snapshotCopy) bool { return !match(c) })
+	return xslices.Filter(copies, func(c snapshotCopy) bool { return match(c) })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/resolve"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // probeCacheTTL is how long an apply relies on the probes of its plan. New probes would delay its first step.
@@ -51,7 +52,7 @@ func (c *Chooser) ProbeExplicitAddresses(ctx context.Context, req *request.Reque
 			hosts = c.Observer.Observe(ctx, targets)
 		}
 		last = &probeResults{probes: probes, at: c.Now()}
-		last.macs, _ = c.ProbeAddresses(ctx, slices.DeleteFunc(slices.Clone(probes), isUnreachable), hosts)
+		last.macs, _ = c.ProbeAddresses(ctx, xslices.Without(probes, isUnreachable), hosts)
 		c.probed.Store(last)
 	}
 

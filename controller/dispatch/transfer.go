@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // transfer distributes one image to the hosts of a run. One host at a time, the reader, downloads it from its
@@ -211,7 +212,7 @@ func (t *transfer) replacementReader(host string, received map[string]int64) str
 
 // without returns a copy of names that lacks one name.
 func without(names []string, name string) []string {
-	return slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n == name })
+	return xslices.Without(names, func(n string) bool { return n == name })
 }
 
 // hostWithMostData returns the host with the most data. In a tie, the earlier host wins.

@@ -19,6 +19,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Workloads keeps the record of the workloads whose pods a run terminates. Its methods return an unknown error if the pods
@@ -239,7 +240,7 @@ func (e DrainBlockedError) Error() string { return e.Why }
 // CheckBudgets returns a DrainBlockedError if a step must respect PodDisruptionBudgets, and one of them can never allow a
 // disruption. Checking that first avoids evicting other pods for nothing.
 func CheckBudgets(s *homelabv1.Step, impact *homelabv1.Impact) error {
-	closed := slices.DeleteFunc(slices.Clone(impact.GetBudgets()), func(b *homelabv1.ClosedBudget) bool {
+	closed := xslices.Without(impact.GetBudgets(), func(b *homelabv1.ClosedBudget) bool {
 		return b.GetMayOpen() || plan.BudgetProtectsData(s, b) // the host agent's refusal says what is at risk
 	})
 	if !s.GetKeepsBudgets() || len(closed) == 0 {

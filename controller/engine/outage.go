@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // outage is a guest that a run has taken out of service on the way to something else, and has not finished with.
@@ -93,7 +94,7 @@ func (sr *stageRun) reportOutage(w fleet.State) {
 	if op.Reboot() != nil {
 		finish = remediation.Undrain.To("when "+op.Host+" is running, to start its guests", op.Host)
 		host := w.Hosts[op.Host]
-		guests = slices.DeleteFunc(slices.Clone(w.Drained[op.Host].Guests), func(guest string) bool {
+		guests = xslices.Without(w.Drained[op.Host].Guests, func(guest string) bool {
 			return fleet.IsReachable(host) && fleet.VMOf(host, w.Guests[guest]).GetPower() == homelabv1.Power_POWER_RUNNING
 		})
 	}

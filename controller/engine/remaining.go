@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // reportRemainingWork makes an apply partial if another apply would change something. A plan cannot always know that
@@ -31,7 +32,7 @@ func (sr *stageRun) reportRemainingWork(w fleet.State) {
 func (sr *stageRun) findRemainingWork(w fleet.State) (work []string) {
 	steps := slices.DeleteFunc(sr.planner.Make(sr.req.Spec, w).GetSteps(), func(s *homelabv1.Step) bool { return action.Of(s.GetAction()).OnlyWaits })
 	isRoutine := func(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Routine }
-	if main := slices.DeleteFunc(slices.Clone(steps), isRoutine); len(main) > 0 {
+	if main := xslices.Without(steps, isRoutine); len(main) > 0 {
 		steps = main
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // restoreService restarts what the steps of p have stopped, where that can be rolled back. The planner decides that on a new
@@ -24,7 +25,7 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 		return
 	}
 	sr.down = sr.progress.findOutages(p, sr.planning.restoring != "")
-	reversible := slices.DeleteFunc(slices.Clone(sr.down), func(o outage) bool { return o.irreversible })
+	reversible := xslices.Without(sr.down, func(o outage) bool { return o.irreversible })
 	if len(reversible) == 0 || sr.pauseReason() != "" {
 		return
 	}

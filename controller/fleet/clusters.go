@@ -13,6 +13,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/snapshot"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Cluster is a stored Spec with what ties etcd snapshots to it.
@@ -53,7 +54,7 @@ func (f *Fleet) Clusters(ctx context.Context) (Clusters, error) {
 	}
 
 	var all Clusters
-	setAside := slices.DeleteFunc(slices.Clone(set.All), func(one *specs.Spec) bool { return !one.SetAside })
+	setAside := xslices.Filter(set.All, func(one *specs.Spec) bool { return one.SetAside })
 	for _, one := range slices.Concat(set.Managed(), setAside) {
 		c := Cluster{ID: one.ID, Spec: one.Complete, Recovered: one.Recovered}
 		if one.SetAside {

@@ -3,7 +3,6 @@ package fleet
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -12,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // searchTimeout limits a search in file lists, which can have millions of files.
@@ -81,7 +81,7 @@ func describeBackups(lists map[string]records.ArchiveList, storages map[string]*
 				req.UnlistedVmids = append(req.UnlistedVmids, a.GetVmid())
 			}
 		}
-		req.UnlistedVmids = append(req.UnlistedVmids, slices.DeleteFunc(slices.Clone(list.Archived), list.Covers)...)
+		req.UnlistedVmids = append(req.UnlistedVmids, xslices.Without(list.Archived, list.Covers)...)
 	}
 
 	req.Age = durationpb.New(now.Sub(oldest))

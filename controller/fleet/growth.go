@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
@@ -71,7 +72,7 @@ func (g *Growth) add(host string, s HostState, now time.Time) (next store.Storag
 	next = store.StorageUse{At: now, Storages: map[string][]store.UseSample{}}
 	for _, st := range s.Observation.GetStorages() {
 		outdated := func(u store.UseSample) bool { return now.Sub(u.At) > maxSampleAge || u.At.After(now) }
-		list := slices.DeleteFunc(slices.Clone(old.Storages[st.GetName()]), outdated)
+		list := xslices.Without(old.Storages[st.GetName()], outdated)
 		if fact.IsYes(st.GetSpaceKnown()) && st.GetTotalBytes() > 0 {
 			list = append(list, store.UseSample{At: now, Bytes: st.GetTotalBytes() - st.GetFreeBytes()})
 		}

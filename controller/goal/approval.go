@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/pve/loss"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Approval is all that a goal may still destroy or interrupt. nil approves nothing.
@@ -33,8 +34,8 @@ func RemainingApproval(a *Approval, succeeded []*homelabv1.Step) *Approval {
 			destroyed[s.GetGuest()] = true
 		}
 	}
-	steps := slices.DeleteFunc(slices.Clone(a.GetPreview().GetSteps()), func(s *homelabv1.Step) bool { return done[effectKey(s)] })
-	repairs := slices.DeleteFunc(slices.Clone(a.GetRepairs()), func(guest string) bool { return destroyed[guest] })
+	steps := xslices.Without(a.GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return done[effectKey(s)] })
+	repairs := xslices.Without(a.GetRepairs(), func(guest string) bool { return destroyed[guest] })
 	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: repairs, Recreates: a.GetRecreates()}
 }
 
@@ -70,7 +71,7 @@ func UnapprovedSteps(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 		}
 	}
 
-	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool {
+	return xslices.Without(p.GetSteps(), func(s *homelabv1.Step) bool {
 		if s.GetAction() == homelabv1.Action_ACTION_DRAIN && stopped[s.GetGuest()] {
 			return true // the stop would end those pods anyway
 		}

@@ -1,15 +1,14 @@
 package goal
 
 import (
-	"slices"
-
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Blockers returns the notes of a plan that end an update or a reboot. What concerns one guest does not.
 func Blockers(p *homelabv1.Plan) []*homelabv1.Note {
-	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
+	return xslices.Without(p.GetNotes(), func(n *homelabv1.Note) bool {
 		kind := n.GetKind()
 		remark := kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || kind == homelabv1.NoteKind_NOTE_KIND_INFO || kind == homelabv1.NoteKind_NOTE_KIND_WARNING
 		return remark || n.GetGuest() != ""

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Adviser finds fixes that the planner accepts. It plans each command before it advises it. In place of a command that is refused, it tries
@@ -132,7 +133,7 @@ func (a *Adviser) withoutHungBoots(p *homelabv1.Plan) []*homelabv1.Step {
 			vain[d.GetGuest()] = g != nil && g.Hangs()
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return vain[s.GetGuest()] })
+	return xslices.Without(p.GetSteps(), func(s *homelabv1.Step) bool { return vain[s.GetGuest()] })
 }
 
 // isBusyInProxmox reports whether Proxmox is working on a guest's VM. Faults of the guest do not count meanwhile, so waiting

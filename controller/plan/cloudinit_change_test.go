@@ -1,7 +1,6 @@
 package plan_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,10 +9,11 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 func stepsOfAction(p *homelabv1.Plan, a homelabv1.Action) []*homelabv1.Step {
-	return slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return s.GetAction() != a })
+	return xslices.Filter(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == a })
 }
 
 func TestAddedPackageIsInstalledOnlyByApplyInOwnGuests(t *testing.T) {

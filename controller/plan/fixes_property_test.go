@@ -16,6 +16,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Once no new faults occur, a user who repeats apply and runs the fixes in its notes gets a healthy fleet. Only a cluster with
@@ -98,7 +99,7 @@ func asksToWait(n *homelabv1.Note) bool {
 
 // openNotes returns the notes that make a run partial.
 func openNotes(p *homelabv1.Plan) []*homelabv1.Note {
-	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
+	return xslices.Without(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return slices.Contains([]homelabv1.NoteKind{homelabv1.NoteKind_NOTE_KIND_UNCHANGED, homelabv1.NoteKind_NOTE_KIND_INFO, homelabv1.NoteKind_NOTE_KIND_WARNING}, n.GetKind())
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 var commands = []string{"true"}
@@ -165,7 +166,7 @@ func (k *operator) injectFault() {
 
 // drawRollout returns a command, and whether it has nothing to do once it has succeeded.
 func (k *operator) drawRollout() (run func() bool, ends bool) {
-	guests := slices.DeleteFunc(slices.Clone(k.Spec.GuestNames()), func(name string) bool { return k.Spec.Guests[name].IsStandby() })
+	guests := xslices.Without(k.Spec.GuestNames(), func(name string) bool { return k.Spec.Guests[name].IsStandby() })
 	request := func(op *assess.Operation) func() bool { return func() bool { return k.RunRequest(op, false, k) } }
 	ask := plan.MaintenanceRequest{Guests: k.Spec.GuestNames(), Everyone: true}
 	kind := rapid.SampledFrom([]string{"update --hosts", "update --hosts", "update", "hosts reboot", "update --hosts --no-restart", "apply", "restart", "recreate --outdated", "stop --all"}).Draw(k.t, "command")

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // drawAnyWorld draws a world of any of the other tests, and then changes what those leave alone.
@@ -177,7 +178,7 @@ func drawStage(t *rapid.T, want *assess.Desired, op *assess.Operation, now time.
 		}
 	case assess.OpHostUpdate, assess.OpHealthCheck:
 		op.Host = host
-		op.Guests = slices.DeleteFunc(slices.Clone(op.Guests), func(name string) bool { return want.Guests[name].Host != host })
+		op.Guests = xslices.Filter(op.Guests, func(name string) bool { return want.Guests[name].Host == host })
 		if op.Kind == assess.OpHostUpdate {
 			op.Maintenance.Downloaded = true
 			op.Maintenance.Reboot = &assess.Reboot{BootID: "boot-0", Begins: true}

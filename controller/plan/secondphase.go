@@ -11,6 +11,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A restore and a new cluster have two phases: the first discards the cluster, and the second is an apply. The first cannot be undone,
@@ -105,7 +106,7 @@ func keepsNodeOut(d *decide.Decision, first *homelabv1.Plan) bool {
 		return false
 	}
 
-	own := slices.DeleteFunc(slices.Clone(first.GetSteps()), func(s *homelabv1.Step) bool { return s.GetGuest() != g.Name })
+	own := xslices.Filter(first.GetSteps(), func(s *homelabv1.Step) bool { return s.GetGuest() == g.Name })
 	switch {
 	case g.VM == nil:
 		return true
@@ -121,7 +122,7 @@ func startsVM(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Starts }
 
 // Obstacles returns the notes of a plan that say what is refused, skipped or awaited.
 func Obstacles(p *homelabv1.Plan) []*homelabv1.Note {
-	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool { return !blocker.IsObstacle(n.GetKind()) })
+	return xslices.Filter(p.GetNotes(), func(n *homelabv1.Note) bool { return blocker.IsObstacle(n.GetKind()) })
 }
 
 // RefuseDiscard replaces a plan that discards the cluster with a refusal. It joins the obstacles in one note, because hlctl

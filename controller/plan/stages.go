@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // MaintenanceRequest is what a person asks of an update or a reboot.
@@ -202,9 +203,9 @@ func downTitle(host string, installs, reboots bool) string {
 
 // specsOn returns the Specs that have guests on a host, or else one that uses it.
 func (b *stageBuilder) specsOn(host string) []*assess.State {
-	all := slices.DeleteFunc(slices.Clone(b.specs), func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
-	used := slices.DeleteFunc(slices.Clone(all), func(st *assess.State) bool {
-		return !slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
+	all := xslices.Without(b.specs, func(st *assess.State) bool { return st.Spec.Hosts[host] == nil || !st.Spec.Hosts[host].Enabled })
+	used := xslices.Filter(all, func(st *assess.State) bool {
+		return slices.ContainsFunc(st.Guests, func(g *assess.Guest) bool {
 			return slices.ContainsFunc(st.Fleet.Ours[g.Name], func(at inventory.Place) bool { return at.Host == host })
 		})
 	})
@@ -229,8 +230,8 @@ func runningOn(st *assess.State, host string) (names []string) {
 func (b *stageBuilder) downloadStages() (stages []Stage) {
 	for _, st := range b.specs {
 		guests := b.requestedGuests(st, func(g *assess.Guest) bool { return assess.HasUpdates(b.inspected.Guests[g.Name]) })
-		hosts := slices.DeleteFunc(slices.Clone(b.Hosts), func(host string) bool {
-			return !assess.HasUpdates(b.inspected.Hosts[host].GetPackages()) || b.specsOn(host)[0] != st
+		hosts := xslices.Filter(b.Hosts, func(host string) bool {
+			return assess.HasUpdates(b.inspected.Hosts[host].GetPackages()) && b.specsOn(host)[0] == st
 		})
 		if len(guests)+len(hosts) > 0 {
 			stages = append(stages, b.newStage(st, assess.OpDownload, "", guests, assess.MaintenanceStage{Title: "Download the updates", Hosts: hosts}))

@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // LastApplied returns the hardware that was last applied from the Spec, plus every data disk that the VM got,
@@ -70,7 +71,7 @@ func (r *Guest) setDataDisk(d Disk) {
 
 // ReleaseDisks records that the data disks at the slots were removed from the Spec and moved to the placeholder VM.
 func (r *Guest) ReleaseDisks(slots []string) {
-	r.DataDisks = slices.DeleteFunc(slices.Clone(r.DataDisks), func(d Disk) bool { return slices.Contains(slots, d.Slot) })
+	r.DataDisks = xslices.Without(r.DataDisks, func(d Disk) bool { return slices.Contains(slots, d.Slot) })
 	if r.Applied != nil {
 		r.Applied = proto.CloneOf(r.Applied)
 		r.Applied.DataDisks = slices.DeleteFunc(r.Applied.GetDataDisks(), func(d *homelabv1.Disk) bool { return slices.Contains(slots, d.GetSlot()) })

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // AwaitedVM is a VM or a container that ran when its host was drained, and that only Proxmox starts again.
@@ -35,7 +37,7 @@ func (m *Maintenance) AwaitVMs(running []AwaitedVM) {
 
 // StopAwaiting forgets the awaited VMs and containers that match.
 func (m *Maintenance) StopAwaiting(match func(AwaitedVM) bool) {
-	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), match)
+	m.Awaited = xslices.Without(m.Awaited, match)
 	if len(m.Awaited) == 0 {
 		m.Awaited = nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // BackupTest is what the tests of a guest's backups have found. Its methods return changed copies.
@@ -72,7 +73,7 @@ func (t BackupTest) Judge(found []*homelabv1.VolumeTest, now time.Time) (results
 func judgeContent(v *homelabv1.VolumeTest) (homelabv1.TestOutcome, string) {
 	c := v.GetContent()
 	hadFiles := v.GetPassedFiles() > 0
-	damaged := slices.DeleteFunc(slices.Clone(c.GetDamaged()), func(name string) bool { return slices.Contains(v.GetAccepted(), name) })
+	damaged := xslices.Without(c.GetDamaged(), func(name string) bool { return slices.Contains(v.GetAccepted(), name) })
 	switch {
 	case v.GetArchiveDamaged():
 		return failed, v.GetReason()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // longestGap is the most that the time between two checks counts, because the cluster may have been off.
@@ -47,7 +48,7 @@ type Fault struct {
 // ObserveFaults replaces the faults with those that a check has found, some time after the last check. A manifest that is pending
 // keeps its fault.
 func (c *ClusterCheck) ObserveFaults(found []*homelabv1.AddOnFault, pending []string, elapsed time.Duration) {
-	next := slices.DeleteFunc(slices.Clone(c.Faults), func(old Fault) bool { return !old.isOfManifest() || !slices.Contains(pending, old.Fault.GetName()) })
+	next := xslices.Filter(c.Faults, func(old Fault) bool { return old.isOfManifest() && slices.Contains(pending, old.Fault.GetName()) })
 	for _, seen := range found {
 		fault := Fault{Fault: proto.CloneOf(seen)}
 		if fault.isOfManifest() {

@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Guest is the record of one guest. The store keeps it as JSON. It is written before the guest is created, so
@@ -234,7 +235,7 @@ func (r *Guest) SetEtcdMember(name string) bool {
 	if unchanged := n > 0 && r.EtcdMembers[n-1] == name; name == "" || unchanged {
 		return false
 	}
-	earlier := slices.DeleteFunc(slices.Clone(r.EtcdMembers), func(old string) bool { return old == name })
+	earlier := xslices.Without(r.EtcdMembers, func(old string) bool { return old == name })
 	r.EtcdMembers = append(earlier[max(0, len(earlier)+1-maxEtcdMemberNames):], name)
 	return true
 }

@@ -6,6 +6,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s/workload"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Workload is a workload whose pods a run has terminated, and that was not seen to recover yet. It names Nodes and no guests,
@@ -117,7 +118,7 @@ func OverdueAfter(timeout, extra time.Duration) OverdueFunc {
 
 // Accept forgets the workloads that are named NAMESPACE/NAME, so that the next drain protects the pods that are Ready then.
 func (all Workloads) Accept(path string) Workloads {
-	return slices.DeleteFunc(slices.Clone(all), func(w Workload) bool { return w.Path() == path })
+	return xslices.Without(all, func(w Workload) bool { return w.Path() == path })
 }
 
 // Missing returns the workloads that are overdue.

@@ -8,6 +8,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Defaulting says how the Spec of a request was completed.
@@ -40,7 +41,7 @@ func (req Request) withoutOldPlacementNotes(p *homelabv1.Plan, last *spec.Spec) 
 	}
 
 	written := cmp.Or(req.Written, last)
-	notes := slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
+	notes := xslices.Without(p.GetNotes(), func(n *homelabv1.Note) bool {
 		guest := n.GetGuest()
 		isOld := last.Guests[guest] != nil && slices.Equal(allowedHosts(last, guest), allowedHosts(written, guest))
 		return isOld && slices.Contains(req.Defaulting.Notes, n)

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // An update or a reboot is a goal whose stages are known in advance (plan.Stages). One inspection with new lists of packages
@@ -137,7 +138,7 @@ func dropRepeatedWarnings(p *homelabv1.Plan, earlier []*homelabv1.Plan) {
 // refusalNotes returns the notes of a plan that say what is not done.
 func refusalNotes(p *homelabv1.Plan) []*homelabv1.Note {
 	left := goal.BlockedGuests(p)
-	return slices.DeleteFunc(slices.Clone(p.GetNotes()), func(n *homelabv1.Note) bool {
+	return xslices.Without(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_UNCHANGED || n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING ||
 			(!left[n.GetGuest()] && n.GetKind() != homelabv1.NoteKind_NOTE_KIND_BUSY)
 	})

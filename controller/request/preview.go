@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // addNextStage sets p.Next if another stage follows p, and extends the digest to cover it. The preview is planned on the
@@ -100,7 +101,7 @@ func (pl *Planner) assumeAdopted(sp *spec.Spec, w fleet.State, s *homelabv1.Step
 
 // assumeRenamed returns the state as if the renames of p were done.
 func (pl *Planner) assumeRenamed(ctx context.Context, sp *spec.Spec, w fleet.State, p *homelabv1.Plan) fleet.State {
-	renames := slices.DeleteFunc(slices.Clone(p.GetSteps()), func(s *homelabv1.Step) bool { return !action.VariantOf(s).Renames() })
+	renames := xslices.Filter(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s).Renames() })
 	if len(renames) == 0 {
 		return w
 	}

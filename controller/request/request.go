@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Request says what to plan. For Apply, it also says what was confirmed, and by whom.
@@ -116,7 +117,7 @@ func CheckNames(sp *spec.Spec, w fleet.State) error {
 		return nil // only the guest's old disk may be left
 	}
 
-	takenOver := slices.DeleteFunc(slices.Clone(w.Request.TakeOver), func(name string) bool { return name == sp.Name })
+	takenOver := xslices.Without(w.Request.TakeOver, func(name string) bool { return name == sp.Name })
 	named := slices.Concat(op.NamedGuests(), takenOver, slices.Sorted(maps.Keys(w.Request.IgnoreBudgets)))
 	i := slices.IndexFunc(named, func(name string) bool {
 		_, remembered := w.Guests[name]

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // chooseSlots gives each data disk without a slot the one that it had, or else a free one. A slot decides which data a disk
@@ -168,14 +169,14 @@ func (r *resolver) earlierDisks(g *guest) (had, retained []spec.DataDisk) {
 	case e.guest == nil:
 		had = add(nil, e.hardware.GetDataDisks())
 	case e.stale && e.hardware != nil: // of the disks of the last Spec, those that the VM still has, as it has them
-		had = add(nil, slices.DeleteFunc(slices.Clone(e.hardware.GetDataDisks()), func(d *homelabv1.Disk) bool {
-			return !slices.ContainsFunc(e.guest.DataDisks, func(last spec.DataDisk) bool { return last.Slot == d.GetSlot() })
+		had = add(nil, xslices.Filter(e.hardware.GetDataDisks(), func(d *homelabv1.Disk) bool {
+			return slices.ContainsFunc(e.guest.DataDisks, func(last spec.DataDisk) bool { return last.Slot == d.GetSlot() })
 		}))
 	default:
 		had = slices.Clone(e.guest.DataDisks)
 	}
 
-	leaving := slices.DeleteFunc(slices.Clone(e.hardware.GetDataDisks()), func(d *homelabv1.Disk) bool {
+	leaving := xslices.Without(e.hardware.GetDataDisks(), func(d *homelabv1.Disk) bool {
 		_, left := r.Last.LeftDisks[e.name][d.GetSlot()]
 		return !left
 	})
@@ -225,7 +226,7 @@ func (g *guest) matchDiskSlots(open []int, earlier []spec.DataDisk, same func(a,
 	for n, i := range open {
 		d := g.DataDisks[i]
 		equals := slices.DeleteFunc(slices.Concat(rest, open[n:]), func(j int) bool { return !same(d, g.DataDisks[j]) })
-		candidates := slices.DeleteFunc(slices.Clone(earlier), func(e spec.DataDisk) bool { return !same(d, e) })
+		candidates := xslices.Filter(earlier, func(e spec.DataDisk) bool { return same(d, e) })
 		differ := slices.ContainsFunc(equals, func(j int) bool { return g.DataDisks[j].Mount != d.Mount })
 		if len(candidates) == 0 || len(candidates) > len(equals) || differ {
 			rest = append(rest, i)

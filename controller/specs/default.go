@@ -9,11 +9,12 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // defaultAmong returns the Spec with the id, or else the oldest, or nil. A destroyed one counts only if all are destroyed.
 func defaultAmong(all []*Spec, id store.SpecID) *Spec {
-	all = slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.SetAside || one.Temporary() })
+	all = xslices.Without(all, func(one *Spec) bool { return one.SetAside || one.Temporary() })
 	if live := withoutDestroyed(all); len(live) > 0 {
 		all = live
 	}
@@ -24,7 +25,7 @@ func defaultAmong(all []*Spec, id store.SpecID) *Spec {
 }
 
 func withoutDestroyed(all []*Spec) []*Spec {
-	return slices.DeleteFunc(slices.Clone(all), func(one *Spec) bool { return one.Destroyed })
+	return xslices.Without(all, func(one *Spec) bool { return one.Destroyed })
 }
 
 // CheckDefaultUnchanged refuses a user's command that would mean the default, if that is not as the user has left it. That

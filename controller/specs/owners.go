@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Usage says what exists under the names of guests.
@@ -104,7 +105,7 @@ func (sc Scope) Others(sp *spec.Spec) []*Spec {
 		return nil
 	}
 	gone := append(sc.SupersededSpecs(sp), sc.Own)
-	return slices.DeleteFunc(slices.Clone(sc.All), func(one *Spec) bool { return slices.Contains(gone, one) })
+	return xslices.Without(sc.All, func(one *Spec) bool { return slices.Contains(gone, one) })
 }
 
 // GuestsOfOtherSpecs returns the guests that a request for sp must leave alone. A guest without an owner is among them, unless sp is the
@@ -167,7 +168,7 @@ func (sc Scope) RecordsAfterRelease(sp *spec.Spec) (all []store.Spec) {
 	for _, one := range sc.Others(sp) {
 		if one.IsStored() && slices.ContainsFunc(one.DroppedGuests, takes) {
 			record := one.Spec
-			record.DroppedGuests = slices.DeleteFunc(slices.Clone(one.DroppedGuests), takes)
+			record.DroppedGuests = xslices.Without(one.DroppedGuests, takes)
 			all = append(all, record)
 		}
 	}

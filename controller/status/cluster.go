@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // clusterStatus returns the status of the cluster, or nil if the Spec has none.
@@ -120,7 +121,7 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 		return
 	}
 	s.LastSnapshot = Timestamp(last.At)
-	s.LastSnapshotOn = slices.DeleteFunc(slices.Clone(last.Hosts), func(host string) bool { return st.Desired.Removed[host] })
+	s.LastSnapshotOn = xslices.Without(last.Hosts, func(host string) bool { return st.Desired.Removed[host] })
 	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // hostNetwork is a subnet that a host has on the bridge and in the VLAN of a network.
@@ -113,7 +114,7 @@ func followHostFix(s Spec, n *spec.Network, now hostNetwork, newSubnet bool) rem
 	fix.Purpose = "if the old router is gone, set " + fix.Purpose
 	if newSubnet || slices.Contains(n.DNS, n.Gateway) {
 		// The host itself may still name the old router.
-		servers := slices.DeleteFunc(slices.Clone(now.host.Obs.GetDnsServers()), func(a string) bool { return a == n.Gateway.String() })
+		servers := xslices.Without(now.host.Obs.GetDnsServers(), func(a string) bool { return a == n.Gateway.String() })
 		fix = fix.FollowedBy(set("dns", "["+cmp.Or(strings.Join(servers, ", "), now.gateway)+"]"))
 	}
 	if newSubnet {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Certificate is the record of an issued certificate.
@@ -41,7 +43,7 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 				return err
 			}
 
-			more := slices.DeleteFunc(slices.Clone(i.Roots), func(r string) bool { return slices.Contains(was.Roots, r) })
+			more := xslices.Without(i.Roots, func(r string) bool { return slices.Contains(was.Roots, r) })
 			if len(more) == 0 {
 				return nil
 			}

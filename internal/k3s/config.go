@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Config holds the values for a node's config.yaml.
@@ -98,7 +100,7 @@ const header = "# Written by hl-agent from the Spec; changed here, it is written
 // it picks one address per IP family in the same order, because k3s does not start if the families
 // differ. Otherwise it picks the first address.
 func NodeIPs(config map[string]any, has []netip.Addr) ([]netip.Addr, error) {
-	has = slices.DeleteFunc(slices.Clone(has), func(a netip.Addr) bool { return a.IsLinkLocalUnicast() })
+	has = xslices.Without(has, func(a netip.Addr) bool { return a.IsLinkLocalUnicast() })
 	cidrs := SettingValues(config["cluster-cidr"])
 	if len(cidrs) == 0 || len(has) == 0 {
 		return has[:min(len(has), 1)], nil

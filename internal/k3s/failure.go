@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // FailureKind classifies a failed install or join.
@@ -261,7 +262,7 @@ var ending = regexp.MustCompile(`level=(fatal|panic)|"level":"(fatal|panic)"|Shu
 	`failed to parse kubelet flag|raft log corrupted|leader ?election lost|has been (permanently )?removed from the cluster`)
 
 func endingLines(lines []string) []string {
-	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !ending.MatchString(line) || isConsequence(line) })
+	return xslices.Without(lines, func(line string) bool { return !ending.MatchString(line) || isConsequence(line) })
 }
 
 // EndingLine returns the line of an output with which the program gave up, or "".

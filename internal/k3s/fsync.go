@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // etcd's own alert, etcdHighFsyncDurations, fires when the 99th percentile of five minutes has been above 500 ms for ten minutes.
@@ -148,7 +150,7 @@ func (d EtcdDisk) WithReading(reading Fsyncs, now time.Time) EtcdDisk {
 		return d // an etcd member without a quorum writes nothing, which says nothing about its disk
 	}
 
-	recent := slices.DeleteFunc(slices.Clone(d.periods), func(p period) bool { return now.Sub(p.end).Abs() >= fsyncWindow })
+	recent := xslices.Without(d.periods, func(p period) bool { return now.Sub(p.end).Abs() >= fsyncWindow })
 	sum := slices.Clone(writes)
 	for _, p := range recent {
 		for i := range sum {

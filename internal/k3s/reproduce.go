@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // The functions here compare a foreign installation with what a Spec can say.
@@ -32,7 +33,7 @@ func (v Values) UnknownFlags(r Role) []string {
 // registers, so somebody may have removed it since.
 func (v Values) OnNode(n *homelabv1.Node) (labels, taints []string) {
 	among := func(configured, present []string) []string {
-		return slices.DeleteFunc(slices.Clone(configured), func(one string) bool { return !slices.Contains(present, one) })
+		return xslices.Filter(configured, func(one string) bool { return slices.Contains(present, one) })
 	}
 	return among(v[NodeLabel], n.GetLabels()), among(v["node-taint"], n.GetTaints())
 }

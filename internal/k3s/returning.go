@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A Node that is deleted and comes back gets the settings that others had given it. A kubelet cannot register all of those, so
@@ -93,7 +95,7 @@ func withoutControls(r rune) rune {
 
 // Except returns the labels or taints that none of others would replace.
 func Except(all, others []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(one string) bool {
+	return xslices.Without(all, func(one string) bool {
 		return slices.ContainsFunc(others, func(other string) bool { return withoutValue(other) == withoutValue(one) })
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // clusterChecker checks the section k3s and the nodes as a whole.
@@ -109,7 +110,7 @@ func (c *clusterChecker) checkPerNodeSettings() {
 		role   Role // "" for both
 	}{"k3s.config": {k.Config, ""}, "k3s.servers.config": {k.Servers.Config, RoleServer}, "k3s.agents.config": {k.Agents.Config, RoleAgent}} {
 		for key := range section.config {
-			gets := slices.DeleteFunc(slices.Clone(c.guests), func(e guestEntry) bool {
+			gets := xslices.Without(c.guests, func(e guestEntry) bool {
 				m := e.guest.K3s
 				if m == nil {
 					return true

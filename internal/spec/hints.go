@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A keyHint says what to write for a key that belongs elsewhere, or has several readings. People paste it, so it has
@@ -271,7 +272,7 @@ func imageHint(name string, known []string) string {
 	}
 
 	family := foldWord(notInFamily.Split(name, 2)[0])
-	same := slices.DeleteFunc(slices.Clone(known), func(k string) bool { return family == "" || !strings.HasPrefix(k, family) })
+	same := xslices.Without(known, func(k string) bool { return family == "" || !strings.HasPrefix(k, family) })
 	for _, n := range catalogue.Images {
 		hasCodeName := strings.Contains(n.URL, "/"+foldWord(name)+"/") // such as noble
 		if hasCodeName && slices.Contains(known, n.Name) && !slices.Contains(same, n.Name) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // This file warns of k3s settings that will have no effect. Releases have accepted them, and correcting one
@@ -23,7 +24,7 @@ func warnOfFlag(r *reader, e entry, at string) {
 	}
 
 	name = strings.ReplaceAll(strings.TrimLeft(name, "-"), "_", "-")
-	longFlags := slices.DeleteFunc(slices.Clone(k3sFlags), func(flag string) bool { return len(flag) == 1 })
+	longFlags := xslices.Without(k3sFlags, func(flag string) bool { return len(flag) == 1 })
 	advice := didYouMean(name, longFlags)
 	if component := strings.TrimPrefix(name, "disable-"); slices.Contains(packagedComponents, component) {
 		advice = " (did you mean disable: [" + component + "]?)"

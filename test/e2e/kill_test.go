@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // victims are the programs that can be killed. Each entry looks up the process before the apply begins, and returns
@@ -143,7 +145,7 @@ func (l *lab) mustResume(verbs string, args ...string) {
 	want := strings.Fields(verbs)
 	chosen := func(verb string) bool { return sweepsAll() || slices.Contains(sample(want, 1), verb) }
 	all := l.killAtEachStep(chosen, args...)
-	got := slices.DeleteFunc(slices.Clone(all), func(verb string) bool { return !slices.Contains(want, verb) })
+	got := xslices.Filter(all, func(verb string) bool { return slices.Contains(want, verb) })
 	if !slices.Equal(got, want) {
 		l.t.Errorf("hlctl %s had the steps %s, want %s among them", strings.Join(args, " "), all, want)
 	}

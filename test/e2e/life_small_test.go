@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/cli/firstspec/firstspectest"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A small life is that of the quick start's user: one or two hosts, one server, and a claim on the data disk of worker-1.
@@ -66,7 +67,7 @@ func (l *life) isSmall() bool { return l.hosts <= 2 }
 
 // selectEvents returns the events with the names.
 func (l *life) selectEvents(all []lifeEvent, names []string) []lifeEvent {
-	found := slices.DeleteFunc(slices.Clone(all), func(e lifeEvent) bool { return !slices.Contains(names, e.name) })
+	found := xslices.Filter(all, func(e lifeEvent) bool { return slices.Contains(names, e.name) })
 	if len(found) != len(names) {
 		l.t.Fatalf("only %d of the events %q exist", len(found), names)
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // The names of a life's two Specs, and the only server of the second. All guests of that have "try" in their names.
@@ -143,7 +145,7 @@ func (l *life) checkSpecs() {
 	for name, before := range l.trial.owned {
 		// The controller takes a snapshot by itself whenever one is due, so only the loss of one counts.
 		after := now[name]
-		after.Snapshots = slices.DeleteFunc(slices.Clone(after.Snapshots), func(s string) bool { return !slices.Contains(before.Snapshots, s) })
+		after.Snapshots = xslices.Filter(after.Snapshots, func(s string) bool { return slices.Contains(before.Snapshots, s) })
 		if diff := cmp.Diff(before, after); diff != "" && !l.mayChange[name] {
 			l.t.Errorf("an event for the other Spec has changed %s:\n%s", name, diff)
 		}

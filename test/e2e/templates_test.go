@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -120,7 +121,7 @@ func guestsAreLinkedClones(l *lab) {
 	for i, host := range []string{"pve1", "pve2", "pve3"} {
 		verbs := l.vmCalls(host)
 		count := func(verb string) int {
-			return len(slices.DeleteFunc(slices.Clone(verbs), func(v string) bool { return !strings.HasPrefix(v, verb+" ") }))
+			return len(xslices.Filter(verbs, func(v string) bool { return strings.HasPrefix(v, verb+" ") }))
 		}
 		clones := []int{2, 3, 2}[i]
 		if got := count("create"); got != 1 {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 // since dismissed causes no warning.
 func judgeBackupAge(st *State, found archiveSearch, dismissed time.Time) (age *homelabv1.BackupAge, stopped bool) {
 	all := slices.Sorted(maps.Keys(found.series))
-	watched := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return !found.series[key].Times[0].After(dismissed) })
+	watched := xslices.Filter(all, func(key string) bool { return found.series[key].Times[0].After(dismissed) })
 
 	age, repeated := found.ageAmong(st, watched)
 	if repeated && (age.GetOverdue() || age.GetAt() == nil) {
@@ -33,7 +34,7 @@ func judgeBackupAge(st *State, found archiveSearch, dismissed time.Time) (age *h
 
 // ageAmong judges the newest known backup on those of the storages that are on another machine, or else on all of them.
 func (found *archiveSearch) ageAmong(st *State, keys []string) (age *homelabv1.BackupAge, repeated bool) {
-	if elsewhere := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return found.series[key].SameHost }); len(elsewhere) > 0 {
+	if elsewhere := xslices.Without(keys, func(key string) bool { return found.series[key].SameHost }); len(elsewhere) > 0 {
 		keys = elsewhere
 	}
 	if len(keys) == 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Failures counts the unhealthy guests and unreachable hosts, for the safety limit. Guests and hosts that are off
@@ -46,7 +47,7 @@ func countFailures(st *State) (f Failures) {
 }
 
 func unhealthyNodes(st *State) []*Guest {
-	return slices.DeleteFunc(slices.Clone(st.Guests), func(g *Guest) bool {
+	return xslices.Without(st.Guests, func(g *Guest) bool {
 		counts := g.Want.IsK3sNode() && g.Record.Lifecycle().InCluster() && g.HostInService()
 		return !counts || g.Condition.Health == Healthy
 	})

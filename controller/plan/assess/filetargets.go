@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // FilesRequest asks for files from the backups of VMs.
@@ -126,7 +127,7 @@ func findClaimTarget(st *State, name, claim, below string) (*FileTarget, blocker
 			live = append(live, v)
 		}
 	}
-	deleted := slices.DeleteFunc(slices.Clone(volumes.Deleted), func(v records.Volume) bool { return v.Claim != claim })
+	deleted := xslices.Filter(volumes.Deleted, func(v records.Volume) bool { return v.Claim == claim })
 
 	switch {
 	case len(live) == 0 && len(deleted) > 0:

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Guest is one guest with its Spec, its record and its observations. The methods that return a *Guest
@@ -238,7 +239,7 @@ func (g *Guest) WithoutAbandoned(list []inventory.Place) []inventory.Place {
 	if g.Abandoned == nil {
 		return list
 	}
-	return slices.DeleteFunc(slices.Clone(list), func(p inventory.Place) bool {
+	return xslices.Without(list, func(p inventory.Place) bool {
 		return p.VM.GetHalfBuilt() && p.Host == g.Abandoned.Host.Name && p.VM.GetVmid() == g.Abandoned.Intent.GetIdentity().GetVmid()
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // The servers can run another cluster than the recorded one, as when backups were restored over the VMs of an empty cluster.
@@ -26,7 +27,7 @@ func (st *State) RestoreDecidesIdentity() bool {
 		return false
 	}
 
-	left := slices.DeleteFunc(slices.Clone(st.Quorum.Voters), func(g *Guest) bool { return g.hasLostVM() && len(st.Fleet.Unseen) == 0 })
+	left := xslices.Without(st.Quorum.Voters, func(g *Guest) bool { return g.hasLostVM() && len(st.Fleet.Unseen) == 0 })
 	maySurvive := func(g *Guest) bool { return !mayBringOtherCluster(st, g) }
 	return len(left) > 0 && !slices.ContainsFunc(left, maySurvive)
 }

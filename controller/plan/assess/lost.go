@@ -5,6 +5,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A person who removes a host abandons the VMs on it. A guest that the Spec then puts elsewhere is created there, and its
@@ -33,7 +34,7 @@ func findLost(st *State, g *Guest) {
 		name = g.Want.Was
 	}
 
-	shown := slices.DeleteFunc(slices.Clone(st.Fleet.Lost[name]), func(p inventory.Place) bool { return p.Owner.Replaced })
+	shown := xslices.Without(st.Fleet.Lost[name], func(p inventory.Place) bool { return p.Owner.Replaced })
 	switch r := st.Desired.Guests[name]; {
 	case r.UUID != "" && st.Desired.Removed[r.Host]:
 		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
@@ -50,5 +51,5 @@ func findLost(st *State, g *Guest) {
 
 // OldVMs returns the replaced VMs of a guest whose hosts are on. Proxmox may start them with the address of their replacement VM.
 func (st *State) OldVMs(guest string) []inventory.Place {
-	return slices.DeleteFunc(slices.Clone(st.Fleet.Lost[guest]), func(p inventory.Place) bool { return !p.Owner.Replaced || !st.Fleet.IsHostOn(p) })
+	return xslices.Filter(st.Fleet.Lost[guest], func(p inventory.Place) bool { return p.Owner.Replaced && st.Fleet.IsHostOn(p) })
 }

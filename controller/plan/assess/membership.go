@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // ClusterOf merges the servers' answers into the state of the k3s cluster. It is faster than Of while the
@@ -61,7 +62,7 @@ func clusterExists(st *State) bool {
 	}
 
 	// A restore does not wait for a worker that has missed its first phase.
-	found := slices.DeleteFunc(slices.Clone(st.Cluster.GuestsWithK3s), func(who string) bool {
+	found := xslices.Without(st.Cluster.GuestsWithK3s, func(who string) bool {
 		g := st.byName[who]
 		return r.GetRestoration() != nil && g != nil && who != r.GetFirstGuest() && fact.IsNo(g.Probe.GetK3S().GetServerData())
 	})

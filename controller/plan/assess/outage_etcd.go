@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // addEtcdWithout adds what the cluster loses while one guest is down. A cluster without a quorum has nothing left to lose.
@@ -47,7 +48,7 @@ func (o *outage) absenceText() string {
 
 // addStoppedEtcdMember adds what etcd loses with a server that stays off, together with the other servers of the same command.
 func (o *outage) addStoppedEtcdMember(g *Guest, member *homelabv1.EtcdMember) {
-	others := slices.DeleteFunc(slices.Clone(o.st.Quorum.Voters), func(s *Guest) bool { return s.Name == g.Name || !o.LeavesOff(s) })
+	others := xslices.Without(o.st.Quorum.Voters, func(s *Guest) bool { return s.Name == g.Name || !o.LeavesOff(s) })
 	left := o.st.Quorum.Without(others).WithStopped(member)
 
 	hazard := Caution

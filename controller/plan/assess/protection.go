@@ -2,12 +2,12 @@ package assess
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // CheckVMChange returns why a VM must not be changed now: it is protected, or Proxmox is working on it.
@@ -50,7 +50,7 @@ func checkRunningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reas
 
 // TasksBesidesStart returns the tasks of a VM that do not start it.
 func TasksBesidesStart(vm *homelabv1.VirtualMachine) []string {
-	return slices.DeleteFunc(slices.Clone(vm.GetTasks()), func(task string) bool { return strings.Contains(task, ":qmstart:") })
+	return xslices.Without(vm.GetTasks(), func(task string) bool { return strings.Contains(task, ":qmstart:") })
 }
 
 // CheckRollback is CheckVMChange for the VM that an interrupted creation or destruction has left. That VM's lock is our own.

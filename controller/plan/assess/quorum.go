@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Quorum counts the cluster's voters without asking etcd. After a power cut the cluster answers nothing
@@ -69,7 +70,7 @@ func (q *Quorum) recordedDatastore() homelabv1.Datastore {
 
 // Dropped returns the voters that are no longer in the Spec.
 func (q *Quorum) Dropped() []*Guest {
-	return slices.DeleteFunc(slices.Clone(q.Voters), func(g *Guest) bool { return q.st.byName[g.Name] != nil })
+	return xslices.Filter(q.Voters, func(g *Guest) bool { return q.st.byName[g.Name] == nil })
 }
 
 // Responds reports whether the guest runs and is not unreachable, so that its k3s may answer.

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A server that is restored in Proxmox starts without homelab. While a server with newer data takes part in the election, etcd
@@ -64,7 +65,7 @@ func (q *Quorum) CheckOutvote(g *Guest) blocker.Reason {
 
 	survivors := q.unrestoredSurvivors()
 	op := q.st.Desired.Operation
-	restored := slices.DeleteFunc(slices.Clone(q.Voters), func(v *Guest) bool {
+	restored := xslices.Without(q.Voters, func(v *Guest) bool {
 		staysOff := op.Is(OpStart) && !op.Everyone && !op.Names(v.Name) && v.Off()
 		return staysOff || !v.hasUnsettledRestore()
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/pve/requirement"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // SavedVM is the newest backup of a guest's VM.
@@ -31,7 +32,7 @@ func (b *SavedVM) HasDisk(slot string) bool {
 
 // restoredAccess returns the access to the host that the restored VM would have.
 func (b *SavedVM) restoredAccess() []string {
-	return slices.DeleteFunc(slices.Clone(b.GetHostAccess()), parse.IsExcludedDrive)
+	return xslices.Without(b.GetHostAccess(), parse.IsExcludedDrive)
 }
 
 // MayNeedBackup reports whether a guest has had a VM, or may have had one, that is gone although no person or run has removed it.

@@ -8,6 +8,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // UnmanagedServers returns the Nodes of the servers that belong to no guest.
@@ -28,7 +29,7 @@ func (st *State) isManaged(node string) bool {
 func findUnmanaged(st *State) (all []records.UnmanagedNode) {
 	c := st.Cluster
 	if !fact.IsYes(c.API) || !fact.IsYes(c.Etcd) || c.Split != "" {
-		return slices.DeleteFunc(slices.Clone(st.Desired.Unmanaged), func(n records.UnmanagedNode) bool { return st.isManaged(n.Name) })
+		return xslices.Without(st.Desired.Unmanaged, func(n records.UnmanagedNode) bool { return st.isManaged(n.Name) })
 	}
 
 	for _, n := range c.Nodes {

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // persistentVolumes returns the volumes that exist now. If there is provably no cluster, there are none.
@@ -152,7 +153,7 @@ func findFolderStart(st *State, g *Guest, seen *homelabv1.FolderDisk) time.Time 
 
 // provenSlot returns the slot of a folder's disk, or "". The root file system of a VM with one disk needs no further proof.
 func provenSlot(g *Guest, seen *homelabv1.FolderDisk) string {
-	disks := slices.DeleteFunc(slices.Clone(g.VM.GetDrives()), func(d *homelabv1.Drive) bool {
+	disks := xslices.Without(g.VM.GetDrives(), func(d *homelabv1.Drive) bool {
 		return d.GetCdrom() || parse.IsUnusedSlot(d.GetSlot()) || slices.Contains([]string{"", "efidisk0", "tpmstate0"}, d.GetSlot())
 	})
 	if seen.GetRoot() && len(disks) == 1 && len(g.VM.GetHardware().GetPci()) == 0 {

@@ -10,6 +10,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/setting"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A new address or gateway takes effect at the guest's next start. Until the guest is seen to have it, the
@@ -208,7 +209,7 @@ func AddressesOf(nics []*homelabv1.Nic) map[string]string {
 
 // hasEnoughAddresses reports whether a guest has as many IPv4 addresses as interfaces.
 func hasEnoughAddresses(got map[string]string, addresses []string) bool {
-	ipv4 := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool { return strings.Contains(a, ":") })
+	ipv4 := xslices.Without(addresses, func(a string) bool { return strings.Contains(a, ":") })
 	return got[AddressSetting(len(ipv4))] == ""
 }
 

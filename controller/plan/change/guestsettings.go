@@ -7,6 +7,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Settings inside a guest that change while it runs. The agent writes them over its shell.
@@ -71,7 +72,7 @@ func searchDomains(sp *spec.Spec, g *spec.Guest) []string {
 	var all []string
 	for _, n := range g.NICs {
 		if network := sp.Networks[n.Network]; network != nil {
-			all = append(all, slices.DeleteFunc(slices.Clone(network.Search), func(d string) bool { return slices.Contains(all, d) })...)
+			all = append(all, xslices.Without(network.Search, func(d string) bool { return slices.Contains(all, d) })...)
 		}
 	}
 	return all

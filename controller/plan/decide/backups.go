@@ -10,11 +10,12 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // describeBackups returns a further line for each of the claims, with the age of its backup.
 func describeBackups(p *planner, claims []string) (lines string) {
-	for _, v := range slices.Concat(p.Coverage(), slices.DeleteFunc(slices.Clone(p.DeletedVolumes()), func(v *homelabv1.VolumeStatus) bool { return !words.IsSetAside(v) })) {
+	for _, v := range slices.Concat(p.Coverage(), xslices.Filter(p.DeletedVolumes(), func(v *homelabv1.VolumeStatus) bool { return words.IsSetAside(v) })) {
 		if slices.Contains(claims, words.VolumeName(v)) {
 			lines += "\n  backup of " + words.VolumeName(v) + ": " + words.Backup(v, p.Now)
 		}

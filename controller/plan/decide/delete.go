@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // deleteGuest destroys a guest permanently. Its data disks stay.
@@ -142,7 +143,7 @@ func withoutNeededNodes(p *planner, guests []*assess.Guest) []*assess.Guest {
 		return nil
 	}
 	missing := unjoinedNodes(p)
-	return slices.DeleteFunc(slices.Clone(guests), func(g *assess.Guest) bool {
+	return xslices.Without(guests, func(g *assess.Guest) bool {
 		// A node that is not Ready does no work that a new node must take over.
 		if len(missing) == 0 || !g.Want.IsK3sNode() || !fact.IsYes(p.Node(g).GetReady()) || onlyShrinks(p, g) {
 			return false

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // purpose says why a VM is destroyed.
@@ -104,7 +105,7 @@ func checkSafetyLimit(p *planner, g *assess.Guest, named bool) blocker.Reason {
 	t := p.Failures
 	unhealthy := t.Unhealthy
 	if named {
-		unhealthy = slices.DeleteFunc(slices.Clone(unhealthy), func(name string) bool {
+		unhealthy = xslices.Without(unhealthy, func(name string) bool {
 			// A faulty image or cloudInit breaks all new guests at once, and a user then names them together.
 			neitherHasWorked := hasNeverWorked(g) && p.Desired.Destroy[name] && hasNeverWorked(p.Guest(name))
 			return name == g.Name || neitherHasWorked

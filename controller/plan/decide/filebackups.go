@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // sameNight is how far apart the backups of several targets may be. A job backs up one VM after the other.
@@ -28,7 +29,7 @@ func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.F
 		if reason := checkHasBackups(p, req, t); reason.Blocks() {
 			return nil, reason
 		}
-		candidates = append(candidates, slices.DeleteFunc(slices.Clone(t.Backups), func(b assess.FileBackup) bool { return !isRequested(req, b) })...)
+		candidates = append(candidates, xslices.Filter(t.Backups, func(b assess.FileBackup) bool { return isRequested(req, b) })...)
 	}
 	slices.SortStableFunc(candidates, func(a, b assess.FileBackup) int { return b.At().Compare(a.At()) })
 
@@ -74,8 +75,8 @@ func hasFrom(req *assess.FilesRequest) bool { return req.Archive != "" || !req.B
 // checkHasBackups refuses a target without a backup. If a claim was installed again, its newest backup may be of an empty volume, so a
 // person must choose.
 func checkHasBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
-	ofDeleted := slices.DeleteFunc(slices.Clone(t.Backups), func(b assess.FileBackup) bool { return !b.OfDeleted })
-	ofPresent := slices.DeleteFunc(slices.Clone(t.Backups), func(b assess.FileBackup) bool { return b.OfDeleted })
+	ofDeleted := xslices.Filter(t.Backups, func(b assess.FileBackup) bool { return b.OfDeleted })
+	ofPresent := xslices.Without(t.Backups, func(b assess.FileBackup) bool { return b.OfDeleted })
 	from := func(purpose string, b assess.FileBackup) remediation.Fix {
 		return remediation.RestoreFiles.To(purpose, slices.Concat(req.Targets, []string{"--from", path.Base(b.Volid())})...)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // selectBackups leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it,
@@ -43,7 +44,7 @@ func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) b
 			return words.OutcomeIn(test, b.Volid()) == homelabv1.TestOutcome_TEST_OUTCOME_FAILED
 		})
 	}
-	t.Failed = slices.DeleteFunc(slices.Clone(t.Backups), func(b assess.FileBackup) bool { return !hasFailed(b) })
+	t.Failed = xslices.Filter(t.Backups, func(b assess.FileBackup) bool { return hasFailed(b) })
 	t.Backups = slices.DeleteFunc(t.Backups, hasFailed)
 
 	switch {
@@ -64,7 +65,7 @@ func useFailedBackup(t *assess.FileTarget) remediation.Fix {
 
 // noteFailedTests names the newer backups that were skipped, and warns of a backup that was made after one that has failed.
 func noteFailedTests(p *planner, w fileWork) {
-	skipped := slices.DeleteFunc(slices.Clone(w.Failed), func(b assess.FileBackup) bool { return b.At().Before(w.backup.At()) })
+	skipped := xslices.Without(w.Failed, func(b assess.FileBackup) bool { return b.At().Before(w.backup.At()) })
 	if len(skipped) > 0 {
 		p.note(w.Guest, blocker.Warning("skipped, because "+w.Name+" has failed its test there: the backup of "+listBackupTimes(p, skipped)).With(useFailedBackup(w.FileTarget)))
 	}

@@ -14,11 +14,12 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // joinNodes creates the cluster if there is none, and joins the guests that have not joined yet.
 func joinNodes(p *planner, needs needs) {
-	nodes := slices.DeleteFunc(slices.Clone(p.guests), func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
+	nodes := xslices.Without(p.guests, func(g *assess.Guest) bool { return !g.Want.IsK3sNode() || g.Host == nil || !g.Host.Want.Enabled })
 	if len(nodes) == 0 || p.Spec.K3s == nil {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // noteGuests adds the remarks about each guest. Every guest ends up with a decision or a note.
@@ -83,13 +84,13 @@ func noteLookalikes(p *planner, g *assess.Guest) {
 	isRenumbered := func(at inventory.Place) bool {
 		return slices.ContainsFunc(g.Renumbered, func(other inventory.RenumberedVM) bool { return other.VM == at.VM })
 	}
-	for _, other := range slices.DeleteFunc(slices.Clone(g.WithoutAbandoned(p.Fleet.Copies[g.Name])), isRenumbered) {
+	for _, other := range xslices.Without(g.WithoutAbandoned(p.Fleet.Copies[g.Name]), isRenumbered) {
 		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d%s has a copy of this guest's ownership marker: %s", other.VM.GetVmid(), assess.InBrackets(other.VM.GetName()), other.Owner.Why)))
 	}
 	if g.VM == nil {
 		return
 	}
-	for _, other := range slices.DeleteFunc(slices.Clone(p.Fleet.Named[g.Name]), isRenumbered) {
+	for _, other := range xslices.Without(p.Fleet.Named[g.Name], isRenumbered) {
 		p.noteOn(g.Name, other.Host, blocker.Warning(fmt.Sprintf("VM %d on %s has the same name: %s", other.VM.GetVmid(), other.Host, other.WhyNotOurs())))
 	}
 }

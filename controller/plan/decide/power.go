@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // startIfPossible starts a stopped VM, or says why not.
@@ -196,7 +197,7 @@ func stopAll(p *planner) {
 func keepNeededRunning(p *planner, stop, protected []*assess.Guest) []*assess.Guest {
 	keep := func(g *assess.Guest, why string) {
 		p.block(g, Stop, blocker.Refused("not stopped, because "+why).With(remediation.Stop.To("to stop it anyway", g.Name)))
-		stop = slices.DeleteFunc(slices.Clone(stop), func(other *assess.Guest) bool { return other == g })
+		stop = xslices.Without(stop, func(other *assess.Guest) bool { return other == g })
 	}
 
 	if i := slices.IndexFunc(protected, func(g *assess.Guest) bool { return g.Want.IsK3sNode() }); i >= 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // The safety check applies safetyPolicy to the risks of State.OutageOf. The ledger makes the check for every decision, and Recheck
@@ -118,7 +119,7 @@ func shutdownOf(p *planner, d *Decision) assess.Shutdown {
 	g := d.Guest
 	if by := requestFor(p, d); by == hostDrain || by == hostReboot {
 		down := assess.Shutdown{Host: p.Fleet.Hosts[p.Desired.Operation.Host], Reboots: by == hostReboot}
-		down.Migrating = slices.DeleteFunc(slices.Clone(p.guests), func(other *assess.Guest) bool { return !p.has(other, Migrate) })
+		down.Migrating = xslices.Filter(p.guests, func(other *assess.Guest) bool { return p.has(other, Migrate) })
 		if d.Kind == Stop {
 			down.Guests = []*assess.Guest{g}
 		}
@@ -378,7 +379,7 @@ func hasPendingAddress(g *assess.Guest) bool {
 // checkPendingAddresses refuses to stop servers that would start with new addresses, if the others have no quorum
 // to learn those. The cluster would not come back with their host.
 func checkPendingAddresses(p *planner, stop []*assess.Guest) blocker.Reason {
-	moving := slices.DeleteFunc(slices.Clone(stop), func(g *assess.Guest) bool { return !g.HasClusterData() || !hasPendingAddress(g) })
+	moving := xslices.Filter(stop, func(g *assess.Guest) bool { return g.HasClusterData() && hasPendingAddress(g) })
 	if len(moving) == 0 || len(p.Quorum.Voters) < 2 || p.Quorum.IsCertainlyLost() {
 		return blocker.Reason{}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // BackupStorage is the storage that AddBackupStorage adds.
@@ -52,7 +53,7 @@ func (w *World) sharingJobs(h *Host) []*Host {
 
 // SetBackupJob replaces the job with the same ID in a host's PVE cluster. A job without VMIDs is removed, unless it selects all VMs.
 func (w *World) SetBackupJob(h *Host, job *homelabv1.BackupJob) {
-	jobs := slices.DeleteFunc(slices.Clone(h.BackupJobs), func(other *homelabv1.BackupJob) bool { return other.GetId() == job.GetId() })
+	jobs := xslices.Without(h.BackupJobs, func(other *homelabv1.BackupJob) bool { return other.GetId() == job.GetId() })
 	if len(job.GetVmids()) > 0 || job.GetAll() {
 		jobs = append(jobs, job)
 	}

@@ -6,6 +6,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // fetchImage brings an image to a host.
@@ -57,7 +58,7 @@ func (w *World) createTemplate(h *Host, s *homelabv1.Step, how Outcome) error {
 		Identity: &homelabv1.Identity{Fleet: Fleet, Guest: name, Generation: 1, Vmid: vm.VMID, Uuid: vm.UUID, Mark: vm.Mark},
 		Step:     s.GetId(), Worker: No(""),
 	}
-	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
+	h.Intents = xslices.Without(h.Intents, func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
 	switch {
 	case how == Killed && h.VMs[vm.VMID] == nil && w.number%2 == 0:
 		h.VMs[vm.VMID] = &VM{VMID: vm.VMID, HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED}

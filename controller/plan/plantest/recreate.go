@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // addDataDisks creates the data disks of a new VM, except for the slots in but, whose disks are attached later. A
@@ -245,7 +246,7 @@ func (w *World) destroyVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		return nil
 	}
 
-	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == vm.VMID })
+	h.Intents = xslices.Without(h.Intents, func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == vm.VMID })
 	if action.VariantOf(s).OnRetainedDisk() && vm.Hardware.GetSystemDisk() != nil {
 		w.retainSystemDisk(h, s, vm)
 	}

@@ -2,7 +2,6 @@ package plantest
 
 import (
 	"maps"
-	"slices"
 
 	"go.yaml.in/yaml/v3"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/setting"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // configOf returns the settings that the Spec wants in the config.yaml of a node.
@@ -70,7 +70,7 @@ func (w *World) labelNode(s *homelabv1.Step, m *K3sNode) {
 		if setting.Parse(c).Is(setting.K3sTaints) {
 			list = &m.Taints
 		}
-		*list = slices.DeleteFunc(slices.Clone(*list), func(l string) bool { return l == c.GetFrom() })
+		*list = xslices.Without(*list, func(l string) bool { return l == c.GetFrom() })
 		if setting.Parse(c).HasNewValue() {
 			*list = append(*list, c.GetTo())
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const minute = time.Minute
@@ -171,7 +172,7 @@ func (w *World) rollback(h *Host, s *homelabv1.Step, how Outcome) {
 		return
 	}
 	h.Leftovers = slices.DeleteFunc(h.Leftovers, func(v int32) bool { return v == s.GetVmid() })
-	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
+	h.Intents = xslices.Without(h.Intents, func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
 }
 
 func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
@@ -202,7 +203,7 @@ func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
 		}
 	}
 
-	h.Intents = slices.DeleteFunc(slices.Clone(h.Intents), func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
+	h.Intents = xslices.Without(h.Intents, func(i *homelabv1.Intent) bool { return i.GetIdentity().GetVmid() == s.GetVmid() })
 	intent := &homelabv1.Intent{
 		Identity: &homelabv1.Identity{Fleet: Fleet, Guest: g.Name, Generation: s.GetGeneration(), Vmid: s.GetVmid(), Uuid: r.UUID, Mark: there.Mark},
 		Step:     s.GetId(), Worker: No(""),

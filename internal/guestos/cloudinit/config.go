@@ -34,6 +34,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
 	"github.com/homeiac/homelab/internal/text/yamlsyntax"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // MaxBytes is the maximum size of a configuration. Proxmox reads snippets of at most 1 MiB, and
@@ -84,7 +85,7 @@ func (f *Faults) Warn(n *yaml.Node, path, format string, args ...any) {
 
 // WithSeverity returns the faults of one severity.
 func (f *Faults) WithSeverity(s Severity) Faults {
-	return slices.DeleteFunc(slices.Clone(*f), func(one Fault) bool { return one.Severity != s })
+	return xslices.Filter(*f, func(one Fault) bool { return one.Severity == s })
 }
 
 // Read checks a configuration. It returns all faults at once, and a Config only if none is an

@@ -7,6 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/cloudinit/yamlnode"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Packages separates the packages that a running guest can get from the rest of a configuration. Records store it as JSON.
@@ -47,7 +48,7 @@ func (p Packages) Missing(want Packages) []string {
 	if p.Sources != want.Sources {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(want.Names), func(name string) bool { return slices.Contains(p.Names, name) })
+	return xslices.Without(want.Names, func(name string) bool { return slices.Contains(p.Names, name) })
 }
 
 // IsSubsetOf reports whether want differs from p at most by more packages.

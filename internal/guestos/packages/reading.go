@@ -10,6 +10,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // ReadScript prints what an update would do, and what shows that a reboot is needed. It downloads nothing. withSpace
@@ -153,7 +154,7 @@ func (r Reading) Pending() bool {
 
 // MissingVersions returns the versions of an earlier reading that are still not installed.
 func (r Reading) MissingVersions(before *homelabv1.Packages) []string {
-	return slices.DeleteFunc(slices.Clone(r.Packages.GetVersions()), func(v string) bool { return !slices.Contains(before.GetVersions(), v) })
+	return xslices.Filter(r.Packages.GetVersions(), func(v string) bool { return slices.Contains(before.GetVersions(), v) })
 }
 
 // Downloaded reports whether nothing is left to download.
@@ -164,7 +165,7 @@ func (r Reading) Downloaded() bool {
 // WhyRefused says why the update must not begin, or returns "". confirmed is what the plan has named.
 func (r Reading) WhyRefused(confirmed *homelabv1.Packages) string {
 	p := r.Packages
-	unnamed := slices.DeleteFunc(slices.Clone(p.GetRemovals()), func(name string) bool { return slices.Contains(confirmed.GetRemovals(), name) })
+	unnamed := xslices.Without(p.GetRemovals(), func(name string) bool { return slices.Contains(confirmed.GetRemovals(), name) })
 
 	switch {
 	case !fact.IsYes(p.GetKnown()):

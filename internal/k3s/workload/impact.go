@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Impacts returns what outages would cost, one after the other. If a drain leaves one Node, later outages find the moved pods there.
@@ -226,5 +227,5 @@ func (c *Cluster) budgetsWithoutDisruptions(pods []*Pod, o *homelabv1.Outage) (a
 
 // BudgetsOn returns the budgets of an impact that block evictions from one Node.
 func BudgetsOn(node string, impact *homelabv1.Impact) []*homelabv1.ClosedBudget {
-	return slices.DeleteFunc(slices.Clone(impact.GetBudgets()), func(b *homelabv1.ClosedBudget) bool { return b.GetNode() != node })
+	return xslices.Filter(impact.GetBudgets(), func(b *homelabv1.ClosedBudget) bool { return b.GetNode() == node })
 }

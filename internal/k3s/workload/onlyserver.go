@@ -7,6 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Many pods request no memory, so the scheduler would let the pods of a worker push the only server out of memory. Therefore:
@@ -52,7 +53,7 @@ func (c *Cluster) fitsOnlyServer(p *Pod, o *homelabv1.Outage) bool {
 	}
 
 	uncordoned := *server
-	uncordoned.Spec.Taints = slices.DeleteFunc(slices.Clone(server.Spec.Taints), func(t taint) bool { return t.Key == cordonTaint })
+	uncordoned.Spec.Taints = xslices.Without(server.Spec.Taints, func(t taint) bool { return t.Key == cordonTaint })
 	return c.admits(&uncordoned, p)
 }
 

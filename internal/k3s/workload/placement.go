@@ -6,6 +6,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Node holds the parts of a Node that we need.
@@ -53,7 +54,7 @@ func (n *Node) keepsPodsReady() bool {
 
 // onlyOtherNode returns the Node that is the only schedulable one beside those in away, or nil.
 func (c *Cluster) onlyOtherNode(away []string) *Node {
-	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return !n.isSchedulable() || slices.Contains(away, n.Metadata.Name) })
+	others := xslices.Without(c.Nodes, func(n Node) bool { return !n.isSchedulable() || slices.Contains(away, n.Metadata.Name) })
 	if len(others) != 1 {
 		return nil
 	}

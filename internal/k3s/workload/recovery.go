@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // The stages of a recovery.
@@ -212,7 +213,7 @@ func (c *Cluster) whyNotServing(p *Pod) string {
 
 // Awaited returns the workloads for which waiting can help.
 func Awaited(states []*homelabv1.WorkloadState) []*homelabv1.WorkloadState {
-	return slices.DeleteFunc(slices.Clone(states), func(s *homelabv1.WorkloadState) bool {
+	return xslices.Without(states, func(s *homelabv1.WorkloadState) bool {
 		return s.GetRecovery() == Recovered || s.GetRecovery() == NeedsNode
 	})
 }

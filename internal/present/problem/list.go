@@ -6,6 +6,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // List holds the most severe roots first, each followed by the problems below it.
@@ -22,7 +23,7 @@ func (l List) Worst() Severity {
 
 // Filter returns the problems for which keep is true.
 func (l List) Filter(keep func(Problem) bool) List {
-	return slices.DeleteFunc(slices.Clone(l), func(p Problem) bool { return !keep(p) })
+	return xslices.Filter(l, func(p Problem) bool { return keep(p) })
 }
 
 // About returns the problems for which concerns is true, with their causes.

@@ -9,11 +9,12 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // judgeSetAside adds one note for all files that restores have set aside in a guest, or a warning while pods still use such files.
 func (j *judge) judgeSetAside(g *controllerv1.GuestStatus) {
-	all := slices.DeleteFunc(slices.Clone(g.GetSetAside()), func(aside *homelabv1.SetAsideFiles) bool { return aside.GetFiles() == "" })
+	all := xslices.Without(g.GetSetAside(), func(aside *homelabv1.SetAsideFiles) bool { return aside.GetFiles() == "" })
 	if i := slices.IndexFunc(all, (*homelabv1.SetAsideFiles).GetInUse); i >= 0 {
 		if !g.GetBusy() {
 			p := j.add(FilesRestoreUnfinished, guestSubject(g), hlctlFix("to replace its pods", remediation.Apply), "The restore of %s is not finished", targetName(g, all[i]))

@@ -2,11 +2,11 @@ package web
 
 import (
 	"net/http"
-	"slices"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // certificateRow is one certificate of the fleet. Holder is the user or daemon that it identifies.
@@ -25,7 +25,7 @@ func (s *site) buildCertificatesView(r *http.Request, fleet *report) (any, error
 	}
 	v := certificatesView{Authorities: newCertificateRows(fleet, resp.GetAuthorities(), s.Now())}
 	seen := map[string]bool{}
-	latest := slices.DeleteFunc(slices.Clone(resp.GetCertificates()), func(c *controllerv1.CertificateStatus) bool {
+	latest := xslices.Without(resp.GetCertificates(), func(c *controllerv1.CertificateStatus) bool {
 		subject := c.GetRole() + "@" + c.GetName()
 		again := seen[subject]
 		seen[subject] = true

@@ -2,7 +2,6 @@ package words
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -10,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // KnowsApplications reports whether the applications of a cluster are from a current reading.
@@ -75,7 +75,7 @@ func Backups(specs []*controllerv1.StatusResponse, now time.Time) string {
 		return "no volume seen"
 	}
 
-	saved := slices.DeleteFunc(slices.Clone(all), func(v *homelabv1.VolumeStatus) bool { return v.GetCoverage() != homelabv1.Coverage_COVERAGE_BACKED_UP })
+	saved := xslices.Filter(all, func(v *homelabv1.VolumeStatus) bool { return v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP })
 	text := fmt.Sprintf("%d of %d volumes in a known backup", len(saved), len(all))
 	if len(all) == 1 {
 		text = fmt.Sprintf("%d of 1 volume in a known backup", len(saved))

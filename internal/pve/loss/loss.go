@@ -12,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Of lists the volumes and snapshots that Proxmox would delete with a VM. It skips the slots in
@@ -54,7 +55,7 @@ func isIncoming(l *homelabv1.Loss, slot, storage string, bytes int64) bool {
 }
 
 func without(all, some []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(some, name) })
+	return xslices.Without(all, func(name string) bool { return slices.Contains(some, name) })
 }
 
 // Lines returns one readable line for each item of a Loss.

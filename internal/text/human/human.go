@@ -4,10 +4,11 @@ package human
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // Size formats a number of bytes in the largest unit that fits: 4 GiB, 1.5 GiB, 12 B. It rounds to
@@ -67,7 +68,7 @@ func Word(value fmt.Stringer, prefix string) string {
 
 // Join joins the parts that are not empty.
 func Join(separator string, parts ...string) string {
-	filled := slices.DeleteFunc(slices.Clone(parts), func(part string) bool { return part == "" })
+	filled := xslices.Without(parts, func(part string) bool { return part == "" })
 	return strings.Join(filled, separator)
 }
 

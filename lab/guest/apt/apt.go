@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/guest/shell"
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
@@ -78,7 +79,7 @@ func (s System) DistUpgrade(ctx context.Context, c *shell.Call) int {
 		r, known := st[ch.name]
 		return known && r.version == ch.to
 	})
-	toFetch := slices.DeleteFunc(slices.Clone(changes), func(ch change) bool {
+	toFetch := xslices.Without(changes, func(ch change) bool {
 		_, err := s.FS.Stat(ch.archivePath())
 		return ch.to == "" || err == nil
 	})

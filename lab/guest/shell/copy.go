@@ -5,15 +5,15 @@ import (
 	"errors"
 	"io/fs"
 	"path"
-	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
 
 func cp(_ context.Context, c *Call) int {
 	// The lab's files have no extended attributes, and no order on a disk in which their contents would be copied later.
-	args := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return a == "--preserve=xattr" || a == "--attributes-only" })
+	args := xslices.Without(c.Argv[1:], func(a string) bool { return a == "--preserve=xattr" || a == "--attributes-only" })
 	o, err := parseOptions(args, "r R a p f v d P n T archive preserve recursive parents")
 	if err != nil {
 		return c.Refuse(err.Error())

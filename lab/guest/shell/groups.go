@@ -3,10 +3,11 @@ package shell
 import (
 	"context"
 	"os"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // firstGroup is the number of the first process group.
@@ -84,7 +85,7 @@ func setsid(ctx context.Context, c *Call) int {
 
 // kill implements "kill -SIGNAL -GROUP".
 func kill(_ context.Context, c *Call) int {
-	args := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return a == "--" })
+	args := xslices.Without(c.Argv[1:], func(a string) bool { return a == "--" })
 	if len(args) != 2 || !strings.HasPrefix(args[1], "-") {
 		return c.Refuse("single processes have no numbers here; use systemctl")
 	}

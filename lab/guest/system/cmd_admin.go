@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/guest/cloudinit"
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
@@ -84,7 +85,7 @@ func (o *OS) dpkg(ctx context.Context, c *shell.Call) int {
 		return o.aptSystem().ListStates(ctx, c)
 	}
 
-	names := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })
+	names := xslices.Without(c.Argv[1:], func(a string) bool { return strings.HasPrefix(a, "-") })
 	if !slices.ContainsFunc(c.Argv[1:], func(a string) bool { return a == "-s" || a == "-W" || a == "--status" || a == "-l" }) {
 		return c.Refuse("anything but -s")
 	}

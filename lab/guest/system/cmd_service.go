@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/guest/shell"
 )
 
@@ -367,7 +368,7 @@ func timestamp(t time.Time) string {
 
 // pgrep implements "pgrep NAME" for the programs of services. It prints their pids, and returns 1 if none runs.
 func (o *OS) pgrep(_ context.Context, c *shell.Call) int {
-	args := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return strings.HasPrefix(a, "-") })
+	args := xslices.Without(c.Argv[1:], func(a string) bool { return strings.HasPrefix(a, "-") })
 	if len(args) != 1 {
 		return c.Refuse("these arguments")
 	}

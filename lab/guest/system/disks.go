@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/guest/shell"
 	"github.com/homeiac/homelab/lab/guest/tree"
 )
@@ -126,7 +127,7 @@ func (o *OS) mount(_ context.Context, c *shell.Call) int {
 }
 
 func (o *OS) umount(_ context.Context, c *shell.Call) int {
-	folders := slices.DeleteFunc(slices.Clone(c.Argv[1:]), func(a string) bool { return a == "--lazy" })
+	folders := xslices.Without(c.Argv[1:], func(a string) bool { return a == "--lazy" })
 	if len(folders) == 0 {
 		return c.Refuse(strings.Join(c.Argv, " "))
 	}

@@ -2,12 +2,14 @@ package node
 
 import (
 	"slices"
+
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // ExpectVotes implements pvecm expected. The quorum lasts until the members change.
 func (h *Node) ExpectVotes(votes int) error {
 	return changeMembers(h.Pmxcfs(), func(s *ClusterState) {
-		online := slices.DeleteFunc(slices.Clone(s.Nodes), func(n clusterNode) bool { return !n.Online })
+		online := xslices.Filter(s.Nodes, func(n clusterNode) bool { return n.Online })
 		s.Quorate = len(online) > votes/2
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
@@ -43,5 +44,5 @@ func Expired(archives []Archive, keep schema.Retention) []Archive {
 			return added[period]
 		})
 	}
-	return slices.DeleteFunc(slices.Clone(archives), func(a Archive) bool { return slices.Contains(kept, a) })
+	return xslices.Without(archives, func(a Archive) bool { return slices.Contains(kept, a) })
 }
