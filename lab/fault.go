@@ -62,7 +62,7 @@ var faults = map[string]fault{
 	"storage-hang":     {"HOST/STORAGE", "its folder does not answer, like a NAS that is off (off: it answers)", (*Lab).faultStorageHang},
 	"no-delete":        {"HOST/STORAGE", "the storage does not permit the deletion of archives (off: it does)", (*Lab).faultNoDelete},
 	"metadata-full":    {"HOST/STORAGE", "its thin pool has free space, but creates no volume (off: extended)", (*Lab).faultMetadataFull},
-	"qm-hang":          {"HOST", "qm, pvesm and pvesh hang, or only a restore that is [unpacking] (off: they go on with what they were told)", (*Lab).faultQMHang},
+	"qm-hang":          {"HOST", "qm, pvesm and pvesh hang, or only a restore that is [unpacking], or a backup that is writing (off: they go on with what they were told)", (*Lab).faultQMHang},
 	"qm-kill":          {"HOST", "the next qm disk move is killed when it has begun, [renamed] the volume or removed it from its VM; or the next restore: reserved, unpacking, unpacked (off: not)", (*Lab).faultQMKill},
 	"qm-fail":          {"HOST", "what of qm changes a VM fails at once, or one [VERB] of it (off: it works again)", (*Lab).faultQMFail},
 	"pve-cluster-down": {"HOST", "pmxcfs is gone: /etc/pve is empty (off: it is back)", (*Lab).faultPVEClusterDown},

@@ -58,9 +58,12 @@ func (l *Lab) openFaultTarget(target string, values []string) (h *pve.Host, off 
 	return h, off, err
 }
 
+// hangPoints maps the values of the fault qm-hang to points in the programs.
+var hangPoints = map[string]string{"unpacking": "restore unpacking", "writing": "backup writing"}
+
 func (l *Lab) faultQMHang(target string, values []string) error {
-	unpacking := slices.Equal(values, []string{"unpacking"})
-	if unpacking {
+	point := hangPoints[strings.Join(values, " ")]
+	if point != "" {
 		values = nil
 	}
 
@@ -73,17 +76,14 @@ func (l *Lab) faultQMHang(target string, values []string) error {
 	if err := os.RemoveAll(slow); err != nil {
 		return err
 	}
-	if unpacking {
+	if point == hangPoints["unpacking"] {
 		if err := os.WriteFile(slow, nil, 0o644); err != nil {
 			return err
 		}
 	}
 	return h.Update(func(c *node.Config) {
-		c.Faults.Hang = !off && !unpacking
-		c.Faults.Pause = ""
-		if unpacking {
-			c.Faults.Pause = "restore unpacking"
-		}
+		c.Faults.Hang = !off && point == ""
+		c.Faults.Pause = point
 	})
 }
 

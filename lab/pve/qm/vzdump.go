@@ -336,6 +336,10 @@ func (d *dump) writeArchive(c *conf, total int64) error {
 		d.infof("aborting backup job")
 		return err
 	}
+	if err := d.PauseIfAt("backup writing"); err != nil { // SIGTERM
+		d.infof("aborting backup job")
+		return err
+	}
 	if err := d.copyVM(d.vmid, c, disk.Tree(file)); err != nil {
 		return err
 	}
