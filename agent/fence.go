@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -39,13 +40,14 @@ func openFence(path string) (*fence, error) {
 	return f, nil
 }
 
-// admit refuses a run that is older than the newest accepted run. It writes a newer run to disk
-// before any of that run's steps start.
-func (f *fence) admit(got *homelabv1.Fence) error {
+// admit refuses a run that is older than the newest accepted run, unless the step is a long one of a run that was still
+// active then. It writes a newer run to disk before any of that run's steps start.
+func (f *fence) admit(got *homelabv1.Fence, isLong bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	if isOlderFence(got, f.highest) {
+	needsNoLock := isLong && slices.Contains(f.highest.GetActiveRuns(), got.GetRun())
+	if isOlderFence(got, f.highest) && !needsNoLock {
 		return errdefs.Errorf(errdefs.ErrRefused, "run %d of epoch %d is older than run %d of epoch %d, from which the host agent has accepted steps",
 			got.GetRun(), got.GetEpoch(), f.highest.GetRun(), f.highest.GetEpoch())
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/daemon"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
@@ -167,6 +168,7 @@ func (s *runningSteps) list() []*homelabv1.StepInFlight {
 	for _, r := range s.byKey {
 		out = append(out, &homelabv1.StepInFlight{
 			Step: r.step.GetId(), Guest: r.step.GetGuest(), Run: r.run, Since: timestamppb.New(r.since), Phase: r.currentPhase(),
+			Long: action.IsLong(r.step),
 		})
 	}
 	slices.SortFunc(out, func(a, b *homelabv1.StepInFlight) int { return cmp.Compare(a.GetStep(), b.GetStep()) })

@@ -132,7 +132,7 @@ func (s *Service) beginStep(call context.Context, req *agentv1.RunRequest) (*run
 	if why := s.whyPaused(); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "host %s is paused: %s", s.name, why)
 	}
-	if err := s.fence.admit(req.GetFence()); err != nil {
+	if err := s.fence.admit(req.GetFence(), action.IsLong(req.GetStep())); err != nil {
 		return nil, err
 	}
 

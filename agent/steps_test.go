@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -13,6 +14,20 @@ import (
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/test/expect"
 )
+
+func TestOlderRunGoesOnWithItsLongStepWhileItIsActive(t *testing.T) {
+	f, err := openFence(filepath.Join(t.TempDir(), fenceFile))
+	expect.NoError(t, "openFence", err)
+	restore := &homelabv1.Fence{Epoch: 1, Run: 7}
+	expect.NoError(t, "a repair", f.admit(&homelabv1.Fence{Epoch: 1, Run: 8, ActiveRuns: []int64{7}}, false))
+
+	expect.NoError(t, "the long step", f.admit(restore, true))
+	expect.Error(t, f.admit(restore, false), errdefs.ErrRefused)
+	expect.Error(t, f.admit(&homelabv1.Fence{Epoch: 1, Run: 6}, true), errdefs.ErrRefused)
+
+	expect.NoError(t, "a run after the restore has lost its claim", f.admit(&homelabv1.Fence{Epoch: 1, Run: 9}, false))
+	expect.Error(t, f.admit(restore, true), errdefs.ErrRefused)
+}
 
 func TestOlderRunIsRefusedEvenAfterRestart(t *testing.T) {
 	w := newWorld(t)

@@ -79,7 +79,7 @@ func (e *execution) showNextRun(ctx context.Context, c *client.Controller, goalI
 	}
 
 	waits := slices.ContainsFunc(problem.Specs(status), func(s *controllerv1.StatusResponse) bool { return s.GetSpecState().GetGoal() != nil })
-	if err == nil && !waits && status.GetRun() == 0 {
+	if err == nil && !waits && problem.LockedRun(status) == 0 {
 		err = errGoalEnded
 	}
 	return nil, err

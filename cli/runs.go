@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // runDoc is one run in JSON.
@@ -82,8 +83,8 @@ is running, done, partial, failed or interrupted.`,
 	cmd.AddCommand(
 		follow("show [RUN]", "Show what a run did (default the latest)",
 			"show prints everything that happened in a run, with each command that ran on the hosts.\nAt the end, it draws how long each step took, and names the slowest.", false),
-		follow("follow [RUN]", "Watch a run until it ends (default the latest)",
-			"follow shows a run from its start until it ends. Ctrl-C does not stop the run.", true),
+		follow("follow [RUN]", "Watch a run until it ends (default the active one)",
+			"follow shows a run from its start until it ends. Ctrl-C does not stop the run.\nWithout RUN, follow prefers a run that a user has started.", true),
 	)
 	return cmd
 }
@@ -105,7 +106,7 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(started),
-			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(strings.Trim(r.GetWhat()+": "+stepCountsText(r.GetSummary()), ": ")),
+			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(human.Join(": ", r.GetWhat(), stepCountsText(r.GetSummary()), r.GetProgress())),
 		})
 	}
 	term.PrintTable([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)

@@ -241,13 +241,13 @@ func TestRestoreOfFilesEndsATestFirst(t *testing.T) {
 
 	<-unpacks
 	f.mustRun("volumes restore apps/photos --yes")
-	expect.Contains(t, <-tested, "not tested the test was stopped, because files are being restored")
+	expect.Contains(t, <-tested, "not tested stopped, because run", "(copy files from a backup into worker-1")
 }
 
 func TestUnattendedTestGivesWay(t *testing.T) {
 	t.Parallel()
 	for reason, begin := range map[string]func(*sweptFleet){
-		"a run has begun": func(f *sweptFleet) { must(f.c.Store.RunLock.Acquire(f.T.Context(), "admin@laptop", f.c.Now())) },
+		"is in progress": func(f *sweptFleet) { f.mustExitBesideRuns(0, "guests restart server-1 --yes") },
 		"Proxmox has begun a backup": func(f *sweptFleet) {
 			f.withLock(func() { f.files.isBackingUp = true })
 			f.c.Fleet.Observer.Observe(f.T.Context(), []fleet.Target{{Name: "pve1"}})

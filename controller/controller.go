@@ -363,7 +363,9 @@ func (c *Controller) handleRunEnd(ctx context.Context, record *controllerv1.RunR
 	if record.GetSelftest() {
 		return
 	}
-	c.notifier.HandleRunEnd(ctx, c.Store.Notices, record, succeeded)
+	if !record.GetRoutine() { // its failure is a problem of the status
+		c.notifier.HandleRunEnd(ctx, c.Store.Notices, record, succeeded)
+	}
 	if err := c.StoreHosts(ctx); err != nil {
 		c.Log.Warn("hosts not stored", "error", err)
 	}

@@ -142,7 +142,8 @@ func (f *fakeFleet) startAgent(name string) {
 	}
 	if f.restoresFiles {
 		methods = append(methods, agentv1.AgentService_ListArchives_FullMethodName, agentv1.AgentService_CheckRestore_FullMethodName,
-			agentv1.AgentService_CopyFiles_FullMethodName, agentv1.AgentService_EndCopy_FullMethodName, agentv1.AgentService_ProtectArchive_FullMethodName)
+			agentv1.AgentService_CopyFiles_FullMethodName, agentv1.AgentService_EndCopy_FullMethodName, agentv1.AgentService_ProtectArchive_FullMethodName,
+			agentv1.AgentService_BackUpGuest_FullMethodName)
 	}
 
 	var service agentv1.AgentServiceServer = f.agents[name]

@@ -17,6 +17,7 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/test/expect"
@@ -33,6 +34,8 @@ type sweptFiles struct {
 	copies   []*homelabv1.RestoreTarget
 	setAside []*homelabv1.SetAsideFiles
 	restarts int
+	manual   int     // how many archives backup create has made
+	lostVM   *fakeVM // as a restore brings it back
 
 	protectionFails error
 	isBackingUp     bool
@@ -63,6 +66,26 @@ func (f *sweptFleet) addBackup(content *homelabv1.VolumeContent) {
 				Volid: fmt.Sprintf("local:backup/%d.vma", f.files.backups), Vmid: vm.id.GetVmid(), Uuid: vm.id.GetUuid(), Mark: vm.id.GetMark(),
 				At: at, Disks: map[string]string{"scsi1": "local"},
 			})
+		}
+	})
+}
+
+func withBackupStorage(f *sweptFleet) {
+	withBackup(f)
+	f.mustRun("volumes")
+	f.Write("homelab.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nheal: auto\nbackups: {storage: local, test: off}\n"...))
+	f.mustRun("apply -f homelab.yaml --yes")
+}
+
+// withLostWorker destroys the VM of worker-1, which has a backup.
+func withLostWorker(f *sweptFleet) {
+	withBackupStorage(f)
+	f.eachVM(func(vm *fakeVM) {
+		if vm.name == "worker-1" {
+			f.files.archives[0].Disks["scsi0"] = "local"
+			f.files.lostVM = vm
+			f.powerOff(vm)
+			delete(f.agents["pve1"].vms, vm.id.GetVmid())
 		}
 	})
 }
@@ -125,7 +148,7 @@ func (s *sweptFiles) replacePods() {
 }
 
 func (s *sweptFiles) describe() string {
-	text := fmt.Sprint("copies ", len(s.copies), ", restarts ", s.restarts)
+	text := fmt.Sprint("copies ", len(s.copies), ", restarts ", s.restarts, ", backed up ", s.manual > 0)
 	for _, aside := range s.setAside {
 		text += fmt.Sprint(", ", aside.GetTarget(), " undone ", aside.GetUndone(), " in use ", aside.GetInUse())
 	}
@@ -160,7 +183,9 @@ func (a sweptAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.Agen
 	a.f.withLock(func() { a.swept.files.copyEnded = ended })
 
 	err := a.swept.runAround(s, func() error {
-		a.f.withLock(func() { a.swept.files.copies = append(a.swept.files.copies, req.GetFiles().GetTargets()...) })
+		if !req.GetTests() {
+			a.f.withLock(func() { a.swept.files.copies = append(a.swept.files.copies, req.GetFiles().GetTargets()...) })
+		}
 		return nil
 	})
 	if err != nil {
@@ -178,19 +203,30 @@ func (a sweptAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.Agen
 	return nil
 }
 
+func (a sweptAgent) BackUpGuest(req *agentv1.BackUpGuestRequest, _ agentv1.AgentService_BackUpGuestServer) error {
+	guest := req.GetIdentity().GetGuest()
+	s := &homelabv1.Step{Id: "back_up/" + guest, Action: homelabv1.Action_ACTION_BACK_UP, Host: a.Name, Guest: guest}
+	return a.swept.runAround(s, func() error {
+		a.f.withLock(func() { a.swept.files.manual++ })
+		return nil
+	})
+}
+
 func (a sweptAgent) EndCopy(context.Context, *agentv1.EndCopyRequest) (*agentv1.EndCopyResponse, error) {
 	var ended chan struct{}
 	a.f.withLock(func() { ended = a.swept.files.copyEnded })
-	<-ended
+	if ended != nil {
+		<-ended
+	}
 
 	a.f.withLock(func() { a.swept.files.copies = nil })
 	return &agentv1.EndCopyResponse{}, nil
 }
 
-// mayEndFileRestore reports whether the fault explains a restore's exit code. A copy lasts only as long as its call. A restore without
+// mayEndFileRestore reports whether the fault explains the exit code. A step that gives way lasts only as long as its call. A restore without
 // pods does not wait for the API, and reports that the API is silent.
 func (r *sweptRun) mayEndFileRestore(clean *sweptRun) bool {
-	if r.faultStep.GetAction() != homelabv1.Action_ACTION_COPY_FILES {
+	if !action.Of(r.faultStep.GetAction()).GivesWay {
 		return false
 	}
 	return r.fault == replyIsLost || (r.state == clean.state && strings.Contains(r.output, "The k3s API does not respond"))
@@ -216,24 +252,6 @@ func (r *sweptRun) finishFileRestore(clean *sweptRun) {
 	if r.describe() != clean.state {
 		r.errorf("the same command has not finished the restore; want\n%s", clean.state)
 	}
-}
-
-func TestOtherRunsDoNotWaitForACopyFromABackup(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	withBackup(f)
-
-	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
-		if s.GetAction() != homelabv1.Action_ACTION_COPY_FILES {
-			return do()
-		}
-		if _, held, err := f.c.Fleet.Store.RunLock.Holder(t.Context()); held || err != nil {
-			return errdefs.Errorf(errdefs.ErrRefused, "the copy holds the run lock")
-		}
-		return do()
-	}))
-	f.mustRun("volumes restore apps/photos --yes")
-	expect.Contains(t, f.describe(), "copies 0, restarts 1")
 }
 
 func TestRestoreNeverRunsWithoutItsCopies(t *testing.T) {

@@ -100,6 +100,13 @@ func (f *sweptFleet) writeHlctlConfig() {
 
 // hlctl runs a command until the controller is idle, and returns its exit code and its output. The end of ctx is Ctrl-C.
 func (f *sweptFleet) hlctl(ctx context.Context, args ...string) (int, string) {
+	code, out := f.hlctlBesideRuns(ctx, args...)
+	f.c.reconciler.Wait()
+	return code, out
+}
+
+// hlctlBesideRuns is hlctl while other runs go on.
+func (f *sweptFleet) hlctlBesideRuns(ctx context.Context, args ...string) (int, string) {
 	args = append([]string{"--config", f.Path("hlctl.yaml")}, args...)
 	if i := slices.Index(args, "homelab.yaml"); i >= 0 {
 		args[i] = f.Path("homelab.yaml")
@@ -108,7 +115,6 @@ func (f *sweptFleet) hlctl(ctx context.Context, args ...string) (int, string) {
 	defer out.Close()
 
 	code := cli.Main(ctx, args, out, out, out)
-	f.c.reconciler.Wait()
 	return code, "$ hlctl " + strings.Join(args[2:], " ") + "\n" + string(must(os.ReadFile(out.Name())))
 }
 
@@ -359,6 +365,8 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 		if err := f.files.swap(s.GetFiles()); err != nil {
 			return nil, err
 		}
+	case homelabv1.Action_ACTION_RESTORE_VM:
+		a.vms[s.GetVmid()] = f.files.lostVM
 	case homelabv1.Action_ACTION_SCHEDULE:
 		f.files.job = s.GetBackupJob()
 	case homelabv1.Action_ACTION_REPLACE_PODS:

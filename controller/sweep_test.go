@@ -108,6 +108,8 @@ var sweptCommands = []sweptCommand{
 	{hosts: 1, quickStart: true, line: "volumes restore worker-1:" + k3s.StorageDir + "/old apps/photos", prepare: withBackup},
 	{hosts: 1, quickStart: true, line: "volumes restore apps/photos", prepare: withBackup},
 	{hosts: 1, quickStart: true, line: "volumes test worker-1", prepare: withTestedAndNewerBackup},
+	{hosts: 1, quickStart: true, line: "apply -f homelab.yaml", prepare: withLostWorker},
+	{hosts: 1, quickStart: true, line: "backup create worker-1", prepare: withBackupStorage},
 }
 
 type sweepFault string
@@ -203,12 +205,20 @@ func runWithFault(t *testing.T, command sweptCommand, fault sweepFault, step str
 		}
 		return do()
 	}))
-	r.code, r.output = f.hlctl(ctx, strings.Fields(command.line+" --yes")...)
+	r.code, r.output = f.hlctl(ctx, confirmed(command.line)...)
 
 	f.around.Store(nil)
 	f.stall("")
 	r.state = f.describe()
 	return r
+}
+
+// confirmed returns the arguments with which a command asks no question.
+func confirmed(line string) []string {
+	if strings.HasPrefix(line, "backup create") {
+		return strings.Fields(line)
+	}
+	return strings.Fields(line + " --yes")
 }
 
 // recordSentStep records a step, and reports whether it is the first attempt at the step with the id target.

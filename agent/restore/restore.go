@@ -1,7 +1,7 @@
 // Package restore gets files back from the backups of VMs, while their applications run. It also restores lost VMs; see vm.go.
 //
 // For a copy, the host agent reads the archive where it lies, and serves one of its disks to the guest; see serve.go. The guest mounts that
-// disk, and copies the files beside the present ones. That can take hours, so it is no step of a run. A step then swaps the files by
+// disk, and copies the files beside the present ones. That is a long step. Another step then swaps the files by
 // renames. restore.sh describes the state in the guest. A test of a backup only scans the disk; see scan.go.
 //
 // Each copy has a record on the host from before its first change until nothing is left of it; see cleanup.go.

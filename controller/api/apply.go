@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/status"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -24,7 +25,7 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 		err = s.Chooser.ProbeExplicitAddresses(ctx, &req, false)
 	}
 	if err == nil {
-		err = s.prepareFileRestore(ctx, req.Options.Op)
+		err = s.prepareArchives(ctx, req.Options.Op)
 	}
 	if err != nil {
 		return nil, err
@@ -101,8 +102,13 @@ func (s *Service) Apply(in *controllerv1.ApplyRequest, stream controllerv1.Contr
 	req.GoalID = in.GetGoalId()
 	req.By = caller.String()
 	req.What = truncateText(what, maxAuditText)
-	if req.Options.Op == nil {
+	switch {
+	case req.Options.Op == nil:
 		return s.Reconciler.Apply(ctx, req, s.withFirstCopies(ctx, req.Spec, stream.Send))
+	case req.Is(assess.OpBackUp):
+		defer s.Go(s.Watcher.RefreshArchives) // the next command must know the new archives
+	case req.Is(assess.OpTest):
+		defer s.Go(func(life context.Context) { _ = s.Watcher.Check(life) }) // it notifies people of a failure
 	}
 	return s.Reconciler.Apply(ctx, req, stream.Send)
 }

@@ -88,10 +88,6 @@ func describeRequest(request any) (what string, on []string) {
 		return "the Spec", nil
 	case *controllerv1.CreateBackupRequest:
 		return "a new backup", nil
-	case *controllerv1.BackUpGuestsRequest:
-		return "backups of the guests", nil
-	case *controllerv1.TestVolumesRequest:
-		return fmt.Sprintf("a test of backups (accept: %t, dry run: %t)", req.GetAccept(), req.GetDryRun()), auditTargets("guest", req.GetGuests()...)
 	case *controllerv1.GetBackupRequest:
 		return "backup " + truncateText(req.GetName(), maxAuditText), nil
 	case *controllerv1.TestNotificationsRequest:
@@ -151,6 +147,12 @@ func operationText(req *controllerv1.ApplyRequest) (what string, on []string) {
 	if len(op.GetImages()) > 0 {
 		what += " " + truncateNames(op.GetImages())
 		on = append(on, auditTargets("image", op.GetImages()...)...)
+	}
+	if len(op.GetNames()) > 0 {
+		what += " " + truncateNames(op.GetNames())
+	}
+	if op.GetAccept() {
+		what += ", accept"
 	}
 	if op.GetFiles() != nil {
 		what += " " + truncateNames(op.GetFiles().GetTargets())

@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
@@ -47,7 +48,7 @@ func (s *Service) CreateBackup(ctx context.Context, _ *controllerv1.CreateBackup
 	if err := s.observeAndStore(ctx); err != nil {
 		return nil, err
 	}
-	withStorage, err := s.Backups.SpecsWithStorage(ctx)
+	all, err := s.addressedSpecs(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -56,21 +57,8 @@ func (s *Service) CreateBackup(ctx context.Context, _ *controllerv1.CreateBackup
 	if err != nil {
 		return nil, err
 	}
-	resp.BacksUpGuests = len(withStorage) > 0
+	resp.BacksUpGuests = slices.ContainsFunc(all, func(sp *spec.Spec) bool { return slices.ContainsFunc(sp.GuestNames(), sp.BacksUp) })
 	return resp, nil
-}
-
-// BackUpGuests has Proxmox back up the guests, and streams the progress.
-func (s *Service) BackUpGuests(req *controllerv1.BackUpGuestsRequest, stream controllerv1.ControllerService_BackUpGuestsServer) error {
-	ctx, end := context.WithCancel(stream.Context())
-	defer end()
-	defer context.AfterFunc(s.Life, end)()
-
-	if err := s.observeAndStore(ctx); err != nil {
-		return err
-	}
-	defer s.Go(s.Watcher.RefreshArchives) // the next command must know the new archives
-	return s.Backups.BackUpGuests(ctx, req.GetGuests(), stream.Send)
 }
 
 // ListBackups lists the backups at all destinations.

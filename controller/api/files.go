@@ -1,15 +1,11 @@
 package api
 
 import (
-	"context"
 	"time"
 
-	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/link/pki"
-	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -33,22 +29,4 @@ func parseFilesRequest(in *controllerv1.FilesRequest) (*assess.Operation, error)
 		files.Before = in.GetBefore().AsTime()
 	}
 	return &assess.Operation{Kind: assess.OpRestoreFiles, Files: files}, nil
-}
-
-// prepareFileRestore lists the backup storages before the plan of a restore of files, which takes the newest backup. That plan reads
-// files in a guest, so a viewer does not get it.
-func (s *Service) prepareFileRestore(ctx context.Context, op *assess.Operation) error {
-	if !op.Is(assess.OpRestoreFiles) {
-		return nil
-	}
-	if caller, _ := rpc.PeerIdentity(ctx); caller.Role != pki.RoleAdmin {
-		return errdefs.Errorf(errdefs.ErrDenied, "only an admin may restore files")
-	}
-
-	if !op.Files.Undo {
-		ctx, cancel := context.WithTimeout(ctx, fleet.RequestedListTimeout)
-		defer cancel()
-		s.Watcher.RefreshArchives(ctx)
-	}
-	return nil
 }

@@ -16,7 +16,7 @@ import (
 
 // ListFiles says which backups have a file or folder, in the first Spec that has its volume.
 func (s *Service) ListFiles(ctx context.Context, req *controllerv1.ListFilesRequest) (*controllerv1.ListFilesResponse, error) {
-	all, _, err := s.findSpecsToTest(ctx, nil)
+	all, err := s.addressedSpecs(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -113,6 +113,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 	if isMaintenance(in.GetOperation()) {
 		return s.translateMaintenance(ctx, in, waitPolicy)
 	}
+	if archiveOperations[in.GetOperation().GetKind()] != "" {
+		return s.translateArchiveOperation(ctx, in.GetOperation())
+	}
 	op, err := parseOperation(in.GetOperation())
 	if err != nil {
 		return request.Request{}, err
@@ -171,7 +174,7 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 // expandPools replaces the pools in an operation that takes several guests.
 func expandPools(set *specs.Set, op *controllerv1.Operation) {
 	switch op.GetKind() {
-	case controllerv1.OperationKind_OPERATION_KIND_UPDATE:
+	case controllerv1.OperationKind_OPERATION_KIND_UPDATE, controllerv1.OperationKind_OPERATION_KIND_TEST_VOLUMES:
 		op.Names = set.ExpandPools(op.GetNames()...)
 	case controllerv1.OperationKind_OPERATION_KIND_START, controllerv1.OperationKind_OPERATION_KIND_STOP, controllerv1.OperationKind_OPERATION_KIND_RESTART:
 		op.Guests = set.ExpandPools(op.GetGuests()...)

@@ -1,16 +1,20 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // ListRuns returns the latest runs.
@@ -23,23 +27,48 @@ func (s *Service) ListRuns(ctx context.Context, req *controllerv1.ListRunsReques
 	if err != nil {
 		return nil, err
 	}
+
+	for _, r := range runs {
+		if r.GetState() == store.StateRunning {
+			last, _ := s.Fleet.Store.Events.Last(ctx, r.GetRun()) // the list is useful without it
+			r.Progress = human.Join(": ", last.GetGuest(), human.FirstLine(cmp.Or(last.GetText(), last.GetPhase())))
+		}
+	}
 	return &controllerv1.ListRunsResponse{Runs: runs}, nil
+}
+
+// chooseRun returns the latest run. To follow, it prefers a person's active run, and then any active run.
+func (s *Service) chooseRun(ctx context.Context, follow bool) (int64, error) {
+	active, err := s.Fleet.Store.Runs.Active(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if ofPeople := xslices.Without(active, func(a store.ActiveRun) bool { return a.Unattended }); len(ofPeople) > 0 {
+		active = ofPeople
+	}
+	if follow && len(active) > 0 {
+		return active[len(active)-1].Run, nil
+	}
+
+	latest, err := s.Fleet.Store.Runs.Latest(ctx, 1)
+	if err != nil {
+		return 0, err
+	}
+	if len(latest) == 0 {
+		return 0, errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
+	}
+	return latest[0].GetRun(), nil
 }
 
 // FollowRun streams the events of a run, and then its record. If it follows the latest run, it continues with the
 // later phases of that run's goal.
-func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) error {
+func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) (err error) {
 	ctx := stream.Context()
 	run := req.GetRun()
 	if run == 0 {
-		latest, err := s.Fleet.Store.Runs.Latest(ctx, 1)
-		if err != nil {
+		if run, err = s.chooseRun(ctx, req.GetFollow()); err != nil {
 			return err
 		}
-		if len(latest) == 0 {
-			return errdefs.Errorf(errdefs.ErrNotFound, "there are no runs yet; %v", remediation.Apply.To("start with", "-f", "homelab.yaml"))
-		}
-		run = latest[0].GetRun()
 	}
 
 	ctx, end := context.WithCancel(ctx)
@@ -80,16 +109,14 @@ func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream co
 // nextPhasePoll is how often a follower checks whether the next phase of a goal has begun.
 const nextPhasePoll = 50 * time.Millisecond
 
-// awaitRun waits until the next phase of a goal has a record. It gives up when the run lock is free, because the
-// controller has then stopped between the phases.
+// nextPhaseTimeout is how long a follower waits for that. The phase begins at once, unless its controller has stopped.
+const nextPhaseTimeout = 10 * time.Second
+
+// awaitRun waits until the next phase of a goal has a record.
 func (s *Service) awaitRun(ctx context.Context, run int64) (begun bool, err error) {
-	wait.Until(ctx, nextPhasePoll, wait.Forever, func() bool {
-		var held bool
-		if _, held, err = s.Fleet.Store.RunLock.Holder(ctx); err != nil {
-			return true
-		}
+	wait.Until(ctx, nextPhasePoll, nextPhaseTimeout, func() bool {
 		_, err = s.Fleet.Store.Runs.Get(ctx, run)
-		return !held || !errors.Is(err, errdefs.ErrNotFound)
+		return !errors.Is(err, errdefs.ErrNotFound)
 	})
 
 	if errors.Is(err, errdefs.ErrNotFound) {

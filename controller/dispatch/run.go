@@ -50,9 +50,11 @@ func (r *run) plannerInputs(w fleet.State) (assess.Desired, assess.Observed) {
 
 func (r *run) assess(w fleet.State) *assess.State { return r.fleet.Assess(r.sp, w) }
 
-// observe returns the present state of the fleet.
+// observe returns the present state of the fleet. The run has claimed its guests by now, so the claims of other runs no longer count.
 func (r *run) observe(ctx context.Context) (fleet.State, error) {
-	return r.fleet.Observe(ctx, r.sp, r.state.Request, true)
+	w, err := r.fleet.Observe(ctx, r.sp, r.state.Request, true)
+	w.Claims = nil
+	return w, err
 }
 
 func (r *run) guestWant(rec records.Guest) (*homelabv1.GuestWant, error) {

@@ -135,7 +135,7 @@ func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.Run
 	req.CollectsEvidence = true
 	req.RecordsConsole = r.req.IsSelftest()
 
-	client, err := r.fleet.Agents.Client(s.GetHost(), r.fleet.AddressOf(s.GetHost()))
+	client, err := r.agentOf(s)
 	if err != nil {
 		return nil, err
 	}

@@ -1,80 +1,107 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
+	"github.com/google/uuid"
+	"google.golang.org/protobuf/proto"
 
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/records"
-	"github.com/homeiac/homelab/controller/request"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// TestBackup carries out the test of a guest's backup, records the results, and returns them. A test that ctx ends has tested nothing.
-func (e *Engine) TestBackup(ctx context.Context, sp *spec.Spec, rec records.Guest, t plan.BackupTest, report func(*homelabv1.Event)) ([]*homelabv1.VolumeTest, error) {
-	opened := t.Step != nil && e.openBackup(ctx, sp, rec, t, report)
+// testArchive tests a guest's archive, and records the results. It fails unless all volumes that it reads have passed.
+func (r *run) testArchive(ctx context.Context, s *homelabv1.Step) error {
+	found := proto.CloneOf(s).GetTests()
+	targets := xslices.Filter(found, func(v *homelabv1.VolumeTest) bool {
+		return slices.ContainsFunc(s.GetFiles().GetTargets(), func(t *homelabv1.RestoreTarget) bool { return t.GetName() == v.GetName() })
+	})
+	var readErr error
+	if len(targets) > 0 {
+		readErr = r.readVolumes(ctx, s, targets)
+	}
 
-	ctx = context.WithoutCancel(ctx)
-	now := e.fleet.Now()
-	found := slices.Concat(t.Targets, t.Others)
-	results := rec.BackupTest.Judge(found, now)
+	results, err := r.recordTest(s, found, targets, len(targets) > 0 && readErr == nil)
+	var failed []string
+	for _, v := range results {
+		if r.namesSpec {
+			v.Spec = r.req.Spec.Name
+		}
+		if v.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
+			failed = append(failed, v.GetName())
+		}
+	}
+	r.progress.updateSummary(func(sum *homelabv1.Summary) { sum.Tests = append(sum.Tests, results...) })
+
+	if err = cmp.Or(readErr, err); err == nil && len(failed) > 0 {
+		return remediation.Errorf("the test has failed for %s; %v", human.Enumerate(failed), remediation.ListBackups.To("to see why"))
+	}
+	return err
+}
+
+// readVolumes gives each target of a test its content, or the reason why it has none.
+func (r *run) readVolumes(ctx context.Context, s *homelabv1.Step, targets []*homelabv1.VolumeTest) error {
+	contents, err := r.readArchive(ctx, s, &agentv1.CopyFilesRequest{Id: uuid.NewString(), Tests: true})
+	switch {
+	case err != nil:
+		err = cmp.Or(context.Cause(ctx), err)
+	case len(contents) != len(targets):
+		err = errors.New("the host agent has not answered for each volume")
+	}
+	if err != nil {
+		markUntested(targets, err)
+		return err
+	}
+
+	for i, v := range targets {
+		v.Content = contents[i]
+	}
+	return nil
+}
+
+// recordTest judges what a test has found, protects an archive that has passed, and stores the results.
+func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTest, opened bool) ([]*homelabv1.VolumeTest, error) {
+	ctx := context.WithoutCancel(r.life)
+	all, err := r.fleet.Store.Guests.All(ctx) // a test that has given way may have changed the record since the plan
+	if err != nil {
+		return nil, err
+	}
+
+	now := r.fleet.Now()
+	history := all[s.GetGuest()].BackupTest.WithAccepted(r.req.Options.Op.Archives.AcceptanceFor(s.GetGuest()))
+	results := history.Judge(found, now)
 	good := records.GoodArchive(results)
+	var unprotected error
 	if good != nil {
-		if err := e.moveProtection(ctx, rec, t.Step.GetHost(), good.GetVolid()); err != nil {
-			markUntested(t.Targets, fmt.Errorf("the backup has passed, but could not be protected from pruning: %w", err))
-			results = rec.BackupTest.Judge(found, now)
+		if err := r.moveProtection(ctx, s.GetHost(), history.Good, good.GetVolid()); err != nil {
+			unprotected = fmt.Errorf("the backup has passed, but could not be protected from pruning: %w", err)
+			markUntested(targets, unprotected)
+			results = history.Judge(found, now)
 			good = nil
 		}
 	}
 
-	_, _, err := e.fleet.Store.Guests.Write(ctx, nil, records.Update(rec.Name, func(stored *records.Guest) {
-		stored.BackupTest = rec.BackupTest.WithResults(results, good, now)
+	_, _, err = r.fleet.Store.Guests.Write(ctx, nil, records.Update(s.GetGuest(), func(stored *records.Guest) {
+		stored.BackupTest = history.WithResults(results, good, now)
 		if opened {
 			stored.BackupTest.Opened = now
 		}
 	}))
 	if err == nil {
-		if err := e.fleet.ReleaseArchives(ctx); err != nil { // the next listing tries again
-			e.fleet.Log.Warn("protection of an archive not ended", "error", err)
+		if err := r.fleet.ReleaseArchives(ctx); err != nil { // the next listing tries again
+			r.fleet.Log.Warn("protection of an archive not ended", "error", err)
 		}
 	}
-	return results, err
-}
-
-// openBackup gives each target of a test its content, or the reason why it has none. It reports whether the backup was opened.
-func (e *Engine) openBackup(ctx context.Context, sp *spec.Spec, rec records.Guest, t plan.BackupTest, report func(*homelabv1.Event)) bool {
-	c := &fileCopier{fleet: e.fleet, spec: sp, report: report, tests: true}
-	result := &request.FileCopy{}
-	err := c.copy(ctx, t.Step, rec, result)
-	c.end()
-
-	last := &homelabv1.Event{
-		Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Time: timestamppb.New(e.fleet.Now()), Step: t.Step.GetId(), Guest: rec.Name, Host: t.Step.GetHost(),
-	}
-	defer report(last)
-
-	switch {
-	case err != nil && ctx.Err() != nil:
-		markUntested(t.Targets, stopReason(ctx))
-	case err != nil:
-		markUntested(t.Targets, err)
-	case len(result.Contents) != len(t.Targets):
-		markUntested(t.Targets, errors.New("the host agent has not answered for each volume"))
-	default:
-		for i, v := range t.Targets {
-			v.Content = result.Contents[i]
-		}
-		last.Kind = homelabv1.EventKind_EVENT_KIND_STEP_DONE
-		return true
-	}
-	return false
+	return results, cmp.Or(err, unprotected)
 }
 
 func markUntested(targets []*homelabv1.VolumeTest, cause error) {
@@ -86,9 +113,9 @@ func markUntested(targets []*homelabv1.VolumeTest, cause error) {
 }
 
 // moveProtection protects the archive that has passed, and only then gives up the reason to protect its predecessor.
-func (e *Engine) moveProtection(ctx context.Context, rec records.Guest, host, volid string) error {
-	if err := e.fleet.ProtectArchive(ctx, host, volid, func(p *records.ProtectedArchive) { p.Passed = true }); err != nil || rec.BackupTest.Good == volid {
+func (r *run) moveProtection(ctx context.Context, host, from, to string) error {
+	if err := r.fleet.ProtectArchive(ctx, host, to, func(p *records.ProtectedArchive) { p.Passed = true }); err != nil || from == to {
 		return err
 	}
-	return e.fleet.ChangeProtection(ctx, rec.BackupTest.Good, func(p *records.ProtectedArchive) { p.Passed = false })
+	return r.fleet.ChangeProtection(ctx, from, func(p *records.ProtectedArchive) { p.Passed = false })
 }

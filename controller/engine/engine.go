@@ -4,7 +4,7 @@
 // A stageRun calls its components in order: stagePlanner makes the plan, run sends its steps, and recorder writes the run's record.
 // Around the steps, maintenanceRecords, workloadGuard and rollback have one subject each. All report to one progress.
 //
-// Package reconcile holds the run lock, and decides what runs next. Package plan makes all decisions about guests, and package
+// Long steps run without the fleet's lock; see unlocked.go. Package reconcile holds that lock, and decides what runs next. Package plan makes all decisions about guests, and package
 // dispatch completes each step for its agent.
 package engine
 
@@ -38,7 +38,7 @@ type Engine struct {
 	runEnded RunEnded
 }
 
-// RunEnded gets the final record of a run and the steps that have succeeded, while the run lock is still held.
+// RunEnded gets the final record of a run and the steps that have succeeded.
 type RunEnded func(ctx context.Context, record *controllerv1.RunRecord, succeeded []*homelabv1.Step)
 
 // New returns the engine of a fleet.
@@ -50,10 +50,22 @@ func New(f *fleet.Fleet, planner *request.Planner, runEnded RunEnded) *Engine {
 type Session struct {
 	// Life ends when the controller does. Steps that have begun run under it.
 	Life context.Context
-	Lock *store.Lock
-	Goal GoalTracker
+	// Uncancellable is the context of the request without its caller's cancellation.
+	Uncancellable context.Context
+	Lock          FleetLock
+	Goal          GoalTracker
 	// Send must not block.
 	Send func(*controllerv1.ApplyResponse)
+}
+
+// FleetLock is the fleet's lock, as one request uses it.
+type FleetLock interface {
+	// Held returns the lock, or nil while the request does not hold it.
+	Held() *store.Lock
+	// Await takes the lock. It calls announce if it must wait for another run.
+	Await(ctx context.Context, announce func()) error
+	// Release does nothing if the lock is not held.
+	Release()
 }
 
 // pauseReason returns why no step may start now; empty if steps may start. A pause that cannot be read counts as on.
@@ -66,7 +78,7 @@ func (s Session) pauseReason(f *fleet.Fleet) string {
 	case reason != "":
 		return "all changes are paused: " + reason
 	case cancelled:
-		return "this command was cancelled by a pause"
+		return "this command was cancelled by a pause, or replaced by another command"
 	}
 	return ""
 }
@@ -81,7 +93,7 @@ type GoalTracker interface {
 	Cancel(request.Stage) *request.Stage
 	// IsStored reports whether the request would go on after a restart.
 	IsStored() bool
-	// IsCancelled reports whether a pause has ended the request. That pause may be over.
+	// IsCancelled reports whether a pause or another goal has ended the request. That pause may be over.
 	IsCancelled() (bool, error)
 }
 

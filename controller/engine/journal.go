@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -16,8 +17,11 @@ import (
 	"github.com/homeiac/homelab/internal/sys/queue"
 )
 
-// maxStoredProgress is the number of stored events after which a run's progress events are only streamed.
-const maxStoredProgress = 5000
+// After maxStoredProgress events, a run stores only one progress event in each sparseProgress. It still streams all.
+const (
+	maxStoredProgress = 5000
+	sparseProgress    = time.Minute
+)
 
 // journal streams the events of one run to its caller, and stores them in the background. Its writes do not use the
 // run's context, because a cancelled run must be recorded too. The store has its own timeouts.
@@ -34,6 +38,7 @@ type journal struct {
 
 	mu       sync.Mutex
 	queued   int64
+	queuedAt time.Time
 	mutating int32
 	evidence map[string][]*homelabv1.Evidence // of the last attempt, by step
 }
@@ -59,10 +64,11 @@ func (j *journal) add(e *homelabv1.Event) {
 	}
 	j.send(e)
 
-	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS && j.queued >= maxStoredProgress {
+	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_PROGRESS && j.queued >= maxStoredProgress && time.Since(j.queuedAt) < sparseProgress {
 		return
 	}
 	j.queued++
+	j.queuedAt = time.Now()
 	j.toStore.Put(e)
 }
 

@@ -19,15 +19,15 @@ func (rc *recorder) completeRunBeforeReboot(ctx context.Context, w fleet.State) 
 		return nil
 	}
 
-	runs, err := rc.fleet.Store.Runs.Latest(ctx, 2) // this run, and the one before it
+	runs, err := rc.fleet.Store.Runs.LatestOfGoal(ctx, rc.record.GetGoalId())
 	if err != nil || len(runs) < 2 {
 		return err
 	}
 
-	before := runs[1]
+	before := runs[1] // the first is this run
 	reboot := w.Maintenance[records.HostMachine(op.Host)]
-	isOurs := before.GetGoalId() == rc.record.GetGoalId() && reboot.HostUpdateID == op.Reboot().BootID
-	if !isOurs || !endedWithReboot(before, reboot, w.Hosts[op.Host].Observation, rc.fleet.Now()) {
+	isOurs := reboot.HostUpdateID == op.Reboot().BootID
+	if !isOurs || !endedWithReboot(runs[1:], reboot, w.Hosts[op.Host].Observation, rc.fleet.Now()) {
 		return nil
 	}
 
@@ -37,14 +37,15 @@ func (rc *recorder) completeRunBeforeReboot(ctx context.Context, w fleet.State) 
 		before.Summary = &homelabv1.Summary{}
 	}
 	before.Summary.Continues = true
-	return rc.fleet.Store.Runs.Put(ctx, rc.lock, before)
+	return rc.fleet.Store.Runs.Put(ctx, rc.active.key, before)
 }
 
-// endedWithReboot reports whether a host's reboot, and no failure, has ended a run. That is the run which has sent the reboot,
-// or the next one, which waits for the host.
-func endedWithReboot(r *controllerv1.RunRecord, reboot records.Maintenance, host *homelabv1.Observation, now time.Time) bool {
+// endedWithReboot reports whether a host's reboot, and no failure, has ended the newest of a goal's runs. That is the run which has sent
+// the reboot, or the next one, which waits for the host.
+func endedWithReboot(runs []*controllerv1.RunRecord, reboot records.Maintenance, host *homelabv1.Observation, now time.Time) bool {
+	r := runs[0]
 	wasCutOff := r.GetState() == store.StateInterrupted && r.GetSummary().GetFailed() == 0
-	awaitedReboot := r.GetRun() == reboot.Run || r.GetRun() == reboot.Run+1
+	awaitedReboot := r.GetRun() == reboot.Run || (len(runs) > 1 && runs[1].GetRun() == reboot.Run)
 	hasNewBoot := host.GetBootId() != "" && host.GetBootId() != reboot.HostUpdateID
 	bootedSince := time.Duration(host.GetUptimeSeconds())*time.Second <= now.Sub(r.GetStarted().AsTime())
 	return wasCutOff && awaitedReboot && hasNewBoot && bootedSince

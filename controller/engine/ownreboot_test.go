@@ -29,7 +29,8 @@ func TestOnlyTheRunThatAwaitsARebootEndsWithIt(t *testing.T) {
 		{"it began after the boot", store.StateInterrupted, "new", 6, 3600, false},
 	} {
 		run := &controllerv1.RunRecord{Run: c.run, State: c.state, Started: timestamppb.New(now.Add(-5 * time.Minute))}
+		runs := []*controllerv1.RunRecord{run, {Run: c.run - 1}}
 		host := &homelabv1.Observation{BootId: c.boot, UptimeSeconds: c.uptime}
-		expect.Equal(t, c.name, endedWithReboot(run, reboot, host, now), c.want)
+		expect.Equal(t, c.name, endedWithReboot(runs, reboot, host, now), c.want)
 	}
 }

@@ -9,16 +9,14 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// prepare stores the Spec and what the observation has found, and creates the dispatcher. It runs before the first
-// step.
-func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) error {
-	fence, err := sr.fleet.Fence(ctx, sr.recorder.record.GetRun(), w.Hosts)
-	if err != nil {
+// prepare stores the Spec and what the observation has found, and creates the dispatcher. It needs the
+// fleet's lock, and runs before the first step under that lock.
+func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Plan) (err error) {
+	if sr.fence, err = sr.fleet.Fence(ctx, sr.recorder.record.GetRun(), w.Hosts); err != nil {
 		return err
 	}
 
-	sr.specID = w.SpecID()
-	sr.openRecords()
+	sr.openRecords(w)
 	if err := sr.specs.storeSpec(ctx, w, p); err != nil {
 		return err
 	}
@@ -58,7 +56,7 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 		return err
 	}
 
-	sr.setUpSteps(ctx, w, p, fence)
+	sr.setUpSteps(ctx, w, p)
 	return sr.run.dispatch.RefreshCluster(ctx)
 }
 

@@ -25,17 +25,18 @@ import (
 
 // recorder writes the record and the journal of a run.
 type recorder struct {
-	fleet    *fleet.Fleet
-	life     context.Context
-	lock     *store.Lock
-	req      *request.Stage
-	send     func(*controllerv1.ApplyResponse)
-	runEnded RunEnded
-	progress *progress
-	began    time.Time
+	fleet     *fleet.Fleet
+	life      context.Context
+	fleetLock FleetLock
+	req       *request.Stage
+	send      func(*controllerv1.ApplyResponse)
+	runEnded  RunEnded
+	progress  *progress
+	began     time.Time
 
 	record  *controllerv1.RunRecord // nil until beginRun
 	journal *journal                // nil until beginRun
+	active  *activeRun              // nil until beginRun
 }
 
 // beginRun gives the run its number, its record and its journal. A second call does nothing.
@@ -58,16 +59,17 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 		what += " (" + specName + ")"
 	}
 
-	record, err := f.Store.Runs.Begin(ctx, rc.lock, rc.req.By, what, rc.began)
-	if err != nil {
-		return err
+	record := &controllerv1.RunRecord{
+		Run: rc.req.Run, By: rc.req.By, What: what, Started: timestamppb.New(rc.began), State: store.StateRunning,
+		Selftest: rc.req.IsSelftest(), GoalId: rc.req.GoalID, Routine: rc.req.Options.Op.IsRoutine(),
 	}
-	record.Selftest = rc.req.IsSelftest()
-	record.GoalId = rc.req.GoalID
-	if record.GetGoalId() != "" {
-		if err := f.Store.Runs.Put(ctx, rc.lock, record); err != nil {
-			f.Log.Warn("goal of the run not stored", "run", record.GetRun(), "error", err)
+	if record.GetRun() == 0 {
+		if record.Run, err = f.Store.Runs.Reserve(ctx); err != nil {
+			return err
 		}
+	}
+	if rc.active, err = beginActiveRun(ctx, f.Store.Runs, rc.fleetLock.Held(), record, rc.req.Unattended); err != nil {
+		return err
 	}
 
 	rc.record = record
@@ -86,7 +88,7 @@ func (rc *recorder) recordGuests(guests map[string]bool) {
 	if len(rc.record.GetGuests()) == 0 {
 		return
 	}
-	if err := rc.fleet.Store.Runs.Put(rc.life, rc.lock, rc.record); err != nil {
+	if err := rc.fleet.Store.Runs.Put(rc.life, rc.active.key, rc.record); err != nil {
 		rc.fleet.Log.Warn("guests of the run not stored", "run", rc.record.GetRun(), "error", err)
 	}
 }
@@ -100,7 +102,8 @@ func (rc *recorder) completeRun(ctx context.Context, sum *homelabv1.Summary, int
 		text = strings.Join(slices.Concat([]string{text}, rc.progress.abandoned, []string{interrupted.Error()}), "; ")
 	}
 	if next != nil {
-		rc.record.NextRun = rc.record.GetRun() + 1 // the lock is still held, so no other run takes that number
+		next.Run, _ = rc.fleet.Store.Runs.Reserve(rc.life) // without a number, the next stage tries again
+		rc.record.NextRun = next.Run
 		text += fmt.Sprintf("; phase %d follows as run %d", next.Number, rc.record.GetNextRun())
 	}
 
@@ -154,6 +157,7 @@ func (rc *recorder) finishRecord(state string, text remediation.Text, sum *homel
 	if err := f.Store.Runs.Put(ctx, nil, rc.record); err != nil {
 		f.Log.Warn("end of the run not stored", "run", rc.record.GetRun(), "error", err)
 	}
+	rc.active.key.Unlock()
 	f.Log.Info("run ended", "run", rc.record.GetRun(), "state", state, "text", text.Words)
 	rc.runEnded(ctx, rc.record, rc.progress.succeeded)
 }

@@ -10,25 +10,34 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // confirmedListMaxAge is how long a run relies on the list of archives from the plan that a person has seen.
 const confirmedListMaxAge = 5 * time.Minute
 
-// stagePlanner makes the plan of a stage under the run lock, and compares it with what was confirmed.
+// stagePlanner makes the plan of a stage, and compares it with what was confirmed.
 type stagePlanner struct {
 	fleet       *fleet.Fleet
 	planner     *request.Planner
 	timing      *Timing
 	req         *request.Stage
+	fleetLock   FleetLock
 	pauseReason func() string
 	recorder    *recorder
+
+	// archivesOf is set for the plan that follows the long steps of the same run.
+	archivesOf *fleet.Stored
 
 	// planWhenIdle sets these from its first observation.
 	awaited   map[string]bool // guests that the run waits for
@@ -37,7 +46,7 @@ type stagePlanner struct {
 
 // planWhenIdle observes and plans. Before it returns the plan, it waits for the steps of an earlier run, for Proxmox
 // locks and tasks on our guests, for an unreachable cluster, and for symptoms that must persist before the planner
-// acts on them. Each wait has a timeout, and a pause cancels it.
+// acts on them. Each wait has a timeout, and a pause cancels it. Without the fleet's lock, it waits for nothing.
 func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelabv1.Plan, error) {
 	if p, w := pl.planner.TakeIdlePlan(pl.req.Request); p != nil {
 		pl.fleet.TrackGuests(ctx, pl.req.Spec, &w, true)
@@ -57,13 +66,15 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 		if ctx.Err() != nil {
 			return fleet.State{}, nil, stopReason(ctx)
 		}
-		if err := cmp.Or(pl.checkChoices(w), pl.checkUnattended(w), pl.checkWindow(ctx, w), pl.checkOwners(w), request.CheckNames(pl.req.Spec, w)); err != nil {
+		if err := pl.checkRequest(ctx, w); err != nil {
 			return fleet.State{}, nil, err
 		}
 
-		if c := pl.req.Copies; c != nil && c.Failed { // the run only records that, whatever has changed since
-			return w, c.Plan, nil
+		w.Claims = xslices.Without(w.Claims, func(c records.GuestClaim) bool { return c.Run == pl.recorder.record.GetRun() })
+		if pl.archivesOf != nil {
+			w.UseArchivesOf(*pl.archivesOf)
 		}
+		pl.planner.SearchFileLists(ctx, pl.req.Request, w)
 
 		p := pl.planner.Make(pl.req.Spec, w)
 		if pl.awaited == nil { // the first observation is closest to the plan that was confirmed
@@ -91,7 +102,7 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 		}
 
 		left := wait.until.Sub(pl.fleet.Now())
-		if wait.text == "" || left <= 0 || pl.pauseReason() != "" {
+		if wait.text == "" || left <= 0 || pl.fleetLock.Held() == nil || pl.pauseReason() != "" {
 			p = pl.planner.WithWorkloadData(ctx, pl.req.Request, &w, p)
 			p = pl.planner.WithArchives(ctx, pl.req.Request, &w, p, confirmedListMaxAge)
 			pl.planner.Complete(ctx, pl.req.Request, w, p, pl.req.Number == 1)
@@ -192,6 +203,25 @@ func busyNote(p *homelabv1.Plan) string {
 		}
 	}
 	return ""
+}
+
+// checkRequest refuses a request that another run has made outdated.
+func (pl *stagePlanner) checkRequest(ctx context.Context, w fleet.State) error {
+	return cmp.Or(pl.checkChoices(w), pl.checkSpecKept(w), pl.checkUnattended(w), pl.checkWindow(ctx, w), pl.checkOwners(w), request.CheckNames(pl.req.Spec, w))
+}
+
+// checkSpecKept refuses a stage if another run has stored its Spec during the long steps of the stage before. It would undo that run.
+func (pl *stagePlanner) checkSpecKept(w fleet.State) error {
+	if pl.req.Before == nil || w.LastSpec == nil {
+		return nil
+	}
+
+	isStored := func(sp *spec.Spec) bool { return sp != nil && plan.SpecDigest(sp) == plan.SpecDigest(w.LastSpec) }
+	if isStored(pl.req.Before.LastSpec) || isStored(pl.req.Spec) {
+		return nil
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "phase %d was not started, because another apply has changed the Spec meanwhile\n  %v",
+		pl.req.Number, remediation.Apply.To("to see the new plan and continue"))
 }
 
 // checkChoices refuses automatically assigned values that are based on a Spec which another run has replaced since.

@@ -35,8 +35,8 @@ func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
 	inner.req = &request.Stage{Request: request.Request{Spec: sr.req.Spec, Options: w.Request}}
 	inner.progress = newProgress()
 	inner.progress.emit = sr.progress.reportRollback
-	inner.setUpSteps(sr.life, w, back, sr.run.fence)
-	inner.run.runSteps(sr.life, w, back)
+	inner.setUpSteps(sr.life, w, back)
+	inner.run.runSteps(sr.life, w, back.GetSteps())
 
 	stayDown := goal.BlockedGuests(back)
 	for _, s := range back.GetSteps() {

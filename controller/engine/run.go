@@ -12,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/publish/gauges"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -38,6 +39,11 @@ type run struct {
 	stopped  <-chan struct{} // closed when no new step may start
 	times    stepTimes
 
+	guests    map[string]records.Guest // as the plan has seen them
+	namesSpec bool                     // the fleet has several Specs
+	active    *activeRun
+	copies    *fileCopies
+
 	dispatch    *dispatch.Dispatcher
 	journal     *journal
 	progress    *progress
@@ -48,20 +54,21 @@ type run struct {
 	workloads   *workloadGuard
 }
 
-// runSteps runs the steps of p in their order. It returns when each has ended or was skipped.
-func (r *run) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
-	if len(p.GetSteps()) > 0 {
+// runSteps runs steps in their order. It returns when each has ended or was skipped.
+func (r *run) runSteps(ctx context.Context, w fleet.State, steps []*homelabv1.Step) {
+	if len(steps) > 0 {
 		limits := func(host string) creationLimits { return creationLimitsOf(r.req.Spec.Hosts[host], w.Hosts[host]) }
-		q := &scheduler{do: r.runStep, skip: r.progress.reportSkipped, pauseReason: r.poller.pauseReason, limiter: newCreationLimiter(p.GetSteps(), limits)}
-		r.withStepTimes(func() { q.run(ctx, p.GetSteps()) })
+		do := func(s *homelabv1.Step) stepOutcome { return r.runStep(ctx, s) }
+		q := &scheduler{do: do, skip: r.progress.reportSkipped, pauseReason: r.poller.pauseReason, limiter: newCreationLimiter(steps, limits)}
+		r.withStepTimes(func() { q.run(ctx, steps) })
 	}
 	r.dispatch.Release.Close()
 }
 
-// runStep runs one step, records its result, and reports it.
-func (r *run) runStep(s *homelabv1.Step) stepOutcome {
-	if s.GetAction() == homelabv1.Action_ACTION_COPY_FILES {
-		return r.reportCopy(s)
+// runStep runs one step, records its result, and reports it. The end of ctx ends only a Cancellable step.
+func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
+	if action.Of(s.GetAction()).GivesWay {
+		return r.runYieldingStep(ctx, s)
 	}
 
 	r.dispatch.Workloads.MarkReached(s)
@@ -72,10 +79,7 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 		return stepOutcome{stopReason: why}
 	}
 
-	start := r.fleet.Now()
-	phase := action.Of(s.GetAction()).Phase
-	r.progress.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: phase, Text: action.Describe(s) + reasonOf(s), Expected: r.times.expectedDuration(s)})
-
+	start := r.reportStepStart(s)
 	send := r.sendWithRetries
 	if s.GetVmRestore() != nil {
 		send = r.restoreVM
@@ -126,6 +130,15 @@ func (r *run) runStep(s *homelabv1.Step) stepOutcome {
 	return v
 }
 
+// reportStepStart returns the time of the start.
+func (r *run) reportStepStart(s *homelabv1.Step) time.Time {
+	r.progress.reportStepEvent(s, &homelabv1.Event{
+		Kind: homelabv1.EventKind_EVENT_KIND_STEP_STARTED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + reasonOf(s),
+		Expected: r.times.expectedDuration(s),
+	})
+	return r.fleet.Now()
+}
+
 // handleStepSuccess counts and reports a step that has succeeded.
 func (r *run) handleStepSuccess(s *homelabv1.Step, result *agentv1.StepResult, lasted time.Duration) {
 	r.metrics.RecordStep(s.GetAction(), gauges.Done, lasted)
@@ -142,7 +155,6 @@ func (r *run) handleStepSuccess(s *homelabv1.Step, result *agentv1.StepResult, l
 
 // handleStepFailure cleans up after a step that has failed, and counts and reports it.
 func (r *run) handleStepFailure(s *homelabv1.Step, v stepOutcome, lasted time.Duration) {
-	phase := action.Of(s.GetAction()).Phase
 	if errors.Is(v.err, store.ErrLockLost) {
 		r.fleet.Log.Warn("step handed to the run that now has the lock", "step", s.GetId())
 	} else if errdefs.IsUnknown(v.err) {
@@ -153,13 +165,18 @@ func (r *run) handleStepFailure(s *homelabv1.Step, v stepOutcome, lasted time.Du
 		r.reportProgress(s, "the etcd member of the failed join is not removed yet: "+remediation.TextOf(err).WithoutFixes())
 	}
 
-	r.metrics.RecordStep(s.GetAction(), gauges.Failed, lasted)
 	if errors.Is(v.err, errdefs.ErrRefused) || errors.Is(v.err, context.DeadlineExceeded) || s.GetAction() == homelabv1.Action_ACTION_START {
 		if err := r.dispatch.Results.RecordFailure(r.life, s, remediation.ForSpec(v.err, r.specName)); err != nil {
 			r.fleet.Log.Warn("failure not stored", "step", s.GetId(), "error", err)
 		}
 	}
+	r.reportStepFailure(s, v, lasted)
+}
 
+// reportStepFailure counts and reports a step that has failed.
+func (r *run) reportStepFailure(s *homelabv1.Step, v stepOutcome, lasted time.Duration) {
+	r.metrics.RecordStep(s.GetAction(), gauges.Failed, lasted)
+	phase := action.Of(s.GetAction()).Phase
 	r.progress.updateSummary(func(sum *homelabv1.Summary) {
 		sum.Failed++
 		if sum.GetFailed() == 1 {

@@ -21,6 +21,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
@@ -34,18 +35,21 @@ type stageRun struct {
 	timing  *Timing
 	metrics *gauges.Metrics
 
-	req         *request.Stage // shared with the components; it does not change while steps run
-	life        context.Context
-	lock        *store.Lock
-	goal        GoalTracker
-	send        func(*controllerv1.ApplyResponse)
-	pauseReason func() string
+	req           *request.Stage // shared with the components; it does not change while steps run
+	life          context.Context
+	uncancellable context.Context
+	fleetLock     FleetLock
+	goal          GoalTracker
+	send          func(*controllerv1.ApplyResponse)
+	pauseReason   func() string
 
 	progress *progress
 	recorder *recorder
 	planning *stagePlanner
 
 	// prepare sets these.
+	fence       *homelabv1.Fence
+	lock        *store.Lock // guards the writes: the fleet's lock, or else the key of the run
 	specID      store.SpecID
 	specs       *specRecords
 	drains      *drainRecords
@@ -55,7 +59,8 @@ type stageRun struct {
 	rollback    *rollback
 	run         *run
 
-	down []outage // what restoreService could not bring back
+	down   []outage // what restoreService could not bring back
+	copies *fileCopies
 }
 
 // execute plans, and runs the plan if it is confirmed. It returns the stage that follows, or nil.
@@ -70,6 +75,11 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 		return nil, sr.recorder.abortRun(ctx, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because %s\n  %v", sr.req.Expired, sr.planning.continueFix("to see the plan and continue")))
 	}
 
+	if sr.req.Before != nil {
+		if err := sr.awaitLock(ctx); err != nil {
+			return nil, sr.recorder.abortRun(ctx, err)
+		}
+	}
 	if sr.req.Number > 1 && !sr.req.Resumed {
 		sr.req.WaitPolicy.Report = sr.timing.WaitPolicy(sr.fleet, sr.progress.emit).Report
 		if err := sr.req.FinalizeSpec(ctx); err != nil {
@@ -81,6 +91,10 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	}
 
 	sr.planning.restrictToApproval()
+	return sr.planAndRun(ctx)
+}
+
+func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 	w, p, err := sr.planning.planWhenIdle(ctx)
 	if err != nil {
 		return nil, sr.recorder.abortRun(ctx, err)
@@ -101,21 +115,39 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	if err := sr.recorder.beginRun(ctx, sr.planning.restoring); err != nil {
 		return nil, err
 	}
-	if err := sr.recorder.completeRunBeforeReboot(ctx, w); err != nil {
-		sr.fleet.Log.Warn("end of the run before the reboot not stored", "error", err)
-	}
-	if err := sr.prepare(ctx, w, p); err != nil {
-		return nil, sr.recorder.abortRun(ctx, err)
+	isLocked := sr.fleetLock.Held() != nil
+	if isLocked {
+		switch hasWaited, err := sr.claimGuests(ctx, p); {
+		case err != nil:
+			return nil, sr.recorder.abortRun(ctx, err)
+		case hasWaited:
+			return sr.planAndRun(ctx)
+		}
+
+		if err := sr.recorder.completeRunBeforeReboot(ctx, w); err != nil {
+			sr.fleet.Log.Warn("end of the run before the reboot not stored", "error", err)
+		}
+		if err := sr.prepare(ctx, w, p); err != nil {
+			return nil, sr.recorder.abortRun(ctx, err)
+		}
 	}
 
 	sr.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
 	rpc.AddAuditTargets(ctx, AuditTargets(p)...)
 	sr.recorder.reportPlan(p)
+	if !isLocked || slices.ContainsFunc(p.GetSteps(), action.IsLong) {
+		return sr.runUnlocked(ctx, w, p), nil
+	}
+	return sr.runLocked(ctx, w, p), nil
+}
+
+// runLocked runs the steps of p that need the fleet's lock, and ends the run. It returns the stage that follows, or nil.
+func (sr *stageRun) runLocked(ctx context.Context, w fleet.State, p *homelabv1.Plan) *request.Stage {
 	sr.runSteps(ctx, w, p)
 	if len(sr.progress.succeeded) > 0 {
 		sr.run.dispatch.CompleteCluster(ctx)
 	}
-	return sr.finishStage(ctx, w, p), nil
+	return sr.finishStage(ctx, w, p)
 }
 
 // finishStage stores what the steps of p have left, and ends the run. It returns the stage that follows, or nil.
@@ -141,17 +173,12 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 	sr.forgetDeletedGuests(w)
 	sr.maintenance.forgetDeletedMachines(w)
 	if ctx.Err() != nil {
-		reason := stopReason(ctx)
-		if sr.goal.IsStored() && errors.Is(reason, ErrShutdown) {
-			reason = errGoalSuspended
-		}
-
 		var next *request.Stage
 		if MayRollBack(ctx) {
 			sr.workloads.finishDrains(sr.life, w)
 			next = sr.goal.Cancel(*sr.req)
 		}
-		sr.completeRun(ctx, w, reason, next) // the summary reports the interruption
+		sr.completeRun(ctx, w, sr.interruption(ctx), next) // the summary reports the interruption
 		return next
 	}
 
@@ -184,6 +211,15 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 	return next
 }
 
+// interruption returns why a run ends early. ctx has ended.
+func (sr *stageRun) interruption(ctx context.Context) error {
+	reason := stopReason(ctx)
+	if sr.goal.IsStored() && errors.Is(reason, ErrShutdown) {
+		return errGoalSuspended
+	}
+	return reason
+}
+
 // result returns what the run has done. Later stages that a pause prevents count as skipped.
 func (sr *stageRun) result(w fleet.State, p *homelabv1.Plan, complete bool) Result {
 	stopped := sr.pauseReason()
@@ -210,7 +246,7 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	sr.recorder.recordGuests(guests)
 
 	sr.progress.maySkipReboot = maySkipReboot(w, p)
-	sr.run.runSteps(ctx, w, p)
+	sr.run.runSteps(ctx, w, withoutLongSteps(p))
 
 	if sr.progress.rebootSkippedBy != nil && MayRollBack(ctx) {
 		sr.skipReboot(w)
@@ -333,7 +369,8 @@ func (sr *stageRun) completeRun(ctx context.Context, w fleet.State, interrupted 
 	sum := proto.CloneOf(&sr.progress.sum)
 	sum.MutatingCalls = sr.recorder.journal.mutatingCalls()
 	sum.SomethingHealthy = slices.ContainsFunc(sr.fleet.Assess(sr.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
-	sum.ApiSilent = sr.isAPIUnreachable(w) && (next == nil || !next.Tentative) // otherwise the next stage brings the API back
+	needsAPI := sr.fleetLock.Held() != nil && (next == nil || !next.Tentative) // otherwise the next stage brings the API back
+	sum.ApiSilent = needsAPI && sr.isAPIUnreachable(w)
 	sum.Continues = next != nil
 	if next != nil && next.AsGoal().IsMaintenance() {
 		sum.NextTitle = next.Options.Op.Maintenance.Title

@@ -22,7 +22,7 @@ type Timing struct {
 	GuestBusy time.Duration
 	// ResponseTimeout is how long a run retries while a host, a guest or the cluster is unreachable.
 	ResponseTimeout time.Duration
-	// RunLock is how long a run waits for the run lock of a dead controller or of a periodic snapshot.
+	// RunLock is how long a run waits for the run lock of a dead controller.
 	RunLock time.Duration
 	// StepsInFlight is how long a run waits for the steps of an earlier run.
 	StepsInFlight time.Duration

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/homeiac/homelab/controller/dispatch"
@@ -14,19 +15,22 @@ func (e *Engine) newStageRun(s Session, req *request.Stage) *stageRun {
 	f := e.fleet
 	pauseReason := func() string { return s.pauseReason(f) }
 	progress := newProgress()
-	recorder := &recorder{fleet: f, life: s.Life, lock: s.Lock, req: req, send: s.Send, runEnded: e.runEnded, progress: progress, began: f.Now()}
-	planning := &stagePlanner{fleet: f, planner: e.planner, timing: &e.Timing, req: req, pauseReason: pauseReason, recorder: recorder}
+	recorder := &recorder{fleet: f, life: s.Life, fleetLock: s.Lock, req: req, send: s.Send, runEnded: e.runEnded, progress: progress, began: f.Now()}
+	planning := &stagePlanner{fleet: f, planner: e.planner, timing: &e.Timing, req: req, fleetLock: s.Lock, pauseReason: pauseReason, recorder: recorder}
 
 	return &stageRun{
 		fleet: f, planner: e.planner, timing: &e.Timing, metrics: e.Metrics,
-		req: req, life: s.Life, lock: s.Lock, goal: s.Goal, send: s.Send, pauseReason: pauseReason,
-		progress: progress, recorder: recorder, planning: planning,
+		req: req, life: s.Life, uncancellable: s.Uncancellable, fleetLock: s.Lock, goal: s.Goal, send: s.Send, pauseReason: pauseReason,
+		progress: progress, recorder: recorder, planning: planning, copies: &fileCopies{},
 	}
 }
 
-// openRecords adds the components that write records. They need the number of the run and the id of its Spec.
-func (sr *stageRun) openRecords() {
+// openRecords adds the components that write records. They need the number of the run, and must be added again when the run
+// has taken or released the fleet's lock.
+func (sr *stageRun) openRecords(w fleet.State) {
 	f := sr.fleet
+	sr.specID = w.SpecID()
+	sr.lock = cmp.Or(sr.fleetLock.Held(), sr.recorder.active.key)
 	sr.specs = &specRecords{fleet: f, life: sr.life, lock: sr.lock, req: sr.req, specID: sr.specID, progress: sr.progress}
 	sr.drains = &drainRecords{fleet: f, life: sr.life, lock: sr.lock, req: sr.req, specID: sr.specID, progress: sr.progress}
 	sr.maintenance = &maintenanceRecords{
@@ -36,7 +40,7 @@ func (sr *stageRun) openRecords() {
 }
 
 // setUpSteps adds the components that execute p. When ctx ends, they start no new step.
-func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan, fence *homelabv1.Fence) {
+func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	f := sr.fleet
 	timing := sr.timing
 	poller := &poller{timing: timing, lockLost: sr.lock.Lost(), stopped: ctx.Done(), pauseReason: sr.pauseReason, progress: sr.progress}
@@ -47,11 +51,12 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 
 	r := &run{
 		fleet: f, life: sr.life, lock: sr.lock, req: sr.req, timing: timing, metrics: sr.metrics,
-		number: sr.recorder.record.GetRun(), specName: sr.recorder.journal.spec, repairs: p.GetNext().GetRepairs(), fence: fence, stopped: ctx.Done(),
+		number: sr.recorder.record.GetRun(), specName: sr.recorder.journal.spec, repairs: p.GetNext().GetRepairs(), fence: sr.fence, stopped: ctx.Done(),
+		guests: w.Guests, active: sr.recorder.active, copies: sr.copies, namesSpec: len(w.Others) > 0,
 		journal: sr.recorder.journal, progress: sr.progress, poller: poller, specs: sr.specs, maintenance: sr.maintenance, window: sr.window,
 	}
 	r.dispatch = dispatch.New(dispatch.Config{
-		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: fence,
+		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: sr.fence,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: timing.Poll, HostTimeout: timing.ReleaseHost,
 		PodMinWait: timing.PodMinWait, PodExtraWait: timing.PodExtraWait,
 	})

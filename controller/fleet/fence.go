@@ -15,7 +15,17 @@ func (f *Fleet) Fence(ctx context.Context, run int64, hosts map[string]HostState
 	if err != nil {
 		return nil, err
 	}
+	active, err := f.Store.Runs.Active(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	next := &homelabv1.Fence{Fleet: f.Name, Epoch: epoch, Run: run}
+	for _, other := range active {
+		if other.Run != run && other.Unlocked {
+			next.ActiveRuns = append(next.ActiveRuns, other.Run)
+		}
+	}
 	if high := highestFence(f.Name, hosts); compareFences(next, high) <= 0 {
 		if next.Epoch, err = f.Store.Epoch.Raise(ctx, high.GetEpoch()+1); err != nil {
 			return nil, fmt.Errorf("a new epoch after %d: %w", high.GetEpoch(), err)

@@ -94,6 +94,16 @@ func (f *Fleet) IsBusy(guest string) bool {
 	return f.busy[guest]
 }
 
+// IsProxmoxBackingUp reports whether a backup was in progress on any host at its last observation.
+func (f *Fleet) IsProxmoxBackingUp() bool {
+	for _, h := range f.Observer.All() {
+		if IsReachable(h) && assess.RunsBackupOn(h.Observation) {
+			return true
+		}
+	}
+	return false
+}
+
 // SetBusy sets the guests that a run works on.
 func (f *Fleet) SetBusy(guests map[string]bool) {
 	f.mu.Lock()

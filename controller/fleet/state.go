@@ -44,6 +44,7 @@ type Stored struct {
 	histories    map[string]assess.History     // by guest
 	unaccounted  map[string]bool               // see assess.Desired.Unaccounted
 	Request      PlanOptions
+	Claims       []records.GuestClaim // of all active runs
 	// Maintenance has the machines of all Specs.
 	Maintenance map[records.Machine]records.Maintenance
 }
@@ -53,6 +54,9 @@ func (s Stored) SpecID() store.SpecID { return s.ownSpec().ID }
 
 // IsRecovered reports whether the Spec came from a backup, and was not applied since. Its retention may be lower than in the user's file.
 func (s Stored) IsRecovered() bool { return s.ownSpec().Recovered }
+
+// UseArchivesOf replaces the lists of archives with earlier ones, so that a second plan chooses the same archives.
+func (s *Stored) UseArchivesOf(earlier Stored) { s.archives = earlier.archives }
 
 func (s Stored) ownSpec() *specs.Spec { return cmp.Or(s.Specs.Own, &specs.Spec{}) }
 
@@ -135,6 +139,9 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	}
 	maps.DeleteFunc(s.Drained, func(_ string, d records.Drain) bool { return slices.Contains(d.Returned, string(s.SpecID())) })
 	if s.Maintenance, err = f.Store.Maintenance.All(ctx); err != nil {
+		return Stored{}, err
+	}
+	if s.Claims, err = f.Store.Runs.Claims(ctx); err != nil {
 		return Stored{}, err
 	}
 	s.replaced, err = f.Store.Replaced.All(ctx)
@@ -310,6 +317,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored, Protected: w.protected,
+		Claims: w.Claims,
 	}
 }
 

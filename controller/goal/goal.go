@@ -37,6 +37,8 @@ type Goal struct {
 	Then      []string `json:"then,omitempty"`
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []Stage `json:"agenda,omitempty"`
+	// RestoresVMs is true while the stage only restores VMs, which holds up no repair.
+	RestoresVMs bool `json:"restoresVMs,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.
 	Confirmed *Approval `json:"confirmed,omitempty"`
 	// Command is an update or a reboot as it was typed. It is nil for other goals, and in the records of earlier releases.

@@ -13,7 +13,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/test/expect"
@@ -268,8 +267,11 @@ func TestDoctorAccountsForAllArchives(t *testing.T) {
 	expect.Contains(t, text, "no room for all archives that the retention keeps", "never prunes 2 archives", deleted.GetVolid()+" "+earlier.GetVolid())
 
 	st := assess.Of(w.Desired(), w.Observed(), w.Now)
-	expect.NoError(t, "room for the server", st.CheckRoomForBackups([]string{"server-1"}))
-	expect.Error(t, st.CheckRoomForBackups([]string{"worker-1"}), errdefs.ErrRefused)
+	lacksRoom := func(st *assess.State, guest string) bool {
+		return st.CheckRoomForBackups([]*assess.Guest{st.Guest(guest)}).Blocks()
+	}
+	expect.Equal(t, "no room for the server", lacksRoom(st, "server-1"), false)
+	expect.Equal(t, "no room for the worker", lacksRoom(st, "worker-1"), true)
 	expect.Contains(t, st.Handovers()[0].GetRisk(), earlier.GetVolid())
 
 	want := w.Desired()
@@ -277,7 +279,7 @@ func TestDoctorAccountsForAllArchives(t *testing.T) {
 		list.Failure = "not mounted"
 		want.Archives[key] = list
 	}
-	expect.NoError(t, "room on an absent storage", assess.Of(want, w.Observed(), w.Now).CheckRoomForBackups([]string{"worker-1"}))
+	expect.Equal(t, "no room on an absent storage", lacksRoom(assess.Of(want, w.Observed(), w.Now), "worker-1"), false)
 
 	w.Archives = w.Archives[:1]
 	st = assess.Of(w.Desired(), w.Observed(), w.Now)

@@ -92,13 +92,12 @@ func TestRestoreChoosesItsBackup(t *testing.T) {
 		want   string
 		change func(*restoreStory)
 	}{
-		"the newest":            {"1.vma", func(*restoreStory) {}},
-		"by its name":           {"3.vma", func(s *restoreStory) { s.request.Archive = "3.vma" }},
-		"by its volume id":      {"3.vma", func(s *restoreStory) { s.request.Archive = "nas:backup/3.vma" }},
-		"up to a time":          {"3.vma", func(s *restoreStory) { s.request.Before = s.now.Add(-2 * day) }},
-		"not of another VM":     {"3.vma", func(s *restoreStory) { s.archive.Uuid = uuidOf(1) }},
-		"not without the disk":  {"3.vma", func(s *restoreStory) { delete(s.archive.Disks, "scsi0") }},
-		"the one that's copied": {"3.vma", func(s *restoreStory) { s.request.Copied = []string{"nas:backup/3.vma"} }},
+		"the newest":           {"1.vma", func(*restoreStory) {}},
+		"by its name":          {"3.vma", func(s *restoreStory) { s.request.Archive = "3.vma" }},
+		"by its volume id":     {"3.vma", func(s *restoreStory) { s.request.Archive = "nas:backup/3.vma" }},
+		"up to a time":         {"3.vma", func(s *restoreStory) { s.request.Before = s.now.Add(-2 * day) }},
+		"not of another VM":    {"3.vma", func(s *restoreStory) { s.archive.Uuid = uuidOf(1) }},
+		"not without the disk": {"3.vma", func(s *restoreStory) { delete(s.archive.Disks, "scsi0") }},
 		"one night for all targets": {"3.vma", func(s *restoreStory) {
 			s.request.Targets = append(s.request.Targets, "worker:/data/wiki")
 			delete(s.archive.Disks, "scsi1")
@@ -143,8 +142,13 @@ func TestBackupAndPruningStopNoRestoreAndNoTest(t *testing.T) {
 	}
 
 	expect.DeepEqual(t, "the restore", actionsOf(s.planRestore()), []homelabv1.Action{copyFiles, swapFiles})
-	st := assess.Of(s.want, s.seen, s.now)
-	expect.Equal(t, "the test", plan.MakeBackupTest(st, st.Guest("worker")).Step.GetAction(), copyFiles)
+	expect.Equal(t, "volumes that the test reads", len(s.planTest().GetFiles().GetTargets()) > 0, true)
+}
+
+// planTest returns the step that tests the worker's backup.
+func (s *restoreStory) planTest() *homelabv1.Step {
+	s.want.Operation = &assess.Operation{Kind: assess.OpTest, Archives: &assess.ArchiveRequest{Names: []string{"worker"}}}
+	return plan.Make(s.want, s.seen, s.now).GetSteps()[0]
 }
 
 func TestOnlyALastingObstacleMakesABackupUntestable(t *testing.T) {
@@ -159,8 +163,7 @@ func TestOnlyALastingObstacleMakesABackupUntestable(t *testing.T) {
 		s.updateRecords()
 		s.worker.Ssh = c.ssh
 
-		st := assess.Of(s.want, s.seen, s.now)
-		expect.Equal(t, name, plan.MakeBackupTest(st, st.Guest("worker")).Others[0].GetUnsupported(), c.want)
+		expect.Equal(t, name, s.planTest().GetTests()[0].GetUnsupported(), c.want)
 	}
 }
 
@@ -173,8 +176,7 @@ func TestVolumeOnTheSystemDiskIsTested(t *testing.T) {
 	s.archive.Disks["scsi0"] = "local"
 	s.updateRecords()
 
-	st := assess.Of(s.want, s.seen, s.now)
-	expect.Equal(t, "the disk", plan.MakeBackupTest(st, st.Guest("worker")).Step.GetFiles().GetTargets()[0].GetSourceSlot(), "scsi0")
+	expect.Equal(t, "the disk", s.planTest().GetFiles().GetTargets()[0].GetSourceSlot(), "scsi0")
 }
 
 func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {

@@ -3,8 +3,9 @@ package reconcile
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/timestamppb"
+
 	"github.com/homeiac/homelab/controller/engine"
-	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -13,7 +14,7 @@ import (
 )
 
 // Apply runs the plan of a request if it is the confirmed plan, and then the later stages that the request includes.
-// It holds the run lock throughout, so no other run comes between the stages. When ctx ends, no new step starts, and
+// Except for long steps, it holds the fleet's lock throughout, so no other run comes between the stages. When ctx ends, no new step starts, and
 // Apply returns once the guests that it had stopped are started again.
 //
 // Apply calls send with one response at a time, and not again after an error. A slow send does not delay the run.
@@ -35,41 +36,25 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	})
 	defer responses.Close()
 
-	acquire := r.acquireLock
-	restoresFiles := req.Is(assess.OpRestoreFiles)
-	if restoresFiles {
-		defer r.suspendBackupTests(ctx)()
-		report := func(e *homelabv1.Event) {
-			responses.Put(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}})
-		}
-		end, err := r.engine.CopyFiles(ctx, &first, report)
-		defer end()
-		if err != nil {
-			return err
-		}
-		acquire = func(ctx context.Context, by string) (*store.Lock, error) { return r.awaitLock(ctx, by, report) }
-	}
-
-	lock, err := acquire(ctx, req.By)
-	if err != nil {
-		return err
-	}
-	defer lock.Unlock()
-
-	// A rollback runs under locked, which the caller cannot cancel.
-	locked, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	// A rollback runs under uncancellable, which the caller cannot cancel.
+	uncancellable, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer context.AfterFunc(locked, func() { cancel(context.Cause(locked)) })()
+	defer context.AfterFunc(uncancellable, func() { cancel(context.Cause(uncancellable)) })()
 	defer cancel(nil)
 	defer context.AfterFunc(r.life, func() { stop(engine.ErrShutdown) })()
-	go func() {
-		select {
-		case <-lock.Lost():
-			stop(store.ErrLockLost)
-		case <-locked.Done():
+
+	lock := &fleetLock{reconciler: r, by: req.By, onLost: func() { stop(store.ErrLockLost) }}
+	defer lock.Release()
+	if !req.Options.Op.BeginsUnlocked() {
+		announce := func() {
+			waiting := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(r.fleet.Now()), Text: "a run of the controller itself is in progress"}
+			responses.Put(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: waiting}})
 		}
-	}()
+		if err := lock.acquire(ctx, announce); err != nil {
+			return err
+		}
+	}
 
 	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootTimeout: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
 	if first.Resumed {
@@ -78,11 +63,11 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		}
 	}
 
-	session := engine.Session{Life: r.life, Lock: lock, Goal: tracker, Send: responses.Put}
+	session := engine.Session{Life: r.life, Uncancellable: uncancellable, Lock: lock, Goal: tracker, Send: responses.Put}
 	runFrom := func(next *request.Stage) (last request.Stage, err error) {
 		for next != nil && err == nil {
-			if tracker.rollsBack || restoresFiles { // swapped files need new pods, even after Ctrl-C
-				ctx = locked
+			if tracker.rollsBack {
+				ctx = uncancellable
 			}
 			last = *next
 			next, err = r.engine.Run(ctx, session, last)

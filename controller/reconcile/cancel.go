@@ -56,7 +56,7 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 		return true, nil
 	}
 	set, err := r.fleet.Specs(ctx)
-	if err != nil || !r.isLockFree(ctx) { // only the controller that runs a goal can stop it
+	if err != nil || !r.isIdle(ctx, id) { // only the controller that runs a goal can stop it
 		return false, err
 	}
 	for _, one := range set.All {

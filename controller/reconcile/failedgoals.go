@@ -20,7 +20,7 @@ func (t *goalTracker) storeFailedGoal(event goal.Event) error {
 		return err
 	}
 	event.Cause = human.FirstLine(event.Cause) // further lines may be a guest's output
-	if runs, _ := t.fleet.Store.Runs.Latest(t.life, 1); len(runs) > 0 {
+	if runs, _ := t.fleet.Store.Runs.LatestOfGoal(t.life, t.stored.ID); len(runs) > 0 {
 		event.Run = runs[0].GetRun()
 	}
 	failed := goal.Next(*t.stored, event, t.fleet.Now())

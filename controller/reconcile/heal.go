@@ -18,7 +18,9 @@ const (
 // Heal starts a run in the background if the Spec says heal: auto and unhealthy guests need steps, or a drain has left
 // something to finish.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	if w.Specs.Own.MayHeal() && !r.tasksOf(w.SpecID()).resuming.running.Load() {
+	own := w.Specs.Own
+	resumedGoalNeedsLock := r.tasksOf(w.SpecID()).resuming.running.Load() && (own.Goal == nil || !own.Goal.RestoresVMs)
+	if own.MayHeal() && !resumedGoalNeedsLock {
 		w.Request = fleet.PlanOptions{Heal: true}
 		r.runRepair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
 	}

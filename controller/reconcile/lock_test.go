@@ -57,7 +57,7 @@ func TestWaitForRunLockDependsOnHolder(t *testing.T) {
 				return fleettest.Noon
 			}
 
-			lock, err := r.acquireLock(t.Context(), "admin@desktop")
+			lock, err := r.acquireLock(t.Context(), "admin@desktop", func() {})
 			if !errors.Is(err, c.want) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
@@ -66,4 +66,15 @@ func TestWaitForRunLockDependsOnHolder(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCommandWaitsForPruningOfAnyLength(t *testing.T) {
+	r, held := newLockedReconciler(t, ByPruning, true)
+	r.engine.Timing.RunLock = -time.Second
+
+	lock, err := r.acquireLock(t.Context(), "admin@laptop", held.Unlock)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lock.Unlock()
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -15,7 +16,8 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 	if res.Stopped != "" {
 		return nil
 	}
-	if !res.Complete && !res.Stage.Options.Op.RollsBack() { // the guests of the other Specs start in any case
+	otherSpecsFollow := res.Stage.Options.Op.RollsBack() || res.Stage.Is(assess.OpTest, assess.OpBackUp)
+	if !res.Complete && !otherSpecsFollow {
 		return r.nextRepairStage(res)
 	}
 

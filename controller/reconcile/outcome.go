@@ -55,8 +55,8 @@ func (t *goalTracker) isPaused() bool {
 }
 
 func (t *goalTracker) storeEnd(event goal.Event) error {
-	if !t.IsStored() {
-		return nil
+	if cancelled, err := t.IsCancelled(); cancelled || err != nil || !t.IsStored() {
+		return err
 	}
 
 	g := *t.stored
@@ -72,5 +72,5 @@ func (t *goalTracker) storeEnd(event goal.Event) error {
 		}
 	default:
 	}
-	return t.fleet.Store.Goals.Replace(t.life, t.lock, t.at, t.at, goal.Next(g, event, t.fleet.Now()))
+	return t.fleet.Store.Goals.Replace(t.life, t.lock.Held(), t.at, t.at, goal.Next(g, event, t.fleet.Now()))
 }

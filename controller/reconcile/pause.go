@@ -26,7 +26,7 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 		}
 
 		event := goal.Event{Kind: goal.Stop}
-		if g.State != goal.Waiting && !g.IsMaintenance() && r.isLockFree(ctx) {
+		if g.State != goal.Waiting && !g.IsMaintenance() && r.isIdle(ctx, g.ID) {
 			event.Kind = goal.Hold
 		}
 		after, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, g.ID, event, r.fleet.Now())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
@@ -44,8 +45,8 @@ func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.S
 	listed := w.LastListing(sp.BackupStorage())
 	last := task.settled.Load()
 	isDue := !listed.IsZero() && (last == nil || listed.After(last.listed))
-	readsArchive := r.testing.Load() || r.fileRestores.Load() > 0
-	if !isDue || readsArchive || w.Paused != "" || w.IsRecovered() || !r.isLockFree(ctx) || !task.running.CompareAndSwap(false, true) {
+	usesArchive := slices.ContainsFunc(w.Claims, records.GuestClaim.IsLong)
+	if !isDue || usesArchive || w.Paused != "" || w.IsRecovered() || !r.isLockFree(ctx) || !task.running.CompareAndSwap(false, true) {
 		return
 	}
 
@@ -77,7 +78,7 @@ func (r *Reconciler) pruneArchives(ctx context.Context, sp *spec.Spec, w fleet.S
 
 	isStale := r.fleet.Now().Sub(w.LastListing(storage)) > maxListAge // the storage sleeps
 	switch {
-	case r.fleet.Assess(sp, w).IsRestoringVM():
+	case r.fleet.Assess(sp, w).IsArchiveInUse():
 		return nil
 	case len(p.GetSteps()) == 0, isStale:
 		return &pruningResult{listed: w.LastListing(storage)}

@@ -40,10 +40,6 @@ type Reconciler struct {
 	startedAt time.Time
 	cancels   cancelRegistry
 	tasks     sync.Map // the *specTasks of each store.SpecID
-
-	testing       atomic.Bool  // the test of a backup is in progress
-	testRequested atomic.Bool  // a person's test is in progress, or waits for an unattended one to end
-	fileRestores  atomic.Int32 // how many restores of files are being planned or carried out
 }
 
 // New returns the Reconciler of a fleet.
@@ -60,7 +56,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)
 	r.PruneArchives(ctx, sp, w)
-	r.testBackupIfDue(sp, w)
+	r.testBackupIfDue(ctx, sp, w)
 	if w.Specs.Own.DiscardedFor == "" {
 		r.SnapshotIfDue(ctx, sp, w)
 	}
@@ -81,7 +77,7 @@ type backoff struct {
 // specTasks is the state of all that runs in the background for one Spec.
 type specTasks struct {
 	resuming, healing, placing, updating backoff
-	snapshotting                         atomic.Bool
+	snapshotting, testing                atomic.Bool
 	pruning                              pruningTask
 	goalWaits                            atomic.Pointer[goalWait]
 }

@@ -23,7 +23,7 @@ const ByGoal = "goal"
 func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	g := w.Specs.Own.Goal
 	u := r.tasksOf(w.SpecID())
-	if g == nil || u.resuming.running.Load() || !r.isLockFree(ctx) {
+	if g == nil || u.resuming.running.Load() || !r.isIdle(ctx, g.ID) {
 		return
 	}
 	if w.Paused != "" {

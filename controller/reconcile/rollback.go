@@ -41,7 +41,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	if failed {
 		err = t.storeFailedGoal(event)
 	}
-	if err := errors.Join(err, t.storeStage(t.life, *next)); err != nil {
+	if err := errors.Join(err, t.storeStage(t.life, *next, nil)); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
 	}
 	return next
@@ -61,7 +61,7 @@ func (t *goalTracker) endDrain(host string, failed bool) (isOurs, mayReboot bool
 		return false, false, err
 	}
 	drain.Failed = failed
-	if err := t.fleet.Store.Drains.Put(t.life, t.lock, host, drain); err != nil {
+	if err := t.fleet.Store.Drains.Put(t.life, t.lock.Held(), host, drain); err != nil {
 		return false, false, err
 	}
 

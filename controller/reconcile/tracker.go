@@ -4,24 +4,28 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
 
-// goalTracker follows the request that holds the run lock, and keeps its record if it is a goal.
+// goalTracker follows a request, and keeps its record if it is a goal.
 type goalTracker struct {
 	fleet         *fleet.Fleet
 	life          context.Context
 	nextStage     func(engine.Result) *request.Stage
-	lock          *store.Lock
+	lock          *fleetLock
 	rebootTimeout time.Duration // Timing.HostReboot
 
 	stored  *goal.Goal     // nil if the request has no record
@@ -41,28 +45,37 @@ func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.St
 		return "", nil
 	case stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil):
 		stage.Approval = stage.Approved(p)
-		if err := t.storeStage(ctx, stage); err != nil || t.IsStored() {
+		if err := t.storeStage(ctx, stage, p); err != nil || t.IsStored() {
 			return "", err
 		}
 	}
 
-	if own.Goal == nil {
+	restoreGoesOn := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool { return c.Action == homelabv1.Action_ACTION_RESTORE_VM })
+	if own.Goal == nil || (own.Goal.RestoresVMs && restoreGoesOn) {
 		return "", nil
 	}
 	replaced := goal.Next(*own.Goal, goal.Event{Kind: goal.Stop}, t.fleet.Now())
-	return "this run replaces the interrupted " + replaced.What, t.fleet.Store.Goals.Put(ctx, t.lock, own.ID, replaced)
+	return "this run replaces the interrupted " + replaced.What, t.fleet.Store.Goals.Put(ctx, t.lock.Held(), own.ID, replaced)
 }
 
 // IsStored reports whether the goal has got a record.
 func (t *goalTracker) IsStored() bool { return t.stored != nil }
 
-// IsCancelled reports whether a pause, at any controller, has removed the goal's record.
+// IsCancelled reports whether a pause, at any controller, has removed the goal's record. During long steps, another goal may replace it too.
 func (t *goalTracker) IsCancelled() (bool, error) {
 	if !t.IsStored() {
 		return false, nil
 	}
-	has, err := t.fleet.Store.Goals.Has(t.life, t.at)
-	return err == nil && !has, err
+	if !t.lock.wasReleased {
+		has, err := t.fleet.Store.Goals.Has(t.life, t.at)
+		return err == nil && !has, err
+	}
+
+	set, err := t.fleet.Specs(t.life)
+	if err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(set.All, func(one *specs.Spec) bool { return one.Goal != nil && one.Goal.ID == t.stored.ID }), nil
 }
 
 // Advance stores and returns the stage that follows a run.
@@ -79,15 +92,15 @@ func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 	if !t.IsStored() {
 		return next
 	}
-	if err := t.storeStage(t.life, *next); err != nil {
+	if err := t.storeStage(t.life, *next, nil); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
 	}
 	return next
 }
 
 // storeStage stores a stage, unless its Spec is not the stored one, or it is too large. Such a goal runs all the same, and a person must
-// continue it.
-func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage) error {
+// continue it. p is the stage's plan, or nil if it has none yet.
+func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage, p *homelabv1.Plan) error {
 	set, err := t.fleet.Specs(ctx)
 	if err != nil {
 		return err
@@ -96,15 +109,16 @@ func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage) error
 	g := goal.Next(*stage.AsGoal(), goal.Event{Kind: goal.Start}, t.fleet.Now())
 	g.Since = t.fleet.Now().UTC()
 	g.SpecDigest = plan.SpecDigest(stage.Spec)
+	g.RestoresVMs = len(action.RestoredGuests(p)) > 0
 	one := set.ByName(stage.Spec.Name)
 	if one == nil || one.Complete == nil || plan.SpecDigest(one.Complete) != g.SpecDigest {
 		return nil
 	}
 
 	if t.IsStored() {
-		err = t.fleet.Store.Goals.Replace(ctx, t.lock, t.at, one.ID, g)
+		err = t.fleet.Store.Goals.Replace(ctx, t.lock.Held(), t.at, one.ID, g)
 	} else {
-		err = t.fleet.Store.Goals.Put(ctx, t.lock, one.ID, g)
+		err = t.fleet.Store.Goals.Put(ctx, t.lock.Held(), one.ID, g)
 	}
 	if errors.Is(err, errdefs.ErrInvalid) {
 		return nil
@@ -128,5 +142,5 @@ func (t *goalTracker) claimInterruptedGoal(ctx context.Context, req request.Requ
 	}
 	t.stored = new(goal.Next(*one.Goal, goal.Event{Kind: goal.Start}, t.fleet.Now()))
 	t.at = one.ID
-	return t.fleet.Store.Goals.Replace(ctx, t.lock, t.at, t.at, *t.stored)
+	return t.fleet.Store.Goals.Replace(ctx, t.lock.Held(), t.at, t.at, *t.stored)
 }

@@ -15,26 +15,9 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// FileCopies are the results of the copies that precede the run of a restore of files.
-type FileCopies struct {
-	// Plan is the confirmed plan. ByStep lacks the copies after one that has failed.
-	Plan   *homelabv1.Plan
-	ByStep map[string]*FileCopy
-	Failed bool // a copy has failed, or the plan was refused or has changed
-}
-
-// FileCopy is the result of one copy.
-type FileCopy struct {
-	Calls []*homelabv1.Event
-	Took  time.Duration
-	Err   error
-	// Contents is set for a test.
-	Contents []*homelabv1.VolumeContent
-}
-
-// searchFileLists adds to a restore of files what the lists of the backups say about its targets. It asks once, so that all plans
+// SearchFileLists adds to a restore of files what the lists of the backups say about its targets. It asks once, so that all plans
 // of a request choose the same backups.
-func (pl *Planner) searchFileLists(ctx context.Context, req Request, w fleet.State) {
+func (pl *Planner) SearchFileLists(ctx context.Context, req Request, w fleet.State) {
 	if !req.Is(assess.OpRestoreFiles) {
 		return
 	}

@@ -41,7 +41,7 @@ func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, flee
 	if err := CheckNames(req.Spec, w); ctx.Err() == nil && err != nil {
 		return nil, w, err
 	}
-	pl.searchFileLists(ctx, req, w)
+	pl.SearchFileLists(ctx, req, w)
 	p := pl.WithWorkloadData(ctx, req, &w, pl.Make(req.Spec, w))
 	p = pl.WithArchives(ctx, req, &w, p, 0)
 	pl.Complete(ctx, req, w, p, true)
@@ -81,6 +81,10 @@ func (pl *Planner) WithArchives(ctx context.Context, req Request, w *fleet.State
 	}
 	if slices.ContainsFunc(p.GetSteps(), bringsVMUp) && pl.fleet.ProbeAbsentGuests(ctx, req.Spec, w) {
 		p = pl.Make(req.Spec, *w)
+	}
+	if w.Request.Op.Is(assess.OpBackUp) {
+		pl.fleet.RefreshJobStorage(ctx, req.Spec, w, maxAge) // for the sizes of the last archives
+		return pl.Make(req.Spec, *w)
 	}
 	if isApply && req.Spec.BackupStorage() != "" && pl.fleet.ListJobStorage(ctx, req.Spec, w, p, maxAge) {
 		return pl.Make(req.Spec, *w)

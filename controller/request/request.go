@@ -39,7 +39,7 @@ type Request struct {
 	Options fleet.PlanOptions
 	// KeepsDefault is true if the caller has named the Spec. Otherwise a Spec whose file is applied becomes the default.
 	KeepsDefault bool
-	// Then are the Specs for which the same operation on a host follows.
+	// Then are the Specs for which the same operation follows.
 	Then []*spec.Spec
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []plan.Stage

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -21,8 +22,10 @@ type Stage struct {
 	Resumed bool
 	// Expired says why a resumed stage must not run; empty if it may.
 	Expired string
-	// Copies is set for a restore of files whose copies have been attempted.
-	Copies *FileCopies
+	// Run is the number that the stage before has reserved for this one, or 0.
+	Run int64
+	// Before is the state in which the stage before was planned, if that stage has released the fleet's lock.
+	Before *fleet.Stored
 }
 
 // IsLater reports whether the stage runs under an earlier confirmation.
@@ -87,7 +90,7 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		next.Spec = req.Then[0]
 		next.Then = req.Then[1:]
 		next.AllPhases = true
-		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain)
+		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain, assess.OpTest, assess.OpBackUp)
 	case req.Is(assess.OpTakeBack):
 		next.Options.Op = nil
 		next.AllPhases = true

@@ -242,7 +242,7 @@ func (s *Spec) MayHeal() bool {
 	if s.Complete == nil || s.Complete.Heal != spec.HealAuto || s.Recovered || s.DiscardedFor != "" {
 		return false
 	}
-	return s.Goal == nil || (s.Goal.IsMaintenance() && s.Goal.State == goal.Waiting)
+	return s.Goal == nil || s.Goal.RestoresVMs || (s.Goal.IsMaintenance() && s.Goal.State == goal.Waiting)
 }
 
 // HostInMaintenance returns the host that an unfinished update or reboot has reached, or "".

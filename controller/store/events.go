@@ -71,6 +71,19 @@ func (t EventTable) MutatingCalls(ctx context.Context, first, last int64) ([]Mut
 	return parseAll(values, decode[MutatingCall])
 }
 
+// Last returns the latest stored event of a run, or nil.
+func (t EventTable) Last(ctx context.Context, run int64) (last *homelabv1.Event, err error) {
+	values, _, err := t.db.list(ctx, eventsPrefix(run), newestFirst, clientv3.WithLimit(1))
+	if err != nil {
+		return nil, err
+	}
+	err = emitEvents(values, func(e *homelabv1.Event) error {
+		last = e
+		return nil
+	})
+	return last, err
+}
+
 // Follow calls each for every event of a run, in order. With follow, it continues until the run ends. It returns
 // the run's latest record.
 func (t EventTable) Follow(ctx context.Context, run int64, follow bool, each func(*homelabv1.Event) error) (*controllerv1.RunRecord, error) {

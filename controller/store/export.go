@@ -16,7 +16,7 @@ const maxTxnBytes = 1 << 20
 // must not become valid again after they were revoked or used. A goal may have ended long ago, and a workload be back.
 // Evidence is too large.
 func isExportedKey(key string) bool {
-	isLock := key == lockKey || key == selftestKey
+	isLock := key == lockKey || key == selftestKey || strings.HasPrefix(key, activePrefix)
 	passing := isGoalKey(key) || isWorkloadsKey(key) || strings.HasPrefix(key, evidencePrefix)
 	return !isLock && !passing && !strings.HasPrefix(key, sessionsPrefix) && !strings.HasPrefix(key, tokensPrefix)
 }

@@ -38,15 +38,14 @@ type LockHolder struct {
 // ErrLockLost is returned by a write under a lock that is no longer held. Another run may have begun.
 var ErrLockLost = errdefs.Errorf(errdefs.ErrBusy, "the run lock was lost, so another run may have started; %v", remediation.Runs.To("to see it"))
 
-// Lock is the right to carry out a run. There is one per fleet.
+// Lock is a key that lasts as long as its holder does: the fleet's lock, or the key of an active run.
 type Lock struct {
-	db      *db
-	key     string
-	lease   clientv3.LeaseID
-	created int64
-	lost    chan struct{}
-	stop    context.CancelFunc
-	once    sync.Once
+	db    *db
+	key   string
+	lease clientv3.LeaseID
+	lost  chan struct{}
+	stop  context.CancelFunc
+	once  sync.Once
 }
 
 // LockTable holds the run lock. That of hlctl selftest works the same way, and guards no write.
@@ -59,27 +58,38 @@ type LockTable struct {
 // lock that an earlier process of this controller left: that process is gone, and agents refuse its late requests
 // by their fence.
 func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock, error) {
-	holder := LockHolder{By: by, Controller: t.db.controller, Instance: t.db.instance, Since: now.UTC()}
-	data, err := json.Marshal(holder)
+	data, err := json.Marshal(t.db.newHolder(by, now))
 	if err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
+	return t.db.holdKey(ctx, t.key, func(l *Lock) error { return l.acquire(ctx, data) })
+}
 
+func (d *db) newHolder(by string, now time.Time) LockHolder {
+	return LockHolder{By: by, Controller: d.controller, Instance: d.instance, Since: now.UTC()}
+}
+
+func (d *db) isEarlierProcess(h LockHolder) bool {
+	return h.Controller == d.controller && h.Instance != d.instance
+}
+
+// holdKey grants a lease, lets write store the key under it, and keeps the lease alive until Unlock.
+func (d *db) holdKey(ctx context.Context, key string, write func(*Lock) error) (*Lock, error) {
 	grantCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	lease, err := t.db.client.Grant(grantCtx, int64(lockTTL/time.Second))
+	lease, err := d.client.Grant(grantCtx, int64(lockTTL/time.Second))
 	if err != nil {
 		return nil, unavailableError("take the run lock", err)
 	}
-	l := &Lock{db: t.db, key: t.key, lease: lease.ID, lost: make(chan struct{})}
-	if err := l.acquire(ctx, data); err != nil {
+	l := &Lock{db: d, key: key, lease: lease.ID, lost: make(chan struct{})}
+	if err := write(l); err != nil {
 		l.revokeLease()
 		return nil, err
 	}
 
 	keep, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	alive, err := t.db.client.KeepAlive(keep, lease.ID)
+	alive, err := d.client.KeepAlive(keep, lease.ID)
 	if err != nil {
 		stop()
 		l.revokeLease()
@@ -94,6 +104,11 @@ func (t LockTable) Acquire(ctx context.Context, by string, now time.Time) (*Lock
 	return l, nil
 }
 
+// put returns the write of the lock's key.
+func (l *Lock) put(data []byte) clientv3.Op {
+	return clientv3.OpPut(l.db.key(l.key), string(data), clientv3.WithLease(l.lease))
+}
+
 func (l *Lock) acquire(ctx context.Context, data []byte) error {
 	for range changeAttempts {
 		old, err := l.db.get(ctx, l.key)
@@ -105,21 +120,18 @@ func (l *Lock) acquire(ctx context.Context, data []byte) error {
 			if err := json.Unmarshal(old.data, &h); err != nil {
 				return fmt.Errorf("store: the run lock: %w", err)
 			}
-			leftByEarlierProcess := h.Controller == l.db.controller && h.Instance != l.db.instance
-			if !leftByEarlierProcess {
+			if !l.db.isEarlierProcess(h) {
 				return busyError(h)
 			}
 		}
 
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		put := clientv3.OpPut(l.db.key(l.key), string(data), clientv3.WithLease(l.lease))
-		resp, err := l.db.client.Txn(ctx).If(l.db.unchangedCondition(old)).Then(put).Commit()
+		resp, err := l.db.client.Txn(ctx).If(l.db.unchangedCondition(old)).Then(l.put(data)).Commit()
 		cancel()
 		if err != nil {
 			return unavailableError("take the run lock", err)
 		}
 		if resp.Succeeded {
-			l.created = resp.Header.Revision
 			return nil
 		}
 	}
@@ -161,7 +173,7 @@ func (l *Lock) withHeldCondition(cmps ...clientv3.Cmp) []clientv3.Cmp {
 	if l == nil {
 		return cmps
 	}
-	return append(cmps, l.db.unchangedCondition(value{key: l.key, rev: l.created}))
+	return append(cmps, clientv3.Compare(clientv3.LeaseValue(l.db.key(l.key)), "=", l.lease))
 }
 
 func (l *Lock) isLost() bool {

@@ -3,7 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
-	"strconv"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,13 +12,15 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
-	// keepRuns is how many runs are kept with their events. keepRunCalls is how many runs keep their mutating
-	// calls.
-	keepRuns     = 100
-	keepRunCalls = 1000
+	// keepRuns is how many runs are kept with their events, beside keepRoutineRuns routine ones. keepRunCalls is how many runs
+	// keep their mutating calls.
+	keepRuns        = 100
+	keepRoutineRuns = 10
+	keepRunCalls    = 1000
 	// maxTxnOps bounds the operations of one transaction. etcd allows 128.
 	maxTxnOps = 100
 )
@@ -39,91 +41,91 @@ func callsPrefix(run int64) string  { return fmt.Sprintf("audit/%012d/", run) }
 // RunTable holds the record of each run.
 type RunTable struct{ db *db }
 
-// Begin stores the record of a new run under the next number, and drops old runs. It marks all runs that are still
-// recorded as running as interrupted, because only the holder of the lock can run.
-func (t RunTable) Begin(ctx context.Context, lock *Lock, by, what string, now time.Time) (*controllerv1.RunRecord, error) {
-	if err := t.markInterrupted(ctx, lock, now); err != nil {
+// Reserve returns a number that no other run has.
+func (t RunTable) Reserve(ctx context.Context) (int64, error) {
+	return changeJSON(ctx, t.db, "run", func(last *int64, _ bool) error {
+		*last++
+		return nil
+	})
+}
+
+// Begin stores the record of a new run, whose number is reserved, and drops old runs. The run is active until the returned key is
+// unlocked. fleetLock is nil for a run that begins without it.
+func (t RunTable) Begin(ctx context.Context, fleetLock *Lock, record *controllerv1.RunRecord, a ActiveRun) (*Lock, error) {
+	earlier, err := t.markInterrupted(ctx, record.GetStarted().AsTime())
+	if err != nil {
+		return nil, err
+	}
+	data, err := marshal(record)
+	if err != nil {
 		return nil, err
 	}
 
-	for range changeAttempts {
-		last, err := t.db.get(ctx, "run")
+	run := record.GetRun()
+	ops := t.dropSurplus(append(earlier, record))
+	ops = append(ops, t.db.put(runKey(run), data), t.db.deleteRange(callsPrefix(0), callsPrefix(max(1, run-keepRunCalls+1))))
+	return t.db.holdKey(ctx, activeKey(run), func(held *Lock) error {
+		write, err := t.activeOp(held, a)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		var n int64
-		if last.rev != 0 {
-			if n, err = parseInt(last); err != nil {
-				return nil, err
-			}
-		}
-
-		run := n + 1
-		record := &controllerv1.RunRecord{Run: run, By: by, What: what, Started: timestamppb.New(now), State: StateRunning}
-		data, err := marshal(record)
-		if err != nil {
-			return nil, err
-		}
-		ops := []clientv3.Op{
-			t.db.put("run", []byte(strconv.FormatInt(run, 10))),
-			t.db.put(runKey(run), data),
-		}
-		ops = append(ops, t.dropBefore("runs/", run-keepRuns+1)...)
-		ops = append(ops, t.dropBefore("events/", run-keepRuns+1)...)
-		ops = append(ops, t.dropBefore("audit/", run-keepRunCalls+1)...)
-
-		ok, err := t.db.commit(ctx, "begin a run", lock.withHeldCondition(t.db.unchangedCondition(last)), ops...)
-		if err != nil {
-			return nil, err
-		}
-		if ok {
-			return record, nil
-		}
-		if lock.isLost() {
-			break
-		}
-	}
-	return nil, ErrLockLost
+		return t.db.commitLocked(ctx, fleetLock, "begin a run", append(ops, write)...)
+	})
 }
 
-func (t RunTable) dropBefore(prefix string, run int64) []clientv3.Op {
-	if run <= 1 {
-		return nil
+// dropSurplus returns the deletions of the oldest runs that have ended. all is sorted from the oldest run.
+func (t RunTable) dropSurplus(all []*controllerv1.RunRecord) (ops []clientv3.Op) {
+	room := map[bool]int{false: keepRuns, true: keepRoutineRuns}
+	for _, r := range slices.Backward(all) {
+		room[r.GetRoutine()]--
+		if room[r.GetRoutine()] < 0 && r.GetState() != StateRunning && len(ops) < maxTxnOps {
+			ops = append(ops, t.db.delete(runKey(r.GetRun())), t.db.delete(eventsPrefix(r.GetRun()), clientv3.WithPrefix()))
+		}
 	}
-	return []clientv3.Op{t.db.deleteRange(prefix, fmt.Sprintf("%s%012d", prefix, run))}
+	return ops
 }
 
-// MarkInterrupted marks the runs that are recorded as running although the lock is free, which means that their
-// controller died. It does nothing while the lock is held.
+// MarkInterrupted marks the runs that are recorded as running although they are not active, which means that their
+// controller died.
 func (t RunTable) MarkInterrupted(ctx context.Context, now time.Time) error {
-	if _, held, err := (LockTable{t.db, lockKey}).Holder(ctx); err != nil || held {
-		return err
-	}
-	return t.markInterrupted(ctx, nil, now)
+	_, err := t.markInterrupted(ctx, now)
+	return err
 }
 
-func (t RunTable) markInterrupted(ctx context.Context, lock *Lock, now time.Time) error {
+// markInterrupted returns all records, oldest first.
+func (t RunTable) markInterrupted(ctx context.Context, now time.Time) (all []*controllerv1.RunRecord, err error) {
 	values, _, err := t.db.list(ctx, "runs/")
 	if err != nil {
-		return err
+		return nil, err
+	}
+	active, err := t.Active(ctx)
+	if err != nil {
+		return nil, err
 	}
 
 	for _, v := range values {
-		record := new(controllerv1.RunRecord)
-		if err := unmarshal(v.data, record); err != nil {
-			return err
+		record, err := decodeRun(v)
+		if err != nil {
+			return nil, err
 		}
-		if record.GetState() != StateRunning {
+		all = append(all, record)
+		isActive := slices.ContainsFunc(active, func(a ActiveRun) bool { return a.Run == record.GetRun() })
+		if record.GetState() != StateRunning || isActive {
 			continue
 		}
 
 		record.State = StateInterrupted
 		record.Ended = timestamppb.New(now)
-		if err := t.Put(ctx, lock, record); err != nil {
-			return err
+		data, err := marshal(record)
+		if err != nil {
+			return nil, err
+		}
+		// A run that has just ended has changed its record.
+		if _, err := t.db.commitIfUnchanged(ctx, "end a run", v, t.db.put(v.key, data), t.db.delete(activeKey(record.GetRun()))); err != nil {
+			return nil, err
 		}
 	}
-	return nil
+	return all, nil
 }
 
 // Put writes a run's record.
@@ -134,6 +136,12 @@ func (t RunTable) Put(ctx context.Context, lock *Lock, record *controllerv1.RunR
 // Latest returns at most limit runs, newest first.
 func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRecord, error) {
 	return listRecords(ctx, t.db, "runs/", decodeRun, newestFirst, clientv3.WithLimit(int64(limit)))
+}
+
+// LatestOfGoal returns the stored runs of a goal, newest first.
+func (t RunTable) LatestOfGoal(ctx context.Context, id string) ([]*controllerv1.RunRecord, error) {
+	all, err := t.Latest(ctx, 0)
+	return xslices.Filter(all, func(r *controllerv1.RunRecord) bool { return r.GetGoalId() == id }), err
 }
 
 // Get returns the record of a run, or ErrNotFound.

@@ -175,16 +175,56 @@ func TestOneRunAtATime(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("write without the lock: %v", err)
 	}
-	if _, err := s.Runs.Begin(t.Context(), first, "admin@laptop", "apply", noon); !errors.Is(err, errdefs.ErrBusy) {
+	if _, err := beginRun(t, s, first, false); !errors.Is(err, errdefs.ErrBusy) {
 		t.Errorf("run without the lock: %v", err)
 	}
+}
+
+// beginRun begins a run that stays active until its store is closed.
+func beginRun(t *testing.T, s *store.Store, l *store.Lock, routine bool) (*controllerv1.RunRecord, error) {
+	t.Helper()
+	number, err := s.Runs.Reserve(t.Context())
+	expect.NoError(t, "Reserve", err)
+	record := &controllerv1.RunRecord{Run: number, State: store.StateRunning, Routine: routine}
+	_, err = s.Runs.Begin(t.Context(), l, record, store.ActiveRun{Run: number, Claims: []records.GuestClaim{{Run: number, Guest: "web"}}})
+	return record, err
+}
+
+func TestActiveRunOutlastsTheBeginningOfAnother(t *testing.T) {
+	s := openStore(t, t.TempDir())
+	defer s.Close()
+	long, err := beginRun(t, s, nil, false)
+	expect.NoError(t, "the long run", err)
+
+	_, err = beginRun(t, s, acquireRunLock(t, s), false)
+	expect.NoError(t, "the repair", err)
+
+	got, err := s.Runs.Get(t.Context(), long.GetRun())
+	expect.NoError(t, "Get", err)
+	expect.Equal(t, "state", got.GetState(), store.StateRunning)
+}
+
+func TestRoutineRunsPushNoOtherRunOut(t *testing.T) {
+	s := openStore(t, t.TempDir())
+	defer s.Close()
+	for i := range 102 {
+		run, err := beginRun(t, s, nil, i > 0)
+		expect.NoError(t, "Begin", err)
+		run.State = store.StateDone
+		expect.NoError(t, "Put", s.Runs.Put(t.Context(), nil, run))
+	}
+
+	runs, err := s.Runs.Latest(t.Context(), 20)
+	expect.NoError(t, "Latest", err)
+	expect.Equal(t, "runs", len(runs), 11)
+	expect.Equal(t, "the oldest run", runs[10].GetRun(), 1)
 }
 
 func TestLockLeftByAKilledControllerIsFree(t *testing.T) {
 	dir := t.TempDir()
 	s := openStore(t, dir)
 	l := acquireRunLock(t, s)
-	run, err := s.Runs.Begin(t.Context(), l, "admin@laptop", "apply", noon)
+	run, err := beginRun(t, s, l, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,6 +232,9 @@ func TestLockLeftByAKilledControllerIsFree(t *testing.T) {
 
 	s = openStore(t, dir)
 	defer s.Close()
+	claims, err := s.Runs.Claims(t.Context())
+	expect.NoError(t, "Claims", err)
+	expect.Equal(t, "claims of the killed controller", len(claims), 0)
 	if err := s.Runs.MarkInterrupted(t.Context(), noon.Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -199,7 +242,7 @@ func TestLockLeftByAKilledControllerIsFree(t *testing.T) {
 	expect.NoError(t, "Runs.Get", err)
 	expect.DeepEqual(t, "state of the killed controller's run", got.GetState(), store.StateInterrupted)
 
-	next, err := s.Runs.Begin(t.Context(), acquireRunLock(t, s), "admin@laptop", "apply", noon)
+	next, err := beginRun(t, s, acquireRunLock(t, s), false)
 	expect.NoError(t, "Begin", err)
 	expect.DeepEqual(t, "next run", next.GetRun(), run.GetRun()+1)
 }
@@ -259,7 +302,7 @@ func TestRunIsFollowedFromItsFirstEventToItsEnd(t *testing.T) {
 	defer s.Close()
 	ctx := t.Context()
 	l := acquireRunLock(t, s)
-	run, err := s.Runs.Begin(ctx, l, "admin@laptop", "apply", noon)
+	run, err := beginRun(t, s, l, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -316,7 +359,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 	ctx := t.Context()
 	l := acquireRunLock(t, s)
 	for i := range 103 {
-		run, err := s.Runs.Begin(ctx, l, "a", "apply", noon)
+		run, err := beginRun(t, s, l, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -351,7 +394,7 @@ func TestOldRunsAreDropped(t *testing.T) {
 func TestFollowReturnsWhenCancelled(t *testing.T) {
 	s := openStore(t, t.TempDir())
 	defer s.Close()
-	run, err := s.Runs.Begin(t.Context(), acquireRunLock(t, s), "a", "apply", noon)
+	run, err := beginRun(t, s, acquireRunLock(t, s), false)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,17 +1,22 @@
 package watch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
-	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// activity is the latest run in progress at any controller, and the guests that runs work on. It is zero if there is
-// none.
+// recentRuns is how many runs may have begun or ended during one observation.
+const recentRuns = 5
+
+// activity is what the runs at all controllers work on. It omits routine runs.
 type activity struct {
-	run    int64
-	guests map[string]bool
+	run         int64 // the latest run under the fleet's lock, or 0
+	unlockedRun int64 // the latest run without that lock, or 0
+	guests      map[string]bool
 }
 
 // activitySince returns what runs have done since a time. A run that ended during an observation still explains what was
@@ -22,10 +27,30 @@ func (w *Watcher) activitySince(ctx context.Context, since time.Time) (activity,
 		return activity{}, err
 	}
 
-	latest, err := w.fleet.Store.Runs.Latest(ctx, 2)
+	active, err := w.fleet.Store.Runs.Active(ctx)
+	if err != nil {
+		return activity{}, err
+	}
+
 	a := activity{guests: map[string]bool{}}
+	isActive := map[int64]bool{}
+	isUnlocked := map[int64]bool{}
+	for _, r := range active {
+		isActive[r.Run] = true
+		isUnlocked[r.Run] = r.Unlocked
+		switch {
+		case r.Routine:
+		case r.Unlocked:
+			a.unlockedRun = r.Run
+		default:
+			a.run = r.Run
+		}
+	}
+
+	latest, err := w.fleet.Store.Runs.Latest(ctx, recentRuns)
+	latest = xslices.Without(latest, func(r *controllerv1.RunRecord) bool { return r.GetRoutine() || isUnlocked[r.GetRun()] })
 	for i, r := range latest {
-		works := held && i == 0 && (r.GetState() == store.StateRunning || r.GetNextRun() != 0)
+		works := isActive[r.GetRun()] || (held && i == 0 && r.GetNextRun() != 0)
 		ended := r.GetEnded().AsTime()
 		justEnded := ended.After(since) && !ended.After(w.fleet.Now())
 		earlierPart := a.run != 0 && r.GetNextRun() == a.run
@@ -42,5 +67,5 @@ func (w *Watcher) activitySince(ctx context.Context, since time.Time) (activity,
 // CurrentRun returns the run in progress at any controller, or 0.
 func (w *Watcher) CurrentRun(ctx context.Context) (int64, error) {
 	a, err := w.activitySince(ctx, w.fleet.Now())
-	return a.run, err
+	return cmp.Or(a.run, a.unlockedRun), err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
@@ -19,7 +20,7 @@ const (
 // watchClusters checks the clusters of the last views when that is due. It runs beside the other checks, so that it delays no repair.
 func (w *Watcher) watchClusters(ctx context.Context) error {
 	for sleep.For(ctx, w.ObserveEvery) {
-		if views := w.probed.Load(); views != nil && w.Latest().GetRun() == 0 {
+		if views := w.probed.Load(); views != nil && problem.LockedRun(w.Latest()) == 0 {
 			w.checkClusters(ctx, *views, addOnsEvery, dataEvery)
 		}
 	}

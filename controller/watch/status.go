@@ -19,6 +19,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -69,7 +70,7 @@ func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth) ([]view, *
 	}
 
 	probeGuests := depth == rpc.ProbeGuests
-	w.storeOutcomes(ctx, views, probeGuests && s.GetRun() == 0)
+	w.storeOutcomes(ctx, views, probeGuests && problem.LockedRun(s) == 0)
 	w.firstSeen.update(s, w.fleet.Now())
 	if probeGuests || w.latest.Load() != nil { // before the first check, the guests are unknown
 		w.latest.Store(s)
@@ -127,7 +128,8 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 	first := views[0].state
 	hosts := hostsOf(views)
 	facts := status.Facts{
-		Fleet: f.Name, Version: w.version, Now: f.Now(), Paused: first.Paused, Run: runs.run, Hosts: fleet.HostStatuses(hosts),
+		Fleet: f.Name, Version: w.version, Now: f.Now(), Paused: first.Paused, Run: runs.run, UnlockedRun: runs.unlockedRun,
+		Hosts:    fleet.HostStatuses(hosts),
 		Busy:     func(guest string) bool { return runs.guests[guest] || f.IsBusy(guest) },
 		SetAside: setAsideSpecs(set, first.Guests), Images: first.Images, VerifyMark: f.Verifier(first.Stored),
 	}
@@ -173,7 +175,7 @@ func (w *Watcher) factsOf(set *specs.Set, v view, runs activity) status.Spec {
 	}
 
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)
-	if runs.run == 0 {
+	if restores := runs.unlockedRun != 0 && v.spec.Goal != nil && v.spec.Goal.RestoresVMs; runs.run == 0 && !restores {
 		s.State.Goal = w.reconciler.GoalStatus(v.spec)
 	}
 	return s

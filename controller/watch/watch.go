@@ -19,6 +19,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -94,7 +95,7 @@ func (w *Watcher) watchHosts(ctx context.Context) error {
 			}
 		}
 
-		checkIsDue := w.fleet.Now().Sub(lastCheck) >= w.CheckEvery || w.fleet.AnyUnhealthy() || w.Latest().GetRun() != 0
+		checkIsDue := w.fleet.Now().Sub(lastCheck) >= w.CheckEvery || w.fleet.AnyUnhealthy() || problem.LockedRun(w.Latest()) != 0
 		if w.needsFrequentChecks(ctx) {
 			halfway = time.After(w.ObserveEvery / 2)
 		} else if !checkIsDue {

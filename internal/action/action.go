@@ -110,6 +110,11 @@ type Info struct {
 	ToleratesFailures bool
 	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
+	// Long marks actions that can take hours. Such a step claims its guest, and runs without the fleet's lock. It must not follow a
+	// step that needs the lock.
+	Long bool
+	// GivesWay marks long actions that end when another run repairs their guest. Cancellable marks those that Ctrl-C and a pause end too.
+	GivesWay, Cancellable bool
 	// Timeout is the step's timeout. ExtraTime, if set, is added to it.
 	Timeout   time.Duration
 	ExtraTime func(req *agentv1.RunRequest) time.Duration
@@ -238,7 +243,7 @@ var table = []struct {
 	{homelabv1.Action_ACTION_ADOPT, Info{Mark: "+", Sentence: "adopt %s", Phase: "adopting", Done: "adopted", Timeout: TimeoutMargin}},
 	{homelabv1.Action_ACTION_RESTORE_VM, Info{
 		Mark: "+", Sentence: "restore the VM of %s", Load: LoadWhile, Phase: "restoring", PlanName: "restore VM", Done: "VM restored", Sum: "%s to restore",
-		Timeout: 48 * time.Hour, // terabytes are unpacked
+		Long: true, Timeout: 48 * time.Hour, // terabytes are unpacked
 	}},
 	{homelabv1.Action_ACTION_CREATE, Info{
 		Mark: "+", Sentence: "create %s", Load: LoadWhile, Phase: "creating", Done: "created",
@@ -334,7 +339,15 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_COPY_FILES, Info{
 		Mark: "+", Minor: true, Sentence: "copy files from a backup into %s", Phase: "copying files", ShortPhase: "copying", PlanName: "copy", Done: "files copied",
-		Sum: "backup to read for %s", Timeout: 48 * time.Hour, // terabytes are read and copied
+		Sum: "backup to read for %s", Long: true, GivesWay: true, Cancellable: true, Timeout: 48 * time.Hour, // terabytes are read and copied
+	}},
+	{homelabv1.Action_ACTION_TEST, Info{
+		Mark: "~", Sentence: "test the backup of %s", Phase: "testing", Done: "tested", ToleratesFailures: true,
+		Long: true, GivesWay: true, Cancellable: true, Timeout: 48 * time.Hour,
+	}},
+	{homelabv1.Action_ACTION_BACK_UP, Info{
+		Mark: "+", Sentence: "back up %s", Phase: "backing up", PlanName: "back up", Done: "backed up", ToleratesFailures: true,
+		Long: true, GivesWay: true, Timeout: 24 * time.Hour,
 	}},
 	{homelabv1.Action_ACTION_SWAP_FILES, Info{
 		Mark: "~", Sentence: "swap files in %s", Phase: "swapping files", ShortPhase: "swapping", PlanName: "restore", Done: "files restored",
@@ -374,7 +387,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_AWAIT, homelabv1.Action_ACTION_SNIPPET, homelabv1.Action_ACTION_FREE, homelabv1.Action_ACTION_PRUNE, homelabv1.Action_ACTION_SWEEP, homelabv1.Action_ACTION_FETCH, homelabv1.Action_ACTION_TEMPLATE,
 	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_SETTLE, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, homelabv1.Action_ACTION_SCHEDULE, homelabv1.Action_ACTION_UNSCHEDULE,
-	homelabv1.Action_ACTION_PRUNE_ARCHIVES,
+	homelabv1.Action_ACTION_PRUNE_ARCHIVES, homelabv1.Action_ACTION_TEST, homelabv1.Action_ACTION_BACK_UP,
 	homelabv1.Action_ACTION_SWAP_FILES, homelabv1.Action_ACTION_REPLACE_PODS, homelabv1.Action_ACTION_COPY_FILES,
 }
 
@@ -522,6 +535,9 @@ func Interrupts(s *homelabv1.Step) bool {
 		return Of(s.GetAction()).Disruptive
 	}
 }
+
+// IsLong reports whether a step has a Long action.
+func IsLong(s *homelabv1.Step) bool { return Of(s.GetAction()).Long }
 
 // RestoredGuests returns the guests whose VMs a plan restores from their backups.
 func RestoredGuests(p *homelabv1.Plan) (guests []string) {

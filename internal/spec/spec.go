@@ -309,3 +309,12 @@ func sortedKeys[V any](m map[string]V) []string {
 	slices.Sort(keys)
 	return keys
 }
+
+// BacksUp reports whether backups.storage covers a guest: it has a disk to back up, and its host is enabled.
+func (s *Spec) BacksUp(guest string) bool {
+	g := s.Guests[guest]
+	if g == nil || s.BackupStorage() == "" {
+		return false
+	}
+	return g.IsBackedUp() && (s.Hosts[g.Host] == nil || s.Hosts[g.Host].Enabled)
+}

@@ -154,7 +154,7 @@ func TestBackupStorageGetsTheGuestsAndOurBackupsForRecover(t *testing.T) {
 		t.Error("the apply has written no copy")
 	}
 
-	l.mustPrint(0, "backup create", "copy verified: /mnt/pve/nas/homelab", "Backing up 2 guests", "2 done")
+	l.mustPrint(0, "backup create", "copy verified: /mnt/pve/nas/homelab", "2 to back up", "2 done")
 	archives, _ := filepath.Glob(nas + "/dump/*.vma.zst")
 	expect.Equal(t, "archives", len(archives), 2)
 

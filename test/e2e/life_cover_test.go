@@ -17,7 +17,7 @@ var notInALife = []string{
 	"hosts add", "hosts upgrade", "ssh", "dashboard", "dashboard revoke", "dashboard sessions", "runs follow",
 	"completion", "init", "schema", "version", "notify", "notify add", "notify ls", "notify remove", "notify test",
 	// These take minutes, or would hold up a new root. They have tests of their own.
-	"selftest", "path-mtu", "etcd-slow", "trust add", "new-router", "backup-job", "no-delete", "volumes restore", "volumes ls", "volumes test",
+	"selftest", "path-mtu", "etcd-slow", "trust add", "new-router", "backup-job", "no-delete", "volumes ls",
 }
 
 // A new command or fault needs an event.

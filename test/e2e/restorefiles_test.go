@@ -41,6 +41,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	l.stage("a test keeps the last good backup", func(l *lab) { lastGoodBackupIsKept(l, messages) })
 	l.stage("a file, a folder and a claim come back, and are undone", filesComeBack)
 	l.stage("a file that the newest backup lacks is listed, and comes back", deletedFileComesBack)
+	l.stage("a backup gives way to a repair", backupGivesWayToARepair)
 	l.stage("an interrupted copy leaves nothing", interruptedCopyLeavesNothing)
 	l.stage("a repair and a backup do not wait for a copy", func(l *lab) {
 		restore := l.startHangingRestore()
@@ -50,6 +51,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 		l.fault("qm-hang", "pve1", "off")
 		expect.Equal(l.t, "exit code", restore.wait().exit, 0)
 	})
+	l.stage("the restore of a VM finishes after a repair on its host", restoreOfAVMFinishesAfterARepair)
 }
 
 func filesComeBack(l *lab) {

@@ -2,12 +2,12 @@ package assess
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -156,12 +156,12 @@ func addRetention(space *homelabv1.BackupSpace, own GuestArchives, limit int, ea
 }
 
 // CheckRoomForBackups refuses manual backups of some guests if the next run of the jobs would no longer fit.
-func (st *State) CheckRoomForBackups(guests []string) error {
+func (st *State) CheckRoomForBackups(guests []*Guest) blocker.Reason {
 	manual := map[string]int64{}
-	for _, g := range st.Guests {
+	for _, g := range guests {
 		s := backupStorage(st, cmp.Or(g.Host, &inventory.Host{}), st.Spec.BackupStorage())
 		isAbsent := s.list.Failure != "" // its last known space proves nothing, and Proxmox reports the cause
-		if slices.Contains(guests, g.Name) && !s.isBackupServer() && !isAbsent {
+		if !s.isBackupServer() && !isAbsent {
 			manual[s.key] += s.nextArchiveBytes(g)
 		}
 	}
@@ -169,9 +169,10 @@ func (st *State) CheckRoomForBackups(guests []string) error {
 	for _, space := range st.BackupSpace() {
 		bytes := manual[backupStorage(st, st.Fleet.Hosts[space.GetHost()], space.GetStorage()).key]
 		if bytes > 0 && bytes+space.GetNeededBytes() > space.GetFreeBytes() {
-			return errdefs.Errorf(errdefs.ErrRefused, "no guest was backed up, because the next nightly backup would no longer fit on %s: this backup needs about %s, the nightly one %s, and %s are free\n  %v",
-				space.GetStorage(), human.Size(bytes), human.Size(space.GetNeededBytes()), human.Size(space.GetFreeBytes()), remediation.Manual("free some space there, or name fewer guests"))
+			text := fmt.Sprintf("the next nightly backup would no longer fit on %s: this backup needs about %s, the nightly one %s, and %s are free",
+				space.GetStorage(), human.Size(bytes), human.Size(space.GetNeededBytes()), human.Size(space.GetFreeBytes()))
+			return blocker.Refused(text).With(remediation.Manual("free some space there, or name fewer guests"))
 		}
 	}
-	return nil
+	return blocker.Reason{}
 }

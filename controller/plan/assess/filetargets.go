@@ -27,8 +27,6 @@ type FilesRequest struct {
 	Undo          bool
 	// ID begins the names of this restore's folders in the guests.
 	ID string
-	// Copied are the archives whose files are in the guests already. A later plan keeps them, even if there is a newer backup.
-	Copied []string
 	// Zone is the user's time zone, with the newest period first.
 	Zone []ZonePeriod
 	// Listed is what the file lists of the backups say about the targets.

@@ -58,6 +58,8 @@ type Desired struct {
 	// that do not answer.
 	LastVMIDs map[string][]int32
 	Paused    string // why all changes are paused; empty if they are not
+	// Claims are those of the other active runs.
+	Claims []records.GuestClaim
 	// Drained are the hosts that a person drained, by name.
 	Drained map[string]records.Drain
 	// Maintenance has the outcome of the last update or reboot of each machine, in all Specs.

@@ -61,6 +61,9 @@ const (
 	OpHealthCheck OperationKind = "gate"
 	// OpRestoreFiles gets files back from the backups of VMs.
 	OpRestoreFiles OperationKind = "restore-files"
+	// OpTest tests the newest archives of guests, and OpBackUp has Proxmox write new ones.
+	OpTest   OperationKind = "test"
+	OpBackUp OperationKind = "back-up"
 	// OpRemoveKernels is the last stage of an update.
 	OpRemoveKernels OperationKind = "remove-kernels"
 )
@@ -118,6 +121,8 @@ type Operation struct {
 	HeldArchives []string `json:"-"`
 	// Files is set for OpRestoreFiles, which is never a goal.
 	Files *FilesRequest `json:"-"`
+	// Archives is set for OpTest and OpBackUp, which are never stored.
+	Archives *ArchiveRequest `json:"-"`
 	// Maintenance is set for the stages of an update or a reboot.
 	Maintenance *MaintenanceStage `json:"upkeep,omitempty" yaml:"upkeep"`
 }
@@ -125,6 +130,14 @@ type Operation struct {
 // Is reports whether the operation has one of the kinds. It is false for an apply.
 func (op *Operation) Is(kinds ...OperationKind) bool {
 	return op != nil && slices.Contains(kinds, op.Kind)
+}
+
+// BeginsUnlocked reports whether the operation is planned without the fleet's lock, because it begins with long steps.
+func (op *Operation) BeginsUnlocked() bool { return op.Is(OpTest, OpBackUp, OpRestoreFiles) }
+
+// IsRoutine reports whether the operation is an unattended test or pruning.
+func (op *Operation) IsRoutine() bool {
+	return op.Is(OpPruneArchives) || (op.Is(OpTest) && op.Archives.Unattended)
 }
 
 // Deletes reports whether the operation destroys guests without creating them again.

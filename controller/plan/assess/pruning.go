@@ -147,8 +147,12 @@ func (st *State) FindHostWithArchive(volid string) string {
 	return ""
 }
 
-// IsRestoringVM reports whether Proxmox reads an archive on any host. Its task does not say which archive.
-func (st *State) IsRestoringVM() bool {
+// IsArchiveInUse reports whether a run has a long step, or Proxmox restores a VM on any host.
+func (st *State) IsArchiveInUse() bool {
+	if slices.ContainsFunc(st.Desired.Claims, records.GuestClaim.IsLong) {
+		return true
+	}
+
 	for _, h := range st.Fleet.SortedHosts {
 		for _, vm := range h.Obs.GetVms() {
 			if isBeingRestored(vm) {

@@ -76,6 +76,9 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		g.VM = ours[0].VM
 		g.Owner = ours[0].Owner
 	}
+	if reason := checkNotBeingRestored(st, g); reason.Blocks() {
+		return InFlight, reason
+	}
 	switch s := workInFlight(st, g); {
 	case s != "":
 		return InFlight, blocker.Busy(s)

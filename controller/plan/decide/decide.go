@@ -80,6 +80,12 @@ func All(st *assess.State) Result {
 	switch op := st.Desired.Operation; {
 	case (op == nil || op.Is(assess.OpTakeBack)) && restoreLostVMs(p):
 		return p.result
+	case op.Is(assess.OpTest):
+		testArchives(p, op.Archives)
+		return p.result
+	case op.Is(assess.OpBackUp):
+		backUpGuests(p, op.Archives)
+		return p.result
 	case op == nil:
 		decideApply(p)
 		announceEscalation(p)

@@ -104,7 +104,9 @@ const (
 	Defrag        // shrink the database of a server's etcd member
 	DisarmAlarm   // end etcd's alarm NOSPACE
 
-	// These restore files from the backup of a VM.
+	// These write an archive, test one, and restore files from one.
+	BackUp
+	Test
 	CopyFiles
 	SwapFiles
 	ReplacePods
@@ -228,7 +230,7 @@ type Details struct {
 	Deletes     []string            // the Kubernetes objects that leave the server's manifests
 	Packages    *homelabv1.Packages
 	FormerVMID  int32  // the VMID in the backup, for the Reclaim of a renumbered VM
-	Storage     string // the storage of an AllowSnippets
+	Storage     string // the storage of an AllowSnippets or a BackUp
 	BootID      string // the boot that a Reboot ends
 	// PausesCluster is true if the plan says that Kubernetes does not answer while the guest is off.
 	PausesCluster bool
@@ -254,6 +256,7 @@ type Details struct {
 	BackupJob          *homelabv1.BackupJob
 	ArchivePruning     *homelabv1.ArchivePruning
 	Files              *homelabv1.FileRestore
+	Tests              []*homelabv1.VolumeTest
 	VMRestore          *homelabv1.VmRestore
 	EarlierVMRestore   *homelabv1.VmRestore
 }

@@ -62,9 +62,6 @@ func chooseFileBackups(p *planner, req *assess.FilesRequest, targets []*assess.F
 }
 
 func isRequested(req *assess.FilesRequest, b assess.FileBackup) bool {
-	if len(req.Copied) > 0 {
-		return slices.Contains(req.Copied, b.Volid())
-	}
 	isPath := path.IsAbs(req.Archive) && path.Base(req.Archive) == path.Base(b.Volid())
 	isNamed := isPath || slices.Contains([]string{"", b.Volid(), path.Base(b.Volid())}, req.Archive)
 	return isNamed && !b.At().Before(req.Since) && (req.Before.IsZero() || b.At().Before(req.Before))
@@ -84,7 +81,7 @@ func checkHasBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget)
 	switch {
 	case len(t.Backups) == 0:
 		return blocker.Refused(human.Join(": ", "no backup is known to have "+t.Name, t.Doubt)).With(remediation.ListBackups.To("to see the backups of all volumes"))
-	case len(ofDeleted) > 0 && len(ofPresent) > 0 && !hasFrom(req) && len(req.Copied) == 0:
+	case len(ofDeleted) > 0 && len(ofPresent) > 0 && !hasFrom(req):
 		return blocker.Refused(fmt.Sprintf("the claim %s was deleted and created again, so choose a backup\nthe deleted claim has backups from %s\nthe new claim, which may be empty, has backups from %s",
 			t.Claim, listBackupTimes(p, ofDeleted), listBackupTimes(p, ofPresent))).With(from("for the deleted claim", ofDeleted[0]), from("for the new claim", ofPresent[0]))
 	}
@@ -116,13 +113,13 @@ func noteOtherBackups(p *planner, req *assess.FilesRequest, work []fileWork) {
 }
 
 // prepareCopies returns a decision for each archive that a guest needs. They run one after the other.
-func prepareCopies(p *planner, req *assess.FilesRequest, all []fileWork) (copies []Decision, _ blocker.Reason) {
+func prepareCopies(p *planner, all []fileWork) (copies []Decision, _ blocker.Reason) {
 	for _, work := range groupWork(all, func(w fileWork) string { return w.Guest.Name + " " + w.backup.Volid() }) {
 		g := work[0].Guest
 		b := work[0].backup
 		files, names := describeWork(work)
 		files.Archive = b.Volid()
-		if obstacle := checkArchiveReadable(g, b); obstacle.Blocks() && len(req.Copied) == 0 {
+		if obstacle := checkArchiveReadable(g, b); obstacle.Blocks() {
 			return nil, obstacle
 		}
 

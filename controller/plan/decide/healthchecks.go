@@ -176,7 +176,7 @@ func checkVerifiable(p *planner, g *assess.Guest) blocker.Reason {
 	case failed && op == nil && g.Target != nil:
 		return blocker.Skipped(first + ", after its move to " + g.Target.Name).With(thenApply)
 	case g.Record.AwaitsVerify(g.Want):
-		return checkChangeable(p, g).WithPrefix(first + ", but they cannot run now: ")
+		return checkUsable(p, g).WithPrefix(first + ", but they cannot run now: ")
 	}
 	return blocker.Reason{}
 }
@@ -199,7 +199,7 @@ func verifyLeftovers(p *planner) {
 		}
 
 		if g.Record.AwaitsVerify(g.Want) {
-			if reason := checkChangeable(p, g); !reason.Blocks() {
+			if reason := checkUsable(p, g); !reason.Blocks() {
 				verifyGuest(p, g, Interrupted)
 			} else if g.Record.HasFailedVerify(g.Want) {
 				p.note(g, reason.WithPrefix("the verify commands failed and cannot be retried: "))
@@ -220,7 +220,7 @@ func needsVerify(p *planner, g *assess.Guest) bool {
 	if p.actsOn(g) {
 		return p.boots(g) || g.Situation == assess.Booted
 	}
-	return g.Situation == assess.Booted && g.Record.Unverified && !checkChangeable(p, g).Blocks()
+	return g.Situation == assess.Booted && g.Record.Unverified && !checkUsable(p, g).Blocks()
 }
 
 func verifyGuest(p *planner, g *assess.Guest, cause Cause) {

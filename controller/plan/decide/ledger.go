@@ -275,7 +275,7 @@ func needsHealing(p *planner, g *assess.Guest) bool {
 // say that the cordon is ours: a record may be older than a person's cordon. A drained host allows no change.
 func healsCordon(p *planner, g *assess.Guest) bool {
 	leftBehind := g.Condition.Health == assess.Healthy && p.Node(g).GetOwnCordon()
-	return p.policy.heal && leftBehind && !checkChangeable(p, g).Blocks()
+	return p.policy.heal && leftBehind && !checkUsable(p, g).Blocks()
 }
 
 // wasStoppedByUser reports whether somebody stopped the guest with hlctl, or shut it down in Proxmox while its

@@ -260,7 +260,7 @@ func finishJoins(p *planner) {
 		if !healthyNode || !g.Record.NodeLacksSettings(p.Node(g)) {
 			continue
 		}
-		if p.joins(g) || !p.policy.showsNotesFor(g.Name) || checkChangeable(p, g).Blocks() {
+		if p.joins(g) || !p.policy.showsNotesFor(g.Name) || checkUsable(p, g).Blocks() {
 			continue
 		}
 

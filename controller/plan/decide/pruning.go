@@ -18,8 +18,8 @@ func pruneArchives(p *planner, op assess.Operation) {
 	if p.Desired.Recovered || p.Desired.Paused != "" || p.Spec.BackupStorage() == "" {
 		return
 	}
-	if p.IsRestoringVM() {
-		p.noteFleet(blocker.Busy("no archive is pruned while Proxmox restores a VM"))
+	if p.IsArchiveInUse() {
+		p.noteFleet(blocker.Skipped("no archive is pruned while one is being read or written"))
 		return
 	}
 

@@ -154,7 +154,7 @@ func finishRestarts(p *planner, needs needs, updates map[string]k3sUpdate) (soak
 		restarts := n.restart.reason != "" || updates[g.Name].restarts() || n.follow != ""
 		interrupted := restarts || n.recreate || g.Target != nil || p.startsGuest(g)
 		staysCordoned := interrupted || drained || g.Condition.Health != assess.Healthy
-		if staysCordoned || p.isBlocked(g) || checkChangeable(p, g).Blocks() {
+		if staysCordoned || p.isBlocked(g) || checkUsable(p, g).Blocks() {
 			continue
 		}
 

@@ -61,7 +61,7 @@ func checkOutage(p *planner, d Decision) blocker.Reason {
 // checkHostOutage judges the shutdown of a host as a whole, and adds its warnings to the plan.
 func checkHostOutage(p *planner, down assess.Shutdown) verdict {
 	v := judgeOutage(p, &Decision{}, down)
-	if v.blocked.Blocks() {
+	if v.blocked = cmp.Or(p.CheckHostUnclaimed(down.Host), v.blocked); v.blocked.Blocks() {
 		return v
 	}
 
@@ -312,8 +312,13 @@ func fixesFor(p *planner, d *Decision, r assess.Risk) []remediation.Fix {
 	return []remediation.Fix{fix, remediation.Stop.To(purpose+", stop "+d.Guest.Name+" first", d.Guest.Name)}
 }
 
-// checkChangeable returns why a VM of ours must not be changed now.
+// checkChangeable returns why a guest's VM must not be changed now.
 func checkChangeable(p *planner, g *assess.Guest) blocker.Reason {
+	return cmp.Or(checkUsable(p, g), p.CheckUnclaimed(g))
+}
+
+// checkUsable is checkChangeable for work that does not disturb the long step of another run.
+func checkUsable(p *planner, g *assess.Guest) blocker.Reason {
 	return cmp.Or(g.Host.Blocked, p.CheckVMChange(g.Host.Name, g.VM))
 }
 
@@ -324,7 +329,8 @@ func checkStartPermitted(p *planner, g *assess.Guest) blocker.Reason {
 	if p.Desired.Operation.Is(assess.OpStart) {
 		busy = g.CheckWakeable()
 	}
-	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.Quorum.CheckOutvote(g), checkAddressesSilent(p, g))
+	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.CheckUnclaimed(g),
+		p.Quorum.CheckOutvote(g), checkAddressesSilent(p, g))
 }
 
 // checkDisksUsable returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is

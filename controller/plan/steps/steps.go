@@ -63,6 +63,14 @@ var recipes = map[decide.Kind]func(*chain){
 
 	decide.AwaitWorkloads: awaitWorkloads,
 
+	decide.BackUp: func(c *chain) {
+		c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_BACK_UP, c.Reason)).Storage = c.Storage
+	},
+	decide.Test: func(c *chain) {
+		s := c.addStep(homelabv1.Action_ACTION_TEST, c.Reason)
+		s.Files = c.Files
+		s.Tests = c.Tests
+	},
 	decide.CopyFiles:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_COPY_FILES, c.Reason).Files = c.Files },
 	decide.SwapFiles:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_SWAP_FILES, c.Reason).Files = c.Files },
 	decide.ReplacePods: func(c *chain) { c.addServerStep(c.Via, homelabv1.Action_ACTION_REPLACE_PODS, c.Reason).Files = c.Files },

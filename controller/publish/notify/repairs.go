@@ -35,7 +35,7 @@ func guestsInRepair(e problem.Entry, was store.Incident, s *controllerv1.StatusR
 		}
 	}
 
-	continues := s.GetRun() != 0 || slices.ContainsFunc(was.Healing, func(name string) bool { return slices.Contains(healing, name) })
+	continues := problem.LockedRun(s) != 0 || slices.ContainsFunc(was.Healing, func(name string) bool { return slices.Contains(healing, name) })
 	if len(guests) == 0 && continues {
 		return was.Healing
 	}

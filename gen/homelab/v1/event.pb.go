@@ -432,7 +432,9 @@ type Summary struct {
 	// The guests whose change went on although pods had not left their Nodes.
 	Overrides []*Override `protobuf:"bytes,260,rep,name=overrides,proto3" json:"overrides,omitempty"`
 	// The last state of each workload with several replicas that the run has moved.
-	Replicated    []*WorkloadState `protobuf:"bytes,580,rep,name=replicated,proto3" json:"replicated,omitempty"`
+	Replicated []*WorkloadState `protobuf:"bytes,580,rep,name=replicated,proto3" json:"replicated,omitempty"`
+	// The result for each volume that the run has tested.
+	Tests         []*VolumeTest `protobuf:"bytes,1040,rep,name=tests,proto3" json:"tests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -558,6 +560,13 @@ func (x *Summary) GetReplicated() []*WorkloadState {
 	return nil
 }
 
+func (x *Summary) GetTests() []*VolumeTest {
+	if x != nil {
+		return x.Tests
+	}
+	return nil
+}
+
 // Evidence is a text that a failed step has kept, such as the end of a log.
 type Evidence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -627,7 +636,7 @@ var File_homelab_v1_event_proto protoreflect.FileDescriptor
 const file_homelab_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"\x16homelab/v1/event.proto\x12\n" +
-	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa9\x01\n" +
+	"homelab.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xa9\x01\n" +
 	"\x04Call\x12\x18\n" +
 	"\aprogram\x18\x01 \x01(\tR\aprogram\x12\x12\n" +
 	"\x04args\x18\x02 \x03(\tR\x04args\x12\x12\n" +
@@ -656,7 +665,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12.\n" +
 	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\x12\x15\n" +
 	"\x05steps\x18\xec\x04 \x01(\x05R\x05steps\x121\n" +
-	"\bevidence\x18\xa2\a \x03(\v2\x14.homelab.v1.EvidenceR\bevidence\"\xd8\x03\n" +
+	"\bevidence\x18\xa2\a \x03(\v2\x14.homelab.v1.EvidenceR\bevidence\"\x87\x04\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +
@@ -675,7 +684,8 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\toverrides\x18\x84\x02 \x03(\v2\x14.homelab.v1.OverrideR\toverrides\x12:\n" +
 	"\n" +
 	"replicated\x18\xc4\x04 \x03(\v2\x19.homelab.v1.WorkloadStateR\n" +
-	"replicated\"N\n" +
+	"replicated\x12-\n" +
+	"\x05tests\x18\x90\b \x03(\v2\x16.homelab.v1.VolumeTestR\x05tests\"N\n" +
 	"\bEvidence\x12\x14\n" +
 	"\x05title\x18\x01 \x01(\tR\x05title\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x18\n" +
@@ -719,6 +729,7 @@ var file_homelab_v1_event_proto_goTypes = []any{
 	(*WayOut)(nil),                // 7: homelab.v1.WayOut
 	(*Override)(nil),              // 8: homelab.v1.Override
 	(*WorkloadState)(nil),         // 9: homelab.v1.WorkloadState
+	(*VolumeTest)(nil),            // 10: homelab.v1.VolumeTest
 }
 var file_homelab_v1_event_proto_depIdxs = []int32{
 	5,  // 0: homelab.v1.Call.took:type_name -> google.protobuf.Duration
@@ -733,11 +744,12 @@ var file_homelab_v1_event_proto_depIdxs = []int32{
 	5,  // 9: homelab.v1.Summary.took:type_name -> google.protobuf.Duration
 	8,  // 10: homelab.v1.Summary.overrides:type_name -> homelab.v1.Override
 	9,  // 11: homelab.v1.Summary.replicated:type_name -> homelab.v1.WorkloadState
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	10, // 12: homelab.v1.Summary.tests:type_name -> homelab.v1.VolumeTest
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_event_proto_init() }
@@ -745,6 +757,7 @@ func file_homelab_v1_event_proto_init() {
 	if File_homelab_v1_event_proto != nil {
 		return
 	}
+	file_homelab_v1_backup_proto_init()
 	file_homelab_v1_wayout_proto_init()
 	file_homelab_v1_workload_proto_init()
 	type x struct{}

@@ -1129,7 +1129,9 @@ type StepInFlight struct {
 	// When it started.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// What it is doing now.
-	Phase         string `protobuf:"bytes,5,opt,name=phase,proto3" json:"phase,omitempty"`
+	Phase string `protobuf:"bytes,5,opt,name=phase,proto3" json:"phase,omitempty"`
+	// Whether it is a long step, for which no other run waits.
+	Long          bool `protobuf:"varint,6,opt,name=long,proto3" json:"long,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1197,6 +1199,13 @@ func (x *StepInFlight) GetPhase() string {
 		return x.Phase
 	}
 	return ""
+}
+
+func (x *StepInFlight) GetLong() bool {
+	if x != nil {
+		return x.Long
+	}
+	return false
 }
 
 // ImageCopy is a complete image file on a host.
@@ -2228,10 +2237,12 @@ type Fence struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fleet.
 	Fleet string `protobuf:"bytes,1,opt,name=fleet,proto3" json:"fleet,omitempty"`
-	// Increases when a controller starts.
+	// Increases when a controller starts, and when a run takes the fleet's lock after its beginning.
 	Epoch int64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Increases with each run.
-	Run           int64 `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
+	Run int64 `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
+	// The other runs that were active when this one took the fleet's lock. Their long steps are still admitted.
+	ActiveRuns    []int64 `protobuf:"varint,4,rep,packed,name=active_runs,json=activeRuns,proto3" json:"active_runs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2285,6 +2296,13 @@ func (x *Fence) GetRun() int64 {
 		return x.Run
 	}
 	return 0
+}
+
+func (x *Fence) GetActiveRuns() []int64 {
+	if x != nil {
+		return x.ActiveRuns
+	}
+	return nil
 }
 
 // HostStatus is the status of one host, for people.
@@ -2757,13 +2775,14 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"destroying\x120\n" +
 	"\btemplate\x18\a \x01(\v2\x14.homelab.v1.IdentityR\btemplate\x12\x1a\n" +
 	"\bstorages\x18\b \x03(\tR\bstorages\x12\x18\n" +
-	"\afailure\x18\t \x01(\tR\afailure\"\x92\x01\n" +
+	"\afailure\x18\t \x01(\tR\afailure\"\xa6\x01\n" +
 	"\fStepInFlight\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\x03R\x03run\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x14\n" +
-	"\x05phase\x18\x05 \x01(\tR\x05phase\"\x9c\x03\n" +
+	"\x05phase\x18\x05 \x01(\tR\x05phase\x12\x12\n" +
+	"\x04long\x18\x06 \x01(\bR\x04long\"\x9c\x03\n" +
 	"\tImageCopy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\astorage\x18\x02 \x01(\tR\astorage\x12\x16\n" +
@@ -2877,11 +2896,13 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\bK3sCache\x12\x12\n" +
 	"\x04arch\x18\x01 \x01(\tR\x04arch\x12+\n" +
 	"\x05files\x18\x02 \x03(\v2\x15.homelab.v1.ImageCopyR\x05files\x12+\n" +
-	"\x05parts\x18\x03 \x03(\v2\x15.homelab.v1.ImagePartR\x05parts\"E\n" +
+	"\x05parts\x18\x03 \x03(\v2\x15.homelab.v1.ImagePartR\x05parts\"f\n" +
 	"\x05Fence\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\x03R\x03run\"\xd1\x06\n" +
+	"\x03run\x18\x03 \x01(\x03R\x03run\x12\x1f\n" +
+	"\vactive_runs\x18\x04 \x03(\x03R\n" +
+	"activeRuns\"\xd1\x06\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +

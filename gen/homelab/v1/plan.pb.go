@@ -148,7 +148,11 @@ const (
 	Action_ACTION_UNSCHEDULE Action = 1031
 	// Delete the surplus archives of the Spec's backup job, and end the protection of manual archives that are due.
 	Action_ACTION_PRUNE_ARCHIVES Action = 1032
-	// Copy files from a backup to their disk, beside the present ones. The controller does that before it takes the run lock.
+	// Have Proxmox write an archive of a guest's VM.
+	Action_ACTION_BACK_UP Action = 1033
+	// Test the volumes in a guest's newest archive.
+	Action_ACTION_TEST Action = 1034
+	// Copy files from a backup to their disk, beside the present ones.
 	Action_ACTION_COPY_FILES Action = 1040
 	// Set the present files aside, and put the copy in their place. An undo does the opposite.
 	Action_ACTION_SWAP_FILES Action = 1041
@@ -217,6 +221,8 @@ var (
 		1030: "ACTION_SCHEDULE",
 		1031: "ACTION_UNSCHEDULE",
 		1032: "ACTION_PRUNE_ARCHIVES",
+		1033: "ACTION_BACK_UP",
+		1034: "ACTION_TEST",
 		1040: "ACTION_COPY_FILES",
 		1041: "ACTION_SWAP_FILES",
 		1042: "ACTION_REPLACE_PODS",
@@ -279,6 +285,8 @@ var (
 		"ACTION_SCHEDULE":            1030,
 		"ACTION_UNSCHEDULE":          1031,
 		"ACTION_PRUNE_ARCHIVES":      1032,
+		"ACTION_BACK_UP":             1033,
+		"ACTION_TEST":                1034,
 		"ACTION_COPY_FILES":          1040,
 		"ACTION_SWAP_FILES":          1041,
 		"ACTION_REPLACE_PODS":        1042,
@@ -899,8 +907,10 @@ type Step struct {
 	BackupJob *BackupJob `protobuf:"bytes,1030,opt,name=backup_job,json=backupJob,proto3" json:"backup_job,omitempty"`
 	// For the pruning of archives, what is deleted and released.
 	Pruning *ArchivePruning `protobuf:"bytes,1031,opt,name=pruning,proto3" json:"pruning,omitempty"`
-	// For the steps of a restore of files, the files.
+	// For the steps of a restore of files and for a test, the files.
 	Files *FileRestore `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
+	// For a test, each volume of the guest. Those that are no target of files have their reason, or are gone.
+	Tests []*VolumeTest `protobuf:"bytes,1041,rep,name=tests,proto3" json:"tests,omitempty"`
 	// For the restore of a VM, the archive and the storages.
 	VmRestore *VmRestore `protobuf:"bytes,1050,opt,name=vm_restore,json=vmRestore,proto3" json:"vm_restore,omitempty"`
 	// The restore that takes its place if that archive proves damaged; unset if there is none.
@@ -1404,6 +1414,13 @@ func (x *Step) GetPruning() *ArchivePruning {
 func (x *Step) GetFiles() *FileRestore {
 	if x != nil {
 		return x.Files
+	}
+	return nil
+}
+
+func (x *Step) GetTests() []*VolumeTest {
+	if x != nil {
+		return x.Tests
 	}
 	return nil
 }
@@ -2322,7 +2339,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x13\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x14\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2404,7 +2421,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\n" +
 	"backup_job\x18\x86\b \x01(\v2\x15.homelab.v1.BackupJobR\tbackupJob\x125\n" +
 	"\apruning\x18\x87\b \x01(\v2\x1a.homelab.v1.ArchivePruningR\apruning\x12.\n" +
-	"\x05files\x18\x90\b \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x125\n" +
+	"\x05files\x18\x90\b \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x12-\n" +
+	"\x05tests\x18\x91\b \x03(\v2\x16.homelab.v1.VolumeTestR\x05tests\x125\n" +
 	"\n" +
 	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x12D\n" +
 	"\x12earlier_vm_restore\x18\x9b\b \x01(\v2\x15.homelab.v1.VmRestoreR\x10earlierVmRestore\x1a;\n" +
@@ -2484,7 +2502,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xd2\t\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\xf9\t\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2542,7 +2560,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rACTION_SETTLE\x10\xc4\x04\x12\x14\n" +
 	"\x0fACTION_SCHEDULE\x10\x86\b\x12\x16\n" +
 	"\x11ACTION_UNSCHEDULE\x10\x87\b\x12\x1a\n" +
-	"\x15ACTION_PRUNE_ARCHIVES\x10\x88\b\x12\x16\n" +
+	"\x15ACTION_PRUNE_ARCHIVES\x10\x88\b\x12\x13\n" +
+	"\x0eACTION_BACK_UP\x10\x89\b\x12\x10\n" +
+	"\vACTION_TEST\x10\x8a\b\x12\x16\n" +
 	"\x11ACTION_COPY_FILES\x10\x90\b\x12\x16\n" +
 	"\x11ACTION_SWAP_FILES\x10\x91\b\x12\x18\n" +
 	"\x13ACTION_REPLACE_PODS\x10\x92\b\x12\x16\n" +
@@ -2619,11 +2639,12 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*BackupJob)(nil),             // 26: homelab.v1.BackupJob
 	(*ArchivePruning)(nil),        // 27: homelab.v1.ArchivePruning
 	(*FileRestore)(nil),           // 28: homelab.v1.FileRestore
-	(*VmRestore)(nil),             // 29: homelab.v1.VmRestore
-	(Cause)(0),                    // 30: homelab.v1.Cause
-	(Role)(0),                     // 31: homelab.v1.Role
-	(*HostDrain)(nil),             // 32: homelab.v1.HostDrain
-	(*Impact)(nil),                // 33: homelab.v1.Impact
+	(*VolumeTest)(nil),            // 29: homelab.v1.VolumeTest
+	(*VmRestore)(nil),             // 30: homelab.v1.VmRestore
+	(Cause)(0),                    // 31: homelab.v1.Cause
+	(Role)(0),                     // 32: homelab.v1.Role
+	(*HostDrain)(nil),             // 33: homelab.v1.HostDrain
+	(*Impact)(nil),                // 34: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2646,33 +2667,34 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	26, // 17: homelab.v1.Step.backup_job:type_name -> homelab.v1.BackupJob
 	27, // 18: homelab.v1.Step.pruning:type_name -> homelab.v1.ArchivePruning
 	28, // 19: homelab.v1.Step.files:type_name -> homelab.v1.FileRestore
-	29, // 20: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
-	29, // 21: homelab.v1.Step.earlier_vm_restore:type_name -> homelab.v1.VmRestore
-	2,  // 22: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	18, // 23: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	30, // 24: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	19, // 25: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 26: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 27: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	19, // 28: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 29: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	31, // 30: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 31: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 32: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 33: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	32, // 34: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 35: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 36: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 37: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	33, // 38: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 39: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 40: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 41: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	29, // 20: homelab.v1.Step.tests:type_name -> homelab.v1.VolumeTest
+	30, // 21: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
+	30, // 22: homelab.v1.Step.earlier_vm_restore:type_name -> homelab.v1.VmRestore
+	2,  // 23: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 24: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	31, // 25: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 26: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 27: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 28: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 29: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 30: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	32, // 31: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 32: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 33: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 34: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	33, // 35: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 36: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 37: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 38: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	34, // 39: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 40: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 41: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 42: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

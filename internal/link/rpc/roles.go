@@ -70,8 +70,6 @@ var Rules = map[string]Rule{
 
 	controllerv1.ControllerService_GetSpec_FullMethodName:      frozen(adminChanges),
 	controllerv1.ControllerService_CreateBackup_FullMethodName: adminChanges,
-	controllerv1.ControllerService_BackUpGuests_FullMethodName: adminChanges,
-	controllerv1.ControllerService_TestVolumes_FullMethodName:  adminChanges,
 	controllerv1.ControllerService_ListBackups_FullMethodName:  readers,
 	controllerv1.ControllerService_GetBackup_FullMethodName:    adminChanges,
 

@@ -34,7 +34,7 @@ func (j *judge) judgeCluster() {
 	j.judgeRehearsal(c.GetRehearsal())
 
 	// Such states are temporary during a run.
-	if j.status.GetRun() != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
+	if LockedRun(j.status) != 0 && slices.ContainsFunc(j.allGuests(), (*controllerv1.GuestStatus).GetBusy) {
 		for _, p := range j.all[first:] {
 			if !j.wasKnownBefore(p) && p.Cause == "" {
 				p.Fix = hlctlFix("to follow the run", "runs follow")
@@ -143,7 +143,7 @@ func (j *judge) addFindings(c *controllerv1.ClusterStatus, outage *Problem) {
 		switch f.GetKind() {
 		case "restore":
 			p := j.addAdvised(RestoreUnfinished, wholeCluster, "The restore of snapshot %s has not finished", f.GetName())
-			if j.status.GetRun() != 0 {
+			if LockedRun(j.status) != 0 {
 				p.Fix = hlctlFix("to follow the run", "runs follow")
 				p.markIntended()
 			}

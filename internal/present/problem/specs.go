@@ -166,3 +166,11 @@ func (j *judge) judgeFailedGoal(s *controllerv1.SpecState) {
 	p.Detail = evidence(goal.GetCause())
 	p.Else = remediation.Resume.To("to leave it unfinished")
 }
+
+// LockedRun returns the run that holds the fleet's lock, or 0. Only such a run can explain a fault.
+func LockedRun(s *controllerv1.StatusResponse) int64 {
+	if s.GetRunIsUnlocked() {
+		return 0
+	}
+	return s.GetRun()
+}

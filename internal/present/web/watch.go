@@ -278,15 +278,14 @@ func (w *watcher) watchStatus(ctx context.Context) {
 	}
 }
 
-// watchRuns follows each new run.
+// watchRuns follows the run that the pages show.
 func (w *watcher) watchRuns(ctx context.Context) {
 	var ended int64 // the latest run that is known to have ended
 	for {
-		resp, err := w.client.ListRuns(ctx, &controllerv1.ListRunsRequest{Limit: 1})
-		if err == nil && len(resp.GetRuns()) > 0 && resp.GetRuns()[0].GetRun() != ended {
-			latest := resp.GetRuns()[0]
-			if err = w.followRun(ctx, latest.GetRun()); err == nil {
-				ended = latest.GetRun()
+		run, err := w.chooseRun(ctx)
+		if err == nil && run != 0 && run != ended {
+			if err = w.followWhileChosen(ctx, run); err == nil {
+				ended = run
 				continue
 			}
 		}
@@ -298,6 +297,31 @@ func (w *watcher) watchRuns(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// chooseRun returns the newest active run, or else the latest run, or 0.
+func (w *watcher) chooseRun(ctx context.Context) (int64, error) {
+	resp, err := w.client.ListRuns(ctx, &controllerv1.ListRunsRequest{})
+	runs := resp.GetRuns()
+	if len(runs) == 0 {
+		return 0, err
+	}
+	active := slices.IndexFunc(runs, func(r *controllerv1.RunRecord) bool { return r.GetState() == stateRunning })
+	return runs[max(active, 0)].GetRun(), nil
+}
+
+// followWhileChosen is followRun, but fails when a newer run begins during a long step.
+func (w *watcher) followWhileChosen(ctx context.Context, run int64) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go func() {
+		for sleep.For(ctx, runsInterval) {
+			if chosen, _ := w.chooseRun(ctx); chosen > run {
+				stop()
+			}
+		}
+	}()
+	return w.followRun(ctx, run)
 }
 
 // followRun keeps the log of a run up to date until the run ends.

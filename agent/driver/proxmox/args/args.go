@@ -28,6 +28,8 @@ type Call struct {
 	VMID int32
 	// Other is a second VM that the call works on, or 0.
 	Other int32
+	// Abortable is true if the program cleans up after SIGTERM, and gets that signal when its caller leaves.
+	Abortable bool
 }
 
 // VMIDs returns the VMs that the call works on.

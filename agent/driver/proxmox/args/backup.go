@@ -28,7 +28,7 @@ func BackUp(vmid int32, storage, notesTemplate string, job map[string]string) (C
 	maps.Copy(options, map[string]string{
 		"storage": storage, "remove": "0", "prune-backups": "keep-all=1", "protected": "1", "notes-template": notesTemplate,
 	})
-	return Call{Program: "vzdump", Args: appendOptions([]string{strconv.Itoa(int(vmid))}, options)}, nil
+	return Call{Program: "vzdump", Args: appendOptions([]string{strconv.Itoa(int(vmid))}, options), Abortable: true}, nil
 }
 
 // DeleteBackup deletes a backup with its log and its notes. pvesm exits with 0 even if that fails.

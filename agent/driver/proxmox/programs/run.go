@@ -120,7 +120,7 @@ func (o Output) Reason() string { return parse.Reason(o.Stdout, o.Stderr) }
 // Run runs a program and waits for it to exit. The program has its own session and output files, so
 // it keeps running if ctx ends or if the driver or the agent is killed. A qm that died halfway
 // would leave a half-built VM. If ctx ends first, Run returns ErrUnavailable, and later calls find
-// the running program. If BeginShutdown canceled ctx, Run keeps waiting.
+// the running program. If BeginShutdown canceled ctx, or if the call is Abortable, Run keeps waiting.
 //
 // The error kind of a failure is derived from the program's output. An exit code of 0 does not
 // prove success: the caller must check the resulting state.
@@ -158,6 +158,10 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 		case <-over:
 			if errors.Is(context.Cause(ctx), ErrShuttingDown) {
 				over = nil // the agent limits how long shutdown waits
+				continue
+			}
+			if call.Abortable && syscall.Kill(int(p.pid), syscall.SIGTERM) == nil {
+				over = nil
 				continue
 			}
 			err := errdefs.Errorf(errdefs.ErrUnavailable, "%s is still running (process %d): %w", call.Command(), p.pid, ctx.Err())

@@ -101,7 +101,7 @@ type AgentServiceClient interface {
 	// EndCopy ends a CopyFiles, and returns when nothing is left of it.
 	EndCopy(ctx context.Context, in *EndCopyRequest, opts ...grpc.CallOption) (*EndCopyResponse, error)
 	// BackUpGuest has Proxmox back up a guest's VM, and deletes no archive. It returns Refused if the VM is not that guest. When
-	// the caller disconnects, the backup continues.
+	// the caller disconnects, the backup is aborted.
 	BackUpGuest(ctx context.Context, in *BackUpGuestRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpGuestResponse], error)
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(ctx context.Context, in *OrphansRequest, opts ...grpc.CallOption) (*OrphansResponse, error)
@@ -560,7 +560,7 @@ type AgentServiceServer interface {
 	// EndCopy ends a CopyFiles, and returns when nothing is left of it.
 	EndCopy(context.Context, *EndCopyRequest) (*EndCopyResponse, error)
 	// BackUpGuest has Proxmox back up a guest's VM, and deletes no archive. It returns Refused if the VM is not that guest. When
-	// the caller disconnects, the backup continues.
+	// the caller disconnects, the backup is aborted.
 	BackUpGuest(*BackUpGuestRequest, grpc.ServerStreamingServer[BackUpGuestResponse]) error
 	// Orphans lists volumes on this host that are in no configuration of a VM or container. It can start processes.
 	Orphans(context.Context, *OrphansRequest) (*OrphansResponse, error)

@@ -87,6 +87,10 @@ const (
 	OperationKind_OPERATION_KIND_REBOOT OperationKind = 221
 	// Restore files from the backups of VMs.
 	OperationKind_OPERATION_KIND_RESTORE_FILES OperationKind = 1040
+	// Test the newest archives of the guests of all Specs.
+	OperationKind_OPERATION_KIND_TEST_VOLUMES OperationKind = 1041
+	// Have Proxmox back up the guests of all Specs with backups.storage.
+	OperationKind_OPERATION_KIND_BACK_UP_GUESTS OperationKind = 1042
 )
 
 // Enum value maps for OperationKind.
@@ -120,6 +124,8 @@ var (
 		220:  "OPERATION_KIND_UPDATE",
 		221:  "OPERATION_KIND_REBOOT",
 		1040: "OPERATION_KIND_RESTORE_FILES",
+		1041: "OPERATION_KIND_TEST_VOLUMES",
+		1042: "OPERATION_KIND_BACK_UP_GUESTS",
 	}
 	OperationKind_value = map[string]int32{
 		"OPERATION_KIND_UNSPECIFIED":       0,
@@ -150,6 +156,8 @@ var (
 		"OPERATION_KIND_UPDATE":            220,
 		"OPERATION_KIND_REBOOT":            221,
 		"OPERATION_KIND_RESTORE_FILES":     1040,
+		"OPERATION_KIND_TEST_VOLUMES":      1041,
+		"OPERATION_KIND_BACK_UP_GUESTS":    1042,
 	}
 )
 
@@ -400,7 +408,8 @@ type Operation struct {
 	DataDisks bool `protobuf:"varint,70,opt,name=data_disks,json=dataDisks,proto3" json:"data_disks,omitempty"`
 	// Whether it is about all guests of the Spec; for start and stop. For update: about all hosts too.
 	All bool `protobuf:"varint,220,opt,name=all,proto3" json:"all,omitempty"`
-	// The guests and hosts; for update and reboot. For update, empty is all guests.
+	// The guests and hosts for update and reboot, the guests for a backup, and the guests and volumes for a test. Except for reboot,
+	// empty is all guests.
 	Names []string `protobuf:"bytes,221,rep,name=names,proto3" json:"names,omitempty"`
 	// The guests and hosts whose failed updates no longer block the same package versions on other machines; for update. For
 	// restore, the servers outside the Spec that count as stopped.
@@ -412,7 +421,9 @@ type Operation struct {
 	// For OPERATION_KIND_FREE, the VMs to destroy.
 	Vmids []int32 `protobuf:"varint,950,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
 	// For a restore of files, what to restore.
-	Files         *FilesRequest `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
+	Files *FilesRequest `protobuf:"bytes,1040,opt,name=files,proto3" json:"files,omitempty"`
+	// For a test, whether the failures of the last test count as the normal state from now on.
+	Accept        bool `protobuf:"varint,1041,opt,name=accept,proto3" json:"accept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -585,6 +596,13 @@ func (x *Operation) GetFiles() *FilesRequest {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *Operation) GetAccept() bool {
+	if x != nil {
+		return x.Accept
+	}
+	return false
 }
 
 // FilesRequest asks for files from the backups of VMs.
@@ -2761,8 +2779,10 @@ type StatusResponse struct {
 	Cluster *ClusterStatus `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	// When the state was observed.
 	At *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=at,proto3" json:"at,omitempty"`
-	// The current run; 0 when there is none.
+	// The current run, preferably the one that holds the fleet's lock; 0 when there is none. Routine runs do not count.
 	Run int64 `protobuf:"varint,6,opt,name=run,proto3" json:"run,omitempty"`
+	// Whether no run holds that lock, so that the current run explains no fault of a guest.
+	RunIsUnlocked bool `protobuf:"varint,1040,opt,name=run_is_unlocked,json=runIsUnlocked,proto3" json:"run_is_unlocked,omitempty"`
 	// Why all changes are paused, by whom and since when; empty when they are not.
 	Paused string `protobuf:"bytes,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	// Complete and partial image files on the hosts that answer, by name, host and digest.
@@ -2881,6 +2901,13 @@ func (x *StatusResponse) GetRun() int64 {
 		return x.Run
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetRunIsUnlocked() bool {
+	if x != nil {
+		return x.RunIsUnlocked
+	}
+	return false
 }
 
 func (x *StatusResponse) GetPaused() string {
@@ -3840,7 +3867,11 @@ type RunRecord struct {
 	// What a run in the window for updates has done, for its notification; empty for other runs.
 	Result string `protobuf:"bytes,220,opt,name=result,proto3" json:"result,omitempty"`
 	// Whether it is a run of hlctl selftest, which notifies nobody.
-	Selftest      bool `protobuf:"varint,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
+	Selftest bool `protobuf:"varint,250,opt,name=selftest,proto3" json:"selftest,omitempty"`
+	// Whether it is an unattended test or pruning. Such runs have a history of their own, and notify nobody.
+	Routine bool `protobuf:"varint,1040,opt,name=routine,proto3" json:"routine,omitempty"`
+	// What an active run has reported last. Only ListRuns sets it.
+	Progress      string `protobuf:"bytes,1041,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3959,6 +3990,20 @@ func (x *RunRecord) GetSelftest() bool {
 	return false
 }
 
+func (x *RunRecord) GetRoutine() bool {
+	if x != nil {
+		return x.Routine
+	}
+	return false
+}
+
+func (x *RunRecord) GetProgress() string {
+	if x != nil {
+		return x.Progress
+	}
+	return ""
+}
+
 // ListRunsRequest asks for the latest runs.
 type ListRunsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4054,7 +4099,7 @@ func (x *ListRunsResponse) GetRuns() []*RunRecord {
 // FollowRunRequest names a run.
 type FollowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The run's number; 0 is the latest run and, with follow, the later phases of its goal.
+	// The run's number; 0 is the latest run. With follow, 0 prefers an active run, and includes the later phases of its goal.
 	Run int64 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	// Whether to continue until the run ends.
 	Follow        bool `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
@@ -8112,7 +8157,7 @@ type CreateBackupResponse struct {
 	Places []*BackupStatus `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
 	// All etcd snapshots in it.
 	Snapshots []*v1.Snapshot `protobuf:"bytes,4,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	// Whether a Spec has backups.storage, so that BackUpGuests has something to do.
+	// Whether a Spec has backups.storage, so that there are guests to back up.
 	BacksUpGuests bool `protobuf:"varint,5,opt,name=backs_up_guests,json=backsUpGuests,proto3" json:"backs_up_guests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8176,308 +8221,6 @@ func (x *CreateBackupResponse) GetBacksUpGuests() bool {
 	return false
 }
 
-// BackUpGuestsRequest selects the guests.
-type BackUpGuestsRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guests; empty for all that have a backup job.
-	Guests        []string `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *BackUpGuestsRequest) Reset() {
-	*x = BackUpGuestsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *BackUpGuestsRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*BackUpGuestsRequest) ProtoMessage() {}
-
-func (x *BackUpGuestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use BackUpGuestsRequest.ProtoReflect.Descriptor instead.
-func (*BackUpGuestsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{100}
-}
-
-func (x *BackUpGuestsRequest) GetGuests() []string {
-	if x != nil {
-		return x.Guests
-	}
-	return nil
-}
-
-// BackUpGuestsResponse is the list of the backups to make, or an event about one of them.
-type BackUpGuestsResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The backups; only in the first message.
-	Backups []*GuestBackup `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
-	// An event whose step is the guest's name; in each later message.
-	Event         *v1.Event `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *BackUpGuestsResponse) Reset() {
-	*x = BackUpGuestsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *BackUpGuestsResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*BackUpGuestsResponse) ProtoMessage() {}
-
-func (x *BackUpGuestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use BackUpGuestsResponse.ProtoReflect.Descriptor instead.
-func (*BackUpGuestsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{101}
-}
-
-func (x *BackUpGuestsResponse) GetBackups() []*GuestBackup {
-	if x != nil {
-		return x.Backups
-	}
-	return nil
-}
-
-func (x *BackUpGuestsResponse) GetEvent() *v1.Event {
-	if x != nil {
-		return x.Event
-	}
-	return nil
-}
-
-// GuestBackup is a backup of a guest's VM that is about to be made.
-type GuestBackup struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guest.
-	Guest string `protobuf:"bytes,1,opt,name=guest,proto3" json:"guest,omitempty"`
-	// The host that has its VM, or should have it.
-	Host string `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
-	// The storage for the archive.
-	Storage       string `protobuf:"bytes,3,opt,name=storage,proto3" json:"storage,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *GuestBackup) Reset() {
-	*x = GuestBackup{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *GuestBackup) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*GuestBackup) ProtoMessage() {}
-
-func (x *GuestBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use GuestBackup.ProtoReflect.Descriptor instead.
-func (*GuestBackup) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{102}
-}
-
-func (x *GuestBackup) GetGuest() string {
-	if x != nil {
-		return x.Guest
-	}
-	return ""
-}
-
-func (x *GuestBackup) GetHost() string {
-	if x != nil {
-		return x.Host
-	}
-	return ""
-}
-
-func (x *GuestBackup) GetStorage() string {
-	if x != nil {
-		return x.Storage
-	}
-	return ""
-}
-
-// TestVolumesRequest asks for a test of the newest backups of guests.
-type TestVolumesRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The guests, their pools or their volumes; empty for all.
-	Guests []string `protobuf:"bytes,1,rep,name=guests,proto3" json:"guests,omitempty"`
-	// Whether the failures of the last test count as the normal state from now on.
-	Accept bool `protobuf:"varint,2,opt,name=accept,proto3" json:"accept,omitempty"`
-	// Whether only the first message is wanted, and nothing is done.
-	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// A random id by which StopGoal stops the test.
-	StopId        string `protobuf:"bytes,5,opt,name=stop_id,json=stopId,proto3" json:"stop_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TestVolumesRequest) Reset() {
-	*x = TestVolumesRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TestVolumesRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TestVolumesRequest) ProtoMessage() {}
-
-func (x *TestVolumesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TestVolumesRequest.ProtoReflect.Descriptor instead.
-func (*TestVolumesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{103}
-}
-
-func (x *TestVolumesRequest) GetGuests() []string {
-	if x != nil {
-		return x.Guests
-	}
-	return nil
-}
-
-func (x *TestVolumesRequest) GetAccept() bool {
-	if x != nil {
-		return x.Accept
-	}
-	return false
-}
-
-func (x *TestVolumesRequest) GetDryRun() bool {
-	if x != nil {
-		return x.DryRun
-	}
-	return false
-}
-
-func (x *TestVolumesRequest) GetStopId() string {
-	if x != nil {
-		return x.StopId
-	}
-	return ""
-}
-
-// TestVolumesResponse is the plan of a test, an event, or the result for one guest.
-type TestVolumesResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// A step for each guest whose backup is opened, and notes about the others; only in the first message.
-	Plan *v1.Plan `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
-	// An event of a step.
-	Event *v1.Event `protobuf:"bytes,2,opt,name=event,proto3" json:"event,omitempty"`
-	// The results for the volumes of one guest.
-	Results       []*v1.VolumeTest `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TestVolumesResponse) Reset() {
-	*x = TestVolumesResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TestVolumesResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TestVolumesResponse) ProtoMessage() {}
-
-func (x *TestVolumesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TestVolumesResponse.ProtoReflect.Descriptor instead.
-func (*TestVolumesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{104}
-}
-
-func (x *TestVolumesResponse) GetPlan() *v1.Plan {
-	if x != nil {
-		return x.Plan
-	}
-	return nil
-}
-
-func (x *TestVolumesResponse) GetEvent() *v1.Event {
-	if x != nil {
-		return x.Event
-	}
-	return nil
-}
-
-func (x *TestVolumesResponse) GetResults() []*v1.VolumeTest {
-	if x != nil {
-		return x.Results
-	}
-	return nil
-}
-
 // ListBackupsRequest asks for the backups of the fleet.
 type ListBackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8487,7 +8230,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8242,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8255,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{105}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{100}
 }
 
 // BackupCopy is a backup at one destination.
@@ -8530,7 +8273,7 @@ type BackupCopy struct {
 
 func (x *BackupCopy) Reset() {
 	*x = BackupCopy{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8542,7 +8285,7 @@ func (x *BackupCopy) String() string {
 func (*BackupCopy) ProtoMessage() {}
 
 func (x *BackupCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8555,7 +8298,7 @@ func (x *BackupCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupCopy.ProtoReflect.Descriptor instead.
 func (*BackupCopy) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{106}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *BackupCopy) GetFile() *v1.BackupFile {
@@ -8592,7 +8335,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8604,7 +8347,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8617,7 +8360,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{107}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListBackupsResponse) GetCopies() []*BackupCopy {
@@ -8645,7 +8388,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8657,7 +8400,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8670,7 +8413,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{108}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -8691,7 +8434,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8703,7 +8446,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8716,7 +8459,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{109}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -8743,7 +8486,7 @@ type MissingVolume struct {
 
 func (x *MissingVolume) Reset() {
 	*x = MissingVolume{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8755,7 +8498,7 @@ func (x *MissingVolume) String() string {
 func (*MissingVolume) ProtoMessage() {}
 
 func (x *MissingVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[110]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8768,7 +8511,7 @@ func (x *MissingVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingVolume.ProtoReflect.Descriptor instead.
 func (*MissingVolume) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{110}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MissingVolume) GetVolume() *v1.LocalVolume {
@@ -8812,7 +8555,7 @@ type InspectK3SRequest struct {
 
 func (x *InspectK3SRequest) Reset() {
 	*x = InspectK3SRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8824,7 +8567,7 @@ func (x *InspectK3SRequest) String() string {
 func (*InspectK3SRequest) ProtoMessage() {}
 
 func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[111]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8837,7 +8580,7 @@ func (x *InspectK3SRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SRequest.ProtoReflect.Descriptor instead.
 func (*InspectK3SRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{111}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *InspectK3SRequest) GetHost() string {
@@ -8865,7 +8608,7 @@ type InspectK3SResponse struct {
 
 func (x *InspectK3SResponse) Reset() {
 	*x = InspectK3SResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8877,7 +8620,7 @@ func (x *InspectK3SResponse) String() string {
 func (*InspectK3SResponse) ProtoMessage() {}
 
 func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[112]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8890,7 +8633,7 @@ func (x *InspectK3SResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectK3SResponse.ProtoReflect.Descriptor instead.
 func (*InspectK3SResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{112}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *InspectK3SResponse) GetK3S() map[int32]*v1.K3SLook {
@@ -8911,7 +8654,7 @@ type DescribeHostRequest struct {
 
 func (x *DescribeHostRequest) Reset() {
 	*x = DescribeHostRequest{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8923,7 +8666,7 @@ func (x *DescribeHostRequest) String() string {
 func (*DescribeHostRequest) ProtoMessage() {}
 
 func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[113]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8936,7 +8679,7 @@ func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
 func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{113}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DescribeHostRequest) GetHost() string {
@@ -8957,7 +8700,7 @@ type DescribeHostResponse struct {
 
 func (x *DescribeHostResponse) Reset() {
 	*x = DescribeHostResponse{}
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[114]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8969,7 +8712,7 @@ func (x *DescribeHostResponse) String() string {
 func (*DescribeHostResponse) ProtoMessage() {}
 
 func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_controller_v1_controller_proto_msgTypes[114]
+	mi := &file_homelab_controller_v1_controller_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8982,7 +8725,7 @@ func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
 func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{114}
+	return file_homelab_controller_v1_controller_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
@@ -8996,7 +8739,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!homelab/controller/v1/files.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xdd\x04\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!homelab/controller/v1/files.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xf6\x04\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -9020,7 +8763,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
 	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\x12\x15\n" +
 	"\x05vmids\x18\xb6\a \x03(\x05R\x05vmids\x12:\n" +
-	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\"\x82\x02\n" +
+	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\x12\x17\n" +
+	"\x06accept\x18\x91\b \x01(\bR\x06accept\"\x82\x02\n" +
 	"\fFilesRequest\x12\x18\n" +
 	"\atargets\x18\x01 \x03(\tR\atargets\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x120\n" +
@@ -9232,14 +8976,15 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05fresh\x18\x01 \x01(\bR\x05fresh\x12\x14\n" +
 	"\x05looks\x18\x02 \x01(\bR\x05looks\x12$\n" +
-	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xd6\x0f\n" +
+	"\rlist_archives\x18\x8c\x06 \x01(\bR\flistArchives\"\xff\x0f\n" +
 	"\x0eStatusResponse\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\tR\x05fleet\x12,\n" +
 	"\x05hosts\x18\x02 \x03(\v2\x16.homelab.v1.HostStatusR\x05hosts\x12:\n" +
 	"\x06guests\x18\x03 \x03(\v2\".homelab.controller.v1.GuestStatusR\x06guests\x12>\n" +
 	"\acluster\x18\x04 \x01(\v2$.homelab.controller.v1.ClusterStatusR\acluster\x12*\n" +
 	"\x02at\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x10\n" +
-	"\x03run\x18\x06 \x01(\x03R\x03run\x12\x16\n" +
+	"\x03run\x18\x06 \x01(\x03R\x03run\x12'\n" +
+	"\x0frun_is_unlocked\x18\x90\b \x01(\bR\rrunIsUnlocked\x12\x16\n" +
 	"\x06paused\x18\a \x01(\tR\x06paused\x12:\n" +
 	"\x06images\x18\b \x03(\v2\".homelab.controller.v1.ImageStatusR\x06images\x12@\n" +
 	"\x06ending\x18\t \x03(\v2(.homelab.controller.v1.CertificateStatusR\x06ending\x12(\n" +
@@ -9344,7 +9089,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xf0\x02\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xa8\x03\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -9358,7 +9103,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06guests\x18\n" +
 	" \x03(\tR\x06guests\x12\x17\n" +
 	"\x06result\x18\xdc\x01 \x01(\tR\x06result\x12\x1b\n" +
-	"\bselftest\x18\xfa\x01 \x01(\bR\bselftest\"'\n" +
+	"\bselftest\x18\xfa\x01 \x01(\bR\bselftest\x12\x19\n" +
+	"\aroutine\x18\x90\b \x01(\bR\aroutine\x12\x1b\n" +
+	"\bprogress\x18\x91\b \x01(\tR\bprogress\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
@@ -9618,25 +9365,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\v2\x16.homelab.v1.BackupFileR\x04file\x12;\n" +
 	"\x06places\x18\x03 \x03(\v2#.homelab.controller.v1.BackupStatusR\x06places\x122\n" +
 	"\tsnapshots\x18\x04 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12&\n" +
-	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuestsJ\x04\b\x02\x10\x03R\bsnapshot\"-\n" +
-	"\x13BackUpGuestsRequest\x12\x16\n" +
-	"\x06guests\x18\x01 \x03(\tR\x06guests\"}\n" +
-	"\x14BackUpGuestsResponse\x12<\n" +
-	"\abackups\x18\x01 \x03(\v2\".homelab.controller.v1.GuestBackupR\abackups\x12'\n" +
-	"\x05event\x18\x02 \x01(\v2\x11.homelab.v1.EventR\x05event\"Q\n" +
-	"\vGuestBackup\x12\x14\n" +
-	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
-	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
-	"\astorage\x18\x03 \x01(\tR\astorage\"\x85\x01\n" +
-	"\x12TestVolumesRequest\x12\x16\n" +
-	"\x06guests\x18\x01 \x03(\tR\x06guests\x12\x16\n" +
-	"\x06accept\x18\x02 \x01(\bR\x06accept\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x17\n" +
-	"\astop_id\x18\x05 \x01(\tR\x06stopIdJ\x04\b\x04\x10\x05R\astorage\"\x96\x01\n" +
-	"\x13TestVolumesResponse\x12$\n" +
-	"\x04plan\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\x04plan\x12'\n" +
-	"\x05event\x18\x02 \x01(\v2\x11.homelab.v1.EventR\x05event\x120\n" +
-	"\aresults\x18\x03 \x03(\v2\x16.homelab.v1.VolumeTestR\aresults\"\x14\n" +
+	"\x0fbacks_up_guests\x18\x05 \x01(\bR\rbacksUpGuestsJ\x04\b\x02\x10\x03R\bsnapshot\"\x14\n" +
 	"\x12ListBackupsRequest\"\x8a\x01\n" +
 	"\n" +
 	"BackupCopy\x12*\n" +
@@ -9666,7 +9395,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13DescribeHostRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\"B\n" +
 	"\x14DescribeHostResponse\x12*\n" +
-	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts*\xbb\x06\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts*\x81\a\n" +
 	"\rOperationKind\x12\x1e\n" +
 	"\x1aOPERATION_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17OPERATION_KIND_RECREATE\x10\x01\x12\x19\n" +
@@ -9696,7 +9425,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x13OPERATION_KIND_FREE\x10e\x12\x1a\n" +
 	"\x15OPERATION_KIND_UPDATE\x10\xdc\x01\x12\x1a\n" +
 	"\x15OPERATION_KIND_REBOOT\x10\xdd\x01\x12!\n" +
-	"\x1cOPERATION_KIND_RESTORE_FILES\x10\x90\b*\x83\x01\n" +
+	"\x1cOPERATION_KIND_RESTORE_FILES\x10\x90\b\x12 \n" +
+	"\x1bOPERATION_KIND_TEST_VOLUMES\x10\x91\b\x12\"\n" +
+	"\x1dOPERATION_KIND_BACK_UP_GUESTS\x10\x92\b*\x83\x01\n" +
 	"\x06Health\x12\x16\n" +
 	"\x12HEALTH_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHEALTH_HEALTHY\x10\x01\x12\x12\n" +
@@ -9716,7 +9447,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x1cBACKUP_PLACE_KIND_CONTROLLER\x10\x01\x12\x1b\n" +
 	"\x17BACKUP_PLACE_KIND_HOSTS\x10\x02\x12\x1c\n" +
 	"\x18BACKUP_PLACE_KIND_FOLDER\x10\x03\x12\x18\n" +
-	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xc4 \n" +
+	"\x14BACKUP_PLACE_KIND_S3\x10\x042\xf1\x1e\n" +
 	"\x11ControllerService\x12O\n" +
 	"\x04Plan\x12\".homelab.controller.v1.PlanRequest\x1a#.homelab.controller.v1.PlanResponse\x12T\n" +
 	"\x05Apply\x12#.homelab.controller.v1.ApplyRequest\x1a$.homelab.controller.v1.ApplyResponse0\x01\x12[\n" +
@@ -9737,9 +9468,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\rListSnapshots\x12+.homelab.controller.v1.ListSnapshotsRequest\x1a,.homelab.controller.v1.ListSnapshotsResponse\x12p\n" +
 	"\x0fDeleteSnapshots\x12-.homelab.controller.v1.DeleteSnapshotsRequest\x1a..homelab.controller.v1.DeleteSnapshotsResponse\x12X\n" +
 	"\aGetSpec\x12%.homelab.controller.v1.GetSpecRequest\x1a&.homelab.controller.v1.GetSpecResponse\x12g\n" +
-	"\fCreateBackup\x12*.homelab.controller.v1.CreateBackupRequest\x1a+.homelab.controller.v1.CreateBackupResponse\x12i\n" +
-	"\fBackUpGuests\x12*.homelab.controller.v1.BackUpGuestsRequest\x1a+.homelab.controller.v1.BackUpGuestsResponse0\x01\x12f\n" +
-	"\vTestVolumes\x12).homelab.controller.v1.TestVolumesRequest\x1a*.homelab.controller.v1.TestVolumesResponse0\x01\x12^\n" +
+	"\fCreateBackup\x12*.homelab.controller.v1.CreateBackupRequest\x1a+.homelab.controller.v1.CreateBackupResponse\x12^\n" +
 	"\tListFiles\x12'.homelab.controller.v1.ListFilesRequest\x1a(.homelab.controller.v1.ListFilesResponse\x12d\n" +
 	"\vListBackups\x12).homelab.controller.v1.ListBackupsRequest\x1a*.homelab.controller.v1.ListBackupsResponse\x12`\n" +
 	"\tGetBackup\x12'.homelab.controller.v1.GetBackupRequest\x1a(.homelab.controller.v1.GetBackupResponse0\x01\x12^\n" +
@@ -9777,7 +9506,7 @@ func file_homelab_controller_v1_controller_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_controller_v1_controller_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_homelab_controller_v1_controller_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(OperationKind)(0),                // 0: homelab.controller.v1.OperationKind
 	(Health)(0),                       // 1: homelab.controller.v1.Health
@@ -9883,332 +9612,318 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*BackupStatus)(nil),              // 101: homelab.controller.v1.BackupStatus
 	(*CreateBackupRequest)(nil),       // 102: homelab.controller.v1.CreateBackupRequest
 	(*CreateBackupResponse)(nil),      // 103: homelab.controller.v1.CreateBackupResponse
-	(*BackUpGuestsRequest)(nil),       // 104: homelab.controller.v1.BackUpGuestsRequest
-	(*BackUpGuestsResponse)(nil),      // 105: homelab.controller.v1.BackUpGuestsResponse
-	(*GuestBackup)(nil),               // 106: homelab.controller.v1.GuestBackup
-	(*TestVolumesRequest)(nil),        // 107: homelab.controller.v1.TestVolumesRequest
-	(*TestVolumesResponse)(nil),       // 108: homelab.controller.v1.TestVolumesResponse
-	(*ListBackupsRequest)(nil),        // 109: homelab.controller.v1.ListBackupsRequest
-	(*BackupCopy)(nil),                // 110: homelab.controller.v1.BackupCopy
-	(*ListBackupsResponse)(nil),       // 111: homelab.controller.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),          // 112: homelab.controller.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),         // 113: homelab.controller.v1.GetBackupResponse
-	(*MissingVolume)(nil),             // 114: homelab.controller.v1.MissingVolume
-	(*InspectK3SRequest)(nil),         // 115: homelab.controller.v1.InspectK3sRequest
-	(*InspectK3SResponse)(nil),        // 116: homelab.controller.v1.InspectK3sResponse
-	(*DescribeHostRequest)(nil),       // 117: homelab.controller.v1.DescribeHostRequest
-	(*DescribeHostResponse)(nil),      // 118: homelab.controller.v1.DescribeHostResponse
-	nil,                               // 119: homelab.controller.v1.StatusResponse.FirstSeenEntry
-	nil,                               // 120: homelab.controller.v1.StatusResponse.SilentControllersEntry
-	nil,                               // 121: homelab.controller.v1.StatusResponse.AdviceEntry
-	nil,                               // 122: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	nil,                               // 123: homelab.controller.v1.StatusResponse.NotifyFailuresEntry
-	nil,                               // 124: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	nil,                               // 125: homelab.controller.v1.InspectK3sResponse.K3sEntry
-	(*timestamppb.Timestamp)(nil),     // 126: google.protobuf.Timestamp
-	(*v1.Plan)(nil),                   // 127: homelab.v1.Plan
-	(*v1.HostStatus)(nil),             // 128: homelab.v1.HostStatus
-	(*v1.Event)(nil),                  // 129: homelab.v1.Event
-	(*v1.Summary)(nil),                // 130: homelab.v1.Summary
-	(v1.Power)(0),                     // 131: homelab.v1.Power
-	(v1.Role)(0),                      // 132: homelab.v1.Role
-	(*v1.GuestLook)(nil),              // 133: homelab.v1.GuestLook
-	(*v1.Hardware)(nil),               // 134: homelab.v1.Hardware
-	(*v1.Mount)(nil),                  // 135: homelab.v1.Mount
-	(*v1.WayOut)(nil),                 // 136: homelab.v1.WayOut
-	(*v1.LocalVolume)(nil),            // 137: homelab.v1.LocalVolume
-	(*v1.Maintenance)(nil),            // 138: homelab.v1.Maintenance
-	(*v1.Note)(nil),                   // 139: homelab.v1.Note
-	(*v1.VolumeStatus)(nil),           // 140: homelab.v1.VolumeStatus
-	(*v1.FailedBackup)(nil),           // 141: homelab.v1.FailedBackup
-	(*v1.SetAsideFiles)(nil),          // 142: homelab.v1.SetAsideFiles
-	(*v1.VolumeTest)(nil),             // 143: homelab.v1.VolumeTest
-	(*v1.Fact)(nil),                   // 144: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 145: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 146: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 147: homelab.v1.Datastore
-	(*v1.AddOnFault)(nil),             // 148: homelab.v1.AddOnFault
-	(*v1.Application)(nil),            // 149: homelab.v1.Application
-	(*v1.EtcdMember)(nil),             // 150: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 151: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 152: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 153: homelab.v1.PodFindings
-	(*v1.BackupSpace)(nil),            // 154: homelab.v1.BackupSpace
-	(*v1.UnprunedArchive)(nil),        // 155: homelab.v1.UnprunedArchive
-	(*v1.JobHandover)(nil),            // 156: homelab.v1.JobHandover
-	(v1.ImageType)(0),                 // 157: homelab.v1.ImageType
-	(v1.Verification)(0),              // 158: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 159: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 160: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 161: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 162: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 163: homelab.v1.BackupFile
-	(*v1.Evidence)(nil),               // 164: homelab.v1.Evidence
-	(*v1.K3SLook)(nil),                // 165: homelab.v1.K3sLook
-	(*ListFilesRequest)(nil),          // 166: homelab.controller.v1.ListFilesRequest
-	(*ListFilesResponse)(nil),         // 167: homelab.controller.v1.ListFilesResponse
+	(*ListBackupsRequest)(nil),        // 104: homelab.controller.v1.ListBackupsRequest
+	(*BackupCopy)(nil),                // 105: homelab.controller.v1.BackupCopy
+	(*ListBackupsResponse)(nil),       // 106: homelab.controller.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),          // 107: homelab.controller.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),         // 108: homelab.controller.v1.GetBackupResponse
+	(*MissingVolume)(nil),             // 109: homelab.controller.v1.MissingVolume
+	(*InspectK3SRequest)(nil),         // 110: homelab.controller.v1.InspectK3sRequest
+	(*InspectK3SResponse)(nil),        // 111: homelab.controller.v1.InspectK3sResponse
+	(*DescribeHostRequest)(nil),       // 112: homelab.controller.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),      // 113: homelab.controller.v1.DescribeHostResponse
+	nil,                               // 114: homelab.controller.v1.StatusResponse.FirstSeenEntry
+	nil,                               // 115: homelab.controller.v1.StatusResponse.SilentControllersEntry
+	nil,                               // 116: homelab.controller.v1.StatusResponse.AdviceEntry
+	nil,                               // 117: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	nil,                               // 118: homelab.controller.v1.StatusResponse.NotifyFailuresEntry
+	nil,                               // 119: homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	nil,                               // 120: homelab.controller.v1.InspectK3sResponse.K3sEntry
+	(*timestamppb.Timestamp)(nil),     // 121: google.protobuf.Timestamp
+	(*v1.Plan)(nil),                   // 122: homelab.v1.Plan
+	(*v1.HostStatus)(nil),             // 123: homelab.v1.HostStatus
+	(*v1.Event)(nil),                  // 124: homelab.v1.Event
+	(*v1.Summary)(nil),                // 125: homelab.v1.Summary
+	(v1.Power)(0),                     // 126: homelab.v1.Power
+	(v1.Role)(0),                      // 127: homelab.v1.Role
+	(*v1.GuestLook)(nil),              // 128: homelab.v1.GuestLook
+	(*v1.Hardware)(nil),               // 129: homelab.v1.Hardware
+	(*v1.Mount)(nil),                  // 130: homelab.v1.Mount
+	(*v1.WayOut)(nil),                 // 131: homelab.v1.WayOut
+	(*v1.LocalVolume)(nil),            // 132: homelab.v1.LocalVolume
+	(*v1.Maintenance)(nil),            // 133: homelab.v1.Maintenance
+	(*v1.Note)(nil),                   // 134: homelab.v1.Note
+	(*v1.VolumeStatus)(nil),           // 135: homelab.v1.VolumeStatus
+	(*v1.FailedBackup)(nil),           // 136: homelab.v1.FailedBackup
+	(*v1.SetAsideFiles)(nil),          // 137: homelab.v1.SetAsideFiles
+	(*v1.VolumeTest)(nil),             // 138: homelab.v1.VolumeTest
+	(*v1.Fact)(nil),                   // 139: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 140: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 141: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 142: homelab.v1.Datastore
+	(*v1.AddOnFault)(nil),             // 143: homelab.v1.AddOnFault
+	(*v1.Application)(nil),            // 144: homelab.v1.Application
+	(*v1.EtcdMember)(nil),             // 145: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 146: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 147: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 148: homelab.v1.PodFindings
+	(*v1.BackupSpace)(nil),            // 149: homelab.v1.BackupSpace
+	(*v1.UnprunedArchive)(nil),        // 150: homelab.v1.UnprunedArchive
+	(*v1.JobHandover)(nil),            // 151: homelab.v1.JobHandover
+	(v1.ImageType)(0),                 // 152: homelab.v1.ImageType
+	(v1.Verification)(0),              // 153: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 154: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 155: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 156: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 157: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 158: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 159: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 160: homelab.v1.K3sLook
+	(*ListFilesRequest)(nil),          // 161: homelab.controller.v1.ListFilesRequest
+	(*ListFilesResponse)(nil),         // 162: homelab.controller.v1.ListFilesResponse
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
 	5,   // 1: homelab.controller.v1.Operation.files:type_name -> homelab.controller.v1.FilesRequest
-	126, // 2: homelab.controller.v1.FilesRequest.since:type_name -> google.protobuf.Timestamp
-	126, // 3: homelab.controller.v1.FilesRequest.before:type_name -> google.protobuf.Timestamp
+	121, // 2: homelab.controller.v1.FilesRequest.since:type_name -> google.protobuf.Timestamp
+	121, // 3: homelab.controller.v1.FilesRequest.before:type_name -> google.protobuf.Timestamp
 	6,   // 4: homelab.controller.v1.FilesRequest.zone:type_name -> homelab.controller.v1.ZonePeriod
-	126, // 5: homelab.controller.v1.ZonePeriod.since:type_name -> google.protobuf.Timestamp
+	121, // 5: homelab.controller.v1.ZonePeriod.since:type_name -> google.protobuf.Timestamp
 	4,   // 6: homelab.controller.v1.PlanRequest.operation:type_name -> homelab.controller.v1.Operation
-	127, // 7: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
-	128, // 8: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
+	122, // 7: homelab.controller.v1.PlanResponse.plan:type_name -> homelab.v1.Plan
+	123, // 8: homelab.controller.v1.PlanResponse.hosts:type_name -> homelab.v1.HostStatus
 	13,  // 9: homelab.controller.v1.PlanResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	4,   // 10: homelab.controller.v1.ApplyRequest.operation:type_name -> homelab.controller.v1.Operation
-	129, // 11: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
-	127, // 12: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
-	130, // 13: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
-	127, // 14: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
-	131, // 15: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
+	124, // 11: homelab.controller.v1.ApplyResponse.event:type_name -> homelab.v1.Event
+	122, // 12: homelab.controller.v1.ApplyResponse.changed_plan:type_name -> homelab.v1.Plan
+	125, // 13: homelab.controller.v1.ApplyResponse.summary:type_name -> homelab.v1.Summary
+	122, // 14: homelab.controller.v1.ApplyResponse.plan:type_name -> homelab.v1.Plan
+	126, // 15: homelab.controller.v1.GuestStatus.power:type_name -> homelab.v1.Power
 	1,   // 16: homelab.controller.v1.GuestStatus.health:type_name -> homelab.controller.v1.Health
-	132, // 17: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
-	133, // 18: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
-	126, // 19: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
-	126, // 20: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
-	134, // 21: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
+	127, // 17: homelab.controller.v1.GuestStatus.role:type_name -> homelab.v1.Role
+	128, // 18: homelab.controller.v1.GuestStatus.look:type_name -> homelab.v1.GuestLook
+	121, // 19: homelab.controller.v1.GuestStatus.since:type_name -> google.protobuf.Timestamp
+	121, // 20: homelab.controller.v1.GuestStatus.until:type_name -> google.protobuf.Timestamp
+	129, // 21: homelab.controller.v1.GuestStatus.hardware:type_name -> homelab.v1.Hardware
 	15,  // 22: homelab.controller.v1.GuestStatus.old_vms:type_name -> homelab.controller.v1.OldVm
-	135, // 23: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
-	136, // 24: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
-	136, // 25: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
-	137, // 26: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
-	138, // 27: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
-	139, // 28: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
-	140, // 29: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	139, // 30: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
-	136, // 31: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
-	139, // 32: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
-	140, // 33: homelab.controller.v1.GuestStatus.data_disks:type_name -> homelab.v1.VolumeStatus
-	141, // 34: homelab.controller.v1.GuestStatus.failed_backup:type_name -> homelab.v1.FailedBackup
-	142, // 35: homelab.controller.v1.GuestStatus.set_aside:type_name -> homelab.v1.SetAsideFiles
+	130, // 23: homelab.controller.v1.GuestStatus.missing_mounts:type_name -> homelab.v1.Mount
+	131, // 24: homelab.controller.v1.GuestStatus.to_start:type_name -> homelab.v1.WayOut
+	131, // 25: homelab.controller.v1.GuestStatus.to_renew:type_name -> homelab.v1.WayOut
+	132, // 26: homelab.controller.v1.GuestStatus.unclaimed:type_name -> homelab.v1.LocalVolume
+	133, // 27: homelab.controller.v1.GuestStatus.maintenance:type_name -> homelab.v1.Maintenance
+	134, // 28: homelab.controller.v1.GuestStatus.undeclared_node:type_name -> homelab.v1.Note
+	135, // 29: homelab.controller.v1.GuestStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	134, // 30: homelab.controller.v1.GuestStatus.cannot_start:type_name -> homelab.v1.Note
+	131, // 31: homelab.controller.v1.GuestStatus.to_restore:type_name -> homelab.v1.WayOut
+	134, // 32: homelab.controller.v1.GuestStatus.stale_lock:type_name -> homelab.v1.Note
+	135, // 33: homelab.controller.v1.GuestStatus.data_disks:type_name -> homelab.v1.VolumeStatus
+	136, // 34: homelab.controller.v1.GuestStatus.failed_backup:type_name -> homelab.v1.FailedBackup
+	137, // 35: homelab.controller.v1.GuestStatus.set_aside:type_name -> homelab.v1.SetAsideFiles
 	14,  // 36: homelab.controller.v1.GuestStatus.copies:type_name -> homelab.controller.v1.GuestCopy
-	143, // 37: homelab.controller.v1.GuestStatus.tests:type_name -> homelab.v1.VolumeTest
-	144, // 38: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	145, // 39: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	144, // 40: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	138, // 37: homelab.controller.v1.GuestStatus.tests:type_name -> homelab.v1.VolumeTest
+	139, // 38: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	140, // 39: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	139, // 40: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
 	20,  // 41: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
 	19,  // 42: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	126, // 43: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	146, // 44: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	144, // 45: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	121, // 43: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	141, // 44: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	139, // 45: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
 	18,  // 46: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	114, // 47: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	147, // 48: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	109, // 47: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	142, // 48: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
 	17,  // 49: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	140, // 50: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	126, // 51: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	139, // 52: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	139, // 53: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	148, // 54: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	149, // 55: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
-	140, // 56: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
-	139, // 57: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	139, // 58: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	136, // 59: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	150, // 60: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	128, // 61: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	135, // 50: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	121, // 51: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	134, // 52: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	134, // 53: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	143, // 54: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	144, // 55: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
+	135, // 56: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
+	134, // 57: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	134, // 58: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	131, // 59: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	145, // 60: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	123, // 61: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
 	13,  // 62: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
 	16,  // 63: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	126, // 64: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	121, // 64: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
 	31,  // 65: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
 	78,  // 66: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	151, // 67: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	146, // 67: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
 	13,  // 68: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	119, // 69: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	120, // 70: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	114, // 69: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	115, // 70: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
 	101, // 71: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
 	29,  // 72: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
 	22,  // 73: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	121, // 74: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	116, // 74: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
 	25,  // 75: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	122, // 76: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	117, // 76: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
 	24,  // 77: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
 	23,  // 78: homelab.controller.v1.StatusResponse.alerting:type_name -> homelab.controller.v1.Alerting
-	123, // 79: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
-	139, // 80: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	126, // 81: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	136, // 82: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	118, // 79: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
+	134, // 80: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	121, // 81: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	131, // 82: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
 	30,  // 83: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	152, // 84: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	147, // 84: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
 	30,  // 85: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	153, // 86: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	154, // 87: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
-	155, // 88: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
-	156, // 89: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
-	126, // 90: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	136, // 91: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	157, // 92: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	158, // 93: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	126, // 94: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	126, // 95: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	130, // 96: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	148, // 86: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	149, // 87: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
+	150, // 88: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
+	151, // 89: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
+	121, // 90: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	131, // 91: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	152, // 92: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	153, // 93: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	121, // 94: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	121, // 95: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	125, // 96: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
 	32,  // 97: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	129, // 98: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	124, // 98: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
 	32,  // 99: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	126, // 100: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	121, // 100: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
 	44,  // 101: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
 	13,  // 102: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
 	30,  // 103: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	159, // 104: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	139, // 105: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	154, // 104: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	134, // 105: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
 	52,  // 106: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	151, // 107: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	160, // 108: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	161, // 109: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	139, // 110: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	124, // 111: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	161, // 112: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	161, // 113: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	139, // 114: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	126, // 115: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	146, // 107: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	155, // 108: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	156, // 109: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	134, // 110: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	119, // 111: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	156, // 112: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	156, // 113: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	134, // 114: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	121, // 115: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
 	59,  // 116: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	126, // 117: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	126, // 118: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	121, // 117: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	121, // 118: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
 	71,  // 119: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	64,  // 120: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	162, // 121: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	157, // 121: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
 	64,  // 122: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	126, // 123: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	126, // 124: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	126, // 125: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	121, // 123: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	121, // 124: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	121, // 125: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
 	64,  // 126: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
 	71,  // 127: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	126, // 128: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	126, // 129: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	126, // 130: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	121, // 128: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	121, // 129: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	121, // 130: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
 	71,  // 131: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
 	78,  // 132: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
 	78,  // 133: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	126, // 134: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	126, // 135: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	126, // 136: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	121, // 134: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	121, // 135: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	121, // 136: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
 	83,  // 137: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	83,  // 138: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
 	86,  // 139: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	2,   // 140: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	126, // 141: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	121, // 141: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
 	86,  // 142: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
 	91,  // 143: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	126, // 144: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
+	121, // 144: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
 	92,  // 145: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
 	92,  // 146: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
 	92,  // 147: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	126, // 148: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	121, // 148: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
 	3,   // 149: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	126, // 150: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	163, // 151: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	121, // 150: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	158, // 151: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
 	101, // 152: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	161, // 153: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	106, // 154: homelab.controller.v1.BackUpGuestsResponse.backups:type_name -> homelab.controller.v1.GuestBackup
-	129, // 155: homelab.controller.v1.BackUpGuestsResponse.event:type_name -> homelab.v1.Event
-	127, // 156: homelab.controller.v1.TestVolumesResponse.plan:type_name -> homelab.v1.Plan
-	129, // 157: homelab.controller.v1.TestVolumesResponse.event:type_name -> homelab.v1.Event
-	143, // 158: homelab.controller.v1.TestVolumesResponse.results:type_name -> homelab.v1.VolumeTest
-	163, // 159: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 160: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	110, // 161: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	139, // 162: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	137, // 163: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	125, // 164: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	164, // 165: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	126, // 166: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	126, // 167: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	28,  // 168: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	138, // 169: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	165, // 170: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	7,   // 171: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	9,   // 172: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	10,  // 173: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	21,  // 174: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	26,  // 175: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	33,  // 176: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	35,  // 177: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	117, // 178: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	37,  // 179: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	39,  // 180: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	41,  // 181: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	43,  // 182: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	46,  // 183: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	48,  // 184: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	50,  // 185: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	53,  // 186: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	55,  // 187: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	99,  // 188: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	102, // 189: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	104, // 190: homelab.controller.v1.ControllerService.BackUpGuests:input_type -> homelab.controller.v1.BackUpGuestsRequest
-	107, // 191: homelab.controller.v1.ControllerService.TestVolumes:input_type -> homelab.controller.v1.TestVolumesRequest
-	166, // 192: homelab.controller.v1.ControllerService.ListFiles:input_type -> homelab.controller.v1.ListFilesRequest
-	109, // 193: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	112, // 194: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	57,  // 195: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	60,  // 196: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	62,  // 197: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	65,  // 198: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	67,  // 199: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	69,  // 200: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	72,  // 201: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	74,  // 202: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	76,  // 203: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	79,  // 204: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	81,  // 205: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	84,  // 206: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	87,  // 207: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	89,  // 208: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	93,  // 209: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
-	95,  // 210: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
-	97,  // 211: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
-	115, // 212: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	8,   // 213: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	12,  // 214: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	11,  // 215: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	22,  // 216: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	27,  // 217: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	34,  // 218: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	36,  // 219: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	118, // 220: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	38,  // 221: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	40,  // 222: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	42,  // 223: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	45,  // 224: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	47,  // 225: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	49,  // 226: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	51,  // 227: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	54,  // 228: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	56,  // 229: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	100, // 230: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	103, // 231: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	105, // 232: homelab.controller.v1.ControllerService.BackUpGuests:output_type -> homelab.controller.v1.BackUpGuestsResponse
-	108, // 233: homelab.controller.v1.ControllerService.TestVolumes:output_type -> homelab.controller.v1.TestVolumesResponse
-	167, // 234: homelab.controller.v1.ControllerService.ListFiles:output_type -> homelab.controller.v1.ListFilesResponse
-	111, // 235: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	113, // 236: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	58,  // 237: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	61,  // 238: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	63,  // 239: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	66,  // 240: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	68,  // 241: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	70,  // 242: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	73,  // 243: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	75,  // 244: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	77,  // 245: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	80,  // 246: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	82,  // 247: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	85,  // 248: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	88,  // 249: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	90,  // 250: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	94,  // 251: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
-	96,  // 252: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
-	98,  // 253: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
-	116, // 254: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	213, // [213:255] is the sub-list for method output_type
-	171, // [171:213] is the sub-list for method input_type
-	171, // [171:171] is the sub-list for extension type_name
-	171, // [171:171] is the sub-list for extension extendee
-	0,   // [0:171] is the sub-list for field type_name
+	156, // 153: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	158, // 154: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 155: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	105, // 156: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	134, // 157: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	132, // 158: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	120, // 159: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	159, // 160: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	121, // 161: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	121, // 162: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	28,  // 163: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	133, // 164: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	160, // 165: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	7,   // 166: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	9,   // 167: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	10,  // 168: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	21,  // 169: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	26,  // 170: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	33,  // 171: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	35,  // 172: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	112, // 173: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	37,  // 174: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	39,  // 175: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	41,  // 176: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	43,  // 177: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	46,  // 178: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	48,  // 179: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	50,  // 180: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	53,  // 181: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	55,  // 182: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	99,  // 183: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	102, // 184: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	161, // 185: homelab.controller.v1.ControllerService.ListFiles:input_type -> homelab.controller.v1.ListFilesRequest
+	104, // 186: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	107, // 187: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	57,  // 188: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	60,  // 189: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	62,  // 190: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	65,  // 191: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	67,  // 192: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	69,  // 193: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	72,  // 194: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	74,  // 195: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	76,  // 196: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	79,  // 197: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	81,  // 198: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	84,  // 199: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	87,  // 200: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	89,  // 201: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	93,  // 202: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	95,  // 203: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	97,  // 204: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	110, // 205: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	8,   // 206: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	12,  // 207: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	11,  // 208: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	22,  // 209: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	27,  // 210: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	34,  // 211: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	36,  // 212: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	113, // 213: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	38,  // 214: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	40,  // 215: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	42,  // 216: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	45,  // 217: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	47,  // 218: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	49,  // 219: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	51,  // 220: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	54,  // 221: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	56,  // 222: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	100, // 223: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	103, // 224: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	162, // 225: homelab.controller.v1.ControllerService.ListFiles:output_type -> homelab.controller.v1.ListFilesResponse
+	106, // 226: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	108, // 227: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	58,  // 228: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	61,  // 229: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	63,  // 230: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	66,  // 231: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	68,  // 232: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	70,  // 233: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	73,  // 234: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	75,  // 235: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	77,  // 236: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	80,  // 237: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	82,  // 238: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	85,  // 239: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	88,  // 240: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	90,  // 241: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	94,  // 242: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	96,  // 243: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	98,  // 244: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	111, // 245: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	206, // [206:246] is the sub-list for method output_type
+	166, // [166:206] is the sub-list for method input_type
+	166, // [166:166] is the sub-list for extension type_name
+	166, // [166:166] is the sub-list for extension extendee
+	0,   // [0:166] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }
@@ -10239,7 +9954,7 @@ func file_homelab_controller_v1_controller_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_controller_v1_controller_proto_rawDesc), len(file_homelab_controller_v1_controller_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   122,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

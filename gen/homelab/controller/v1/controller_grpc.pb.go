@@ -40,8 +40,6 @@ const (
 	ControllerService_DeleteSnapshots_FullMethodName   = "/homelab.controller.v1.ControllerService/DeleteSnapshots"
 	ControllerService_GetSpec_FullMethodName           = "/homelab.controller.v1.ControllerService/GetSpec"
 	ControllerService_CreateBackup_FullMethodName      = "/homelab.controller.v1.ControllerService/CreateBackup"
-	ControllerService_BackUpGuests_FullMethodName      = "/homelab.controller.v1.ControllerService/BackUpGuests"
-	ControllerService_TestVolumes_FullMethodName       = "/homelab.controller.v1.ControllerService/TestVolumes"
 	ControllerService_ListFiles_FullMethodName         = "/homelab.controller.v1.ControllerService/ListFiles"
 	ControllerService_ListBackups_FullMethodName       = "/homelab.controller.v1.ControllerService/ListBackups"
 	ControllerService_GetBackup_FullMethodName         = "/homelab.controller.v1.ControllerService/GetBackup"
@@ -116,11 +114,6 @@ type ControllerServiceClient interface {
 	GetSpec(ctx context.Context, in *GetSpecRequest, opts ...grpc.CallOption) (*GetSpecResponse, error)
 	// CreateBackup writes a backup of the fleet, and waits until each destination has its copy or has failed.
 	CreateBackup(ctx context.Context, in *CreateBackupRequest, opts ...grpc.CallOption) (*CreateBackupResponse, error)
-	// BackUpGuests has Proxmox back up the guests of each Spec with backups.storage, and deletes no archive. It takes no run lock.
-	// When the caller disconnects, the running backups continue, and no other one starts.
-	BackUpGuests(ctx context.Context, in *BackUpGuestsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpGuestsResponse], error)
-	// TestVolumes tests the newest backups of guests, one after the other.
-	TestVolumes(ctx context.Context, in *TestVolumesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TestVolumesResponse], error)
 	// ListFiles says which backups have a file or folder. It reads no archive.
 	ListFiles(ctx context.Context, in *ListFilesRequest, opts ...grpc.CallOption) (*ListFilesResponse, error)
 	// ListBackups lists the backups of the fleet at all destinations.
@@ -409,44 +402,6 @@ func (c *controllerServiceClient) CreateBackup(ctx context.Context, in *CreateBa
 	return out, nil
 }
 
-func (c *controllerServiceClient) BackUpGuests(ctx context.Context, in *BackUpGuestsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpGuestsResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[4], ControllerService_BackUpGuests_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[BackUpGuestsRequest, BackUpGuestsResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type ControllerService_BackUpGuestsClient = grpc.ServerStreamingClient[BackUpGuestsResponse]
-
-func (c *controllerServiceClient) TestVolumes(ctx context.Context, in *TestVolumesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TestVolumesResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[5], ControllerService_TestVolumes_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[TestVolumesRequest, TestVolumesResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type ControllerService_TestVolumesClient = grpc.ServerStreamingClient[TestVolumesResponse]
-
 func (c *controllerServiceClient) ListFiles(ctx context.Context, in *ListFilesRequest, opts ...grpc.CallOption) (*ListFilesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListFilesResponse)
@@ -469,7 +424,7 @@ func (c *controllerServiceClient) ListBackups(ctx context.Context, in *ListBacku
 
 func (c *controllerServiceClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GetBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[6], ControllerService_GetBackup_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &ControllerService_ServiceDesc.Streams[4], ControllerService_GetBackup_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -717,11 +672,6 @@ type ControllerServiceServer interface {
 	GetSpec(context.Context, *GetSpecRequest) (*GetSpecResponse, error)
 	// CreateBackup writes a backup of the fleet, and waits until each destination has its copy or has failed.
 	CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error)
-	// BackUpGuests has Proxmox back up the guests of each Spec with backups.storage, and deletes no archive. It takes no run lock.
-	// When the caller disconnects, the running backups continue, and no other one starts.
-	BackUpGuests(*BackUpGuestsRequest, grpc.ServerStreamingServer[BackUpGuestsResponse]) error
-	// TestVolumes tests the newest backups of guests, one after the other.
-	TestVolumes(*TestVolumesRequest, grpc.ServerStreamingServer[TestVolumesResponse]) error
 	// ListFiles says which backups have a file or folder. It reads no archive.
 	ListFiles(context.Context, *ListFilesRequest) (*ListFilesResponse, error)
 	// ListBackups lists the backups of the fleet at all destinations.
@@ -840,12 +790,6 @@ func (UnimplementedControllerServiceServer) GetSpec(context.Context, *GetSpecReq
 }
 func (UnimplementedControllerServiceServer) CreateBackup(context.Context, *CreateBackupRequest) (*CreateBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateBackup not implemented")
-}
-func (UnimplementedControllerServiceServer) BackUpGuests(*BackUpGuestsRequest, grpc.ServerStreamingServer[BackUpGuestsResponse]) error {
-	return status.Error(codes.Unimplemented, "method BackUpGuests not implemented")
-}
-func (UnimplementedControllerServiceServer) TestVolumes(*TestVolumesRequest, grpc.ServerStreamingServer[TestVolumesResponse]) error {
-	return status.Error(codes.Unimplemented, "method TestVolumes not implemented")
 }
 func (UnimplementedControllerServiceServer) ListFiles(context.Context, *ListFilesRequest) (*ListFilesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListFiles not implemented")
@@ -1244,28 +1188,6 @@ func _ControllerService_CreateBackup_Handler(srv interface{}, ctx context.Contex
 	}
 	return interceptor(ctx, in, info, handler)
 }
-
-func _ControllerService_BackUpGuests_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(BackUpGuestsRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(ControllerServiceServer).BackUpGuests(m, &grpc.GenericServerStream[BackUpGuestsRequest, BackUpGuestsResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type ControllerService_BackUpGuestsServer = grpc.ServerStreamingServer[BackUpGuestsResponse]
-
-func _ControllerService_TestVolumes_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(TestVolumesRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(ControllerServiceServer).TestVolumes(m, &grpc.GenericServerStream[TestVolumesRequest, TestVolumesResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type ControllerService_TestVolumesServer = grpc.ServerStreamingServer[TestVolumesResponse]
 
 func _ControllerService_ListFiles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListFilesRequest)
@@ -1805,16 +1727,6 @@ var ControllerService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Exec",
 			Handler:       _ControllerService_Exec_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "BackUpGuests",
-			Handler:       _ControllerService_BackUpGuests_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "TestVolumes",
-			Handler:       _ControllerService_TestVolumes_Handler,
 			ServerStreams: true,
 		},
 		{

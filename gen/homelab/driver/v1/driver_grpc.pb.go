@@ -121,7 +121,7 @@ type DriverServiceClient interface {
 	DiscardRestore(ctx context.Context, in *DiscardRestoreRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiscardRestoreResponse], error)
 	// RestoreArchive restores a backup as a stopped VM. Optional.
 	RestoreArchive(ctx context.Context, in *RestoreArchiveRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[RestoreArchiveResponse], error)
-	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup continues if the call ends. Optional.
+	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup is aborted if the call ends. Optional.
 	BackUp(ctx context.Context, in *BackUpRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackUpResponse], error)
 }
 
@@ -645,7 +645,7 @@ type DriverServiceServer interface {
 	DiscardRestore(*DiscardRestoreRequest, grpc.ServerStreamingServer[DiscardRestoreResponse]) error
 	// RestoreArchive restores a backup as a stopped VM. Optional.
 	RestoreArchive(*RestoreArchiveRequest, grpc.ServerStreamingServer[RestoreArchiveResponse]) error
-	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup continues if the call ends. Optional.
+	// BackUp writes a backup of a VM to a storage, and deletes no archive. The backup is aborted if the call ends. Optional.
 	BackUp(*BackUpRequest, grpc.ServerStreamingServer[BackUpResponse]) error
 	mustEmbedUnimplementedDriverServiceServer()
 }

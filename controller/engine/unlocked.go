@@ -1,0 +1,167 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/records"
+	"github.com/homeiac/homelab/controller/request"
+	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/sys/wait"
+	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
+)
+
+// The long steps of a plan come first, and run without the fleet's lock. The run then takes that lock for its other steps, or the
+// next stage does, and plans again.
+
+// claimGuests claims the guests that p changes. A test, a backup or a copy of such a guest gives way within seconds. claimGuests waits for
+// that, and p is then outdated.
+func (sr *stageRun) claimGuests(ctx context.Context, p *homelabv1.Plan) (hasWaited bool, err error) {
+	active := sr.recorder.active
+	var claims []records.GuestClaim
+	claimed := map[string]bool{"": true}
+	for _, s := range p.GetSteps() {
+		if i := action.Of(s.GetAction()); (i.Check != action.NoCheck || i.Starts || i.Long) && !claimed[s.GetGuest()] {
+			claimed[s.GetGuest()] = true
+			claims = append(claims, active.claimFor(s))
+		}
+	}
+	if len(claims) == 0 {
+		return false, nil
+	}
+	if err := active.claim(ctx, claims...); err != nil {
+		return false, err
+	}
+
+	var yielding []records.GuestClaim
+	wait.Until(ctx, sr.timing.Poll, sr.timing.GuestBusy, func() bool {
+		yielding, err = active.findYielding(ctx, claims...)
+		yielding = xslices.Without(yielding, func(c records.GuestClaim) bool { return c.Routine })
+		hasWaited = hasWaited || len(yielding) > 0
+		return len(yielding) == 0
+	})
+	if len(yielding) > 0 {
+		return false, errdefs.Errorf(errdefs.ErrBusy, "%v, and has not given way", yielding[0])
+	}
+	return hasWaited, err
+}
+
+// runUnlocked runs the long steps of p, and then its other steps. It returns the stage that follows, or nil.
+func (sr *stageRun) runUnlocked(ctx context.Context, w fleet.State, p *homelabv1.Plan) *request.Stage {
+	if sr.fleetLock.Held() != nil {
+		sr.markUnlocked(true)
+		sr.fleetLock.Release()
+	}
+	defer sr.copies.end(sr.fleetLock)
+
+	long := xslices.Filter(p.GetSteps(), action.IsLong)
+	sr.openRecords(w)
+	sr.setUpSteps(ctx, w, p)
+	sr.run.runSteps(ctx, w, long)
+
+	if rest := withoutLongSteps(p); len(rest) > 0 {
+		now, err := sr.prepareRest(ctx, w, p, len(long))
+		if err == nil {
+			return sr.runLocked(sr.uncancellable, now, p) // swapped files need new pods, even after Ctrl-C
+		}
+		for _, s := range rest {
+			sr.progress.reportSkipped(s, err.Error())
+		}
+	}
+
+	if sr.life.Err() != nil {
+		<-ctx.Done() // the steps learn of a shutdown first
+	}
+	if ctx.Err() != nil {
+		sr.completeRun(ctx, w, sr.interruption(ctx), nil)
+		return nil
+	}
+	next := sr.goal.Advance(sr.result(w, p, sr.progress.hasDoneAll(p)))
+	if next != nil && !next.Options.Op.BeginsUnlocked() {
+		next.Before = &w.Stored
+	}
+	sr.completeRun(ctx, w, nil, next)
+	return next
+}
+
+// prepareRest takes the fleet's lock after the long steps of p, and returns the present state if p is still its plan.
+func (sr *stageRun) prepareRest(ctx context.Context, before fleet.State, p *homelabv1.Plan, longSteps int) (w fleet.State, err error) {
+	if len(sr.progress.succeeded) < longSteps {
+		return w, errors.New(sr.progress.incompleteReason)
+	}
+	if err := sr.awaitLock(ctx); err != nil {
+		return w, err
+	}
+
+	sr.req.Digest = p.GetDigest()
+	sr.planning.archivesOf = &before.Stored
+	w, again, err := sr.planning.planWhenIdle(ctx)
+	if err != nil {
+		return w, err
+	}
+	if again.GetDigest() != p.GetDigest() {
+		return w, errors.New(human.Join(": ", "the plan has changed since it was confirmed", cmp.Or(sr.pauseReason(), firstBlocker(again))))
+	}
+	return w, sr.prepare(sr.uncancellable, w, p)
+}
+
+func firstBlocker(p *homelabv1.Plan) string {
+	for _, n := range goal.Blockers(p) {
+		return human.Join(": ", n.GetGuest(), n.GetText())
+	}
+	return ""
+}
+
+// awaitLock takes the fleet's lock for a run that has begun without it. Newer runs may have held the lock meanwhile, so the fence needs a
+// new epoch.
+func (sr *stageRun) awaitLock(ctx context.Context) error {
+	err := sr.fleetLock.Await(ctx, func() {
+		sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: "another run is in progress"})
+	})
+	if ctx.Err() != nil {
+		return stopReason(ctx)
+	}
+	if err != nil {
+		return err
+	}
+
+	sr.markUnlocked(false)
+	_, err = sr.fleet.Store.Epoch.Raise(ctx, 0)
+	return err
+}
+
+func (sr *stageRun) markUnlocked(unlocked bool) {
+	if err := sr.recorder.active.change(sr.life, func(a *store.ActiveRun) { a.Unlocked = unlocked }); err != nil {
+		sr.fleet.Log.Warn("state of the run not stored", "run", sr.recorder.record.GetRun(), "error", err)
+	}
+}
+
+// withoutLongSteps returns the other steps of p. They no longer wait for the long steps, which have ended by then.
+func withoutLongSteps(p *homelabv1.Plan) []*homelabv1.Step {
+	var long []string
+	var steps []*homelabv1.Step
+	isLong := func(id string) bool { return slices.Contains(long, id) }
+	for _, s := range p.GetSteps() {
+		switch {
+		case action.IsLong(s):
+			long = append(long, s.GetId())
+		case slices.ContainsFunc(s.GetAfter(), isLong):
+			s = proto.CloneOf(s)
+			s.After = xslices.Without(s.GetAfter(), isLong)
+			steps = append(steps, s)
+		default:
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
