@@ -28,10 +28,15 @@ type runDoc struct {
 	Ended   *string          `json:"ended"`
 	State   string           `json:"state"`
 	Summary *show.SummaryDoc `json:"summary"`
+	// Progress is what an active run has reported last.
+	Progress string `json:"progress,omitempty"`
 }
 
 func runJSON(r *controllerv1.RunRecord) runDoc {
-	doc := runDoc{Run: r.GetRun(), By: r.GetBy(), What: r.GetWhat(), Started: terminal.TimestampOrNull(r.GetStarted()), Ended: terminal.TimestampOrNull(r.GetEnded()), State: r.GetState()}
+	doc := runDoc{
+		Run: r.GetRun(), By: r.GetBy(), What: r.GetWhat(), State: r.GetState(), Progress: r.GetProgress(),
+		Started: terminal.TimestampOrNull(r.GetStarted()), Ended: terminal.TimestampOrNull(r.GetEnded()),
+	}
 	if r.GetSummary() != nil {
 		s := show.SummaryJSON(r.GetSummary())
 		doc.Summary = &s

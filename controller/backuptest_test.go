@@ -13,6 +13,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
@@ -280,6 +281,8 @@ func TestUnattendedTestGivesWayToAPerson(t *testing.T) {
 	f.c.reconciler.Reconcile(t.Context(), sp, must(f.c.ReadState(t.Context(), sp, rpc.ProbeGuests)))
 
 	<-reads
+	expect.Contains(t, f.mustExitBesideRuns(0, "runs"), "running", "test volumes worker-1")
+	expect.Equal(t, "the run that an upgrade sees", must(f.c.client.Status(t.Context(), &controllerv1.StatusRequest{Fresh: true})).GetRun(), 0)
 	expect.Contains(t, f.mustExit(0, "volumes test worker-1 --yes"), "3 files restored")
 }
 

@@ -105,7 +105,7 @@ func forEachLongCommand(t *testing.T, test func(*testing.T, *hangingRun)) {
 func TestLongStepIsARunThatHoldsUpNoRepair(t *testing.T) {
 	t.Parallel()
 	forEachLongCommand(t, func(t *testing.T, r *hangingRun) {
-		expect.Contains(t, r.mustExitBesideRuns(0, "runs"), fmt.Sprint(r.number, " running"))
+		expect.Contains(t, r.mustExitBesideRuns(0, "runs"), fmt.Sprint(r.number, " running"), "worker-1 on pve1")
 		expect.Contains(t, r.mustExitBesideRuns(0, "status"), fmt.Sprint("run ", r.number, " is in progress"))
 		_, doctor := r.hlctlBesideRuns(t.Context(), "doctor")
 		expect.Absent(t, doctor, "interrupted")
