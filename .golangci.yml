@@ -22,6 +22,8 @@ linters:
     - usetesting
     - wastedassign
   settings:
+    lll: # make lint applies it only to the lines that have changed since the last release
+      line-length: 160
     misspell:
       ignore-rules: [mosquitto] # the MQTT broker
     errorlint:
