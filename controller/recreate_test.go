@@ -23,7 +23,7 @@ import (
 // specWithDataDisk returns a Spec with three servers that are recreated when they are unhealthy. The second server has a
 // data disk.
 func specWithDataDisk() []byte {
-	text := strings.Replace(string(fleettest.Spec(3)), "  user: ubuntu\n", "  user: ubuntu\n  onUnhealthy: recreate\n", 1)
+	text := string(fleettest.Spec(3))
 	return []byte(strings.Replace(text, "    vmid: 202\n", "    vmid: 202\n    dataDisks: [{slot: scsi1, storage: disks, size: 1GiB}]\n", 1))
 }
 

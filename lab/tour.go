@@ -67,7 +67,7 @@ var scenes = []scene{
 	{say: "The same command again finds nothing to do:", command: "hlctl apply --yes", want: "nothing to do"},
 	{say: "Now break something. One of the VMs crashes:", command: "hl-lab fault guest-crash server-2"},
 	{say: "status shows the problem, and the commands that fix it:", command: "hlctl status", want: "hlctl apply", polls: true},
-	{say: "Run the last one. apply recreates the VM, and joins it to the cluster again:", command: "hlctl apply --yes", want: "recreated and joined"},
+	{say: "Run the last one. apply starts the VM, and would recreate it if that did not help:", command: "hlctl apply --yes", want: "started"},
 	{say: "The cluster is healthy again:", command: "hlctl k3s members", want: "server-2 server member healthy", polls: true},
 	{say: "An application has stored a photo in its volume:", command: "hlctl volumes", want: "default/photos", prepare: (*tour).storePhoto},
 	{say: "Proxmox backs the VMs up each night. To make a backup now:", command: "hlctl backup create", want: "6 done"},

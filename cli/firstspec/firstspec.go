@@ -265,7 +265,7 @@ func isImageURL(u *url.URL) bool {
 	return u.User == nil && u.Hostname() != ""
 }
 
-// putDefaults writes the defaults of the .env file or else the repair policy, and returns the guests' login user. networks is the
+// putDefaults writes the defaults of the .env file, and returns the guests' login user. networks is the
 // number of networks that are set in the Spec.
 func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	type line struct {
@@ -315,8 +315,8 @@ func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	d.recordUse("VM_DISK_SIZE", size != "")
 	put("VM_DISK_SIZE", size, "disk: "+cmp.Or(size, spec.FormatSize(spec.DefaultDisk)), note)
 
-	if !d.isFromFile() { // users of the earlier Python tool expect a recreation
-		lines = append(lines, line{true, "onUnhealthy: " + string(spec.PolicyRepair), "start or reset a broken VM before recreating it"})
+	if d.isFromFile() { // users of the earlier Python tool expect a recreation
+		lines = append(lines, line{true, "onUnhealthy: " + string(spec.PolicyRecreate), "recreate a broken node without first starting or resetting it"})
 	}
 
 	if len(lines) > 0 {
@@ -330,7 +330,7 @@ func (w *specText) putDefaults(d *Dotenv, image string, networks int) string {
 	return cmp.Or(user, "ubuntu")
 }
 
-// putHeal writes a comment that shows automatic repair, which is only gentle with the policy that putDefaults writes.
+// putHeal writes a comment that shows automatic repair, which is only gentle with the default policy.
 func (w *specText) putHeal(d *Dotenv) {
 	if d.isFromFile() {
 		return

@@ -135,6 +135,7 @@ type defaultsDoc struct {
 	Disk     string            `yaml:"disk"`
 	Clone    spec.Clone        `yaml:"clone"`
 	Backup   spec.Backup       `yaml:"backup"`
+	Policy   spec.Policy       `yaml:"onUnhealthy"`
 }
 
 type guestDoc struct {
@@ -176,6 +177,7 @@ func (m Model) baseSpec(hosts []string) document {
 		Defaults: defaultsDoc{
 			Image: like.Image, SSHKeys: like.SSHKeys, Firmware: like.Firmware, Machine: like.Machine, Timeouts: timeouts(like.Timeouts),
 			Disk: spec.FormatSize(m.systemDiskSize()), Clone: spec.CloneOff, Backup: spec.BackupExclude,
+			Policy: spec.PolicyRecreate, // testStuckVM needs a recreation
 		},
 	}
 

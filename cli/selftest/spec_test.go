@@ -48,8 +48,12 @@ func TestTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Marshal: %v", err)
 	}
-	if _, faults := spec.Parse("selftest", text); len(faults) > 0 {
+	own, faults := spec.Parse("selftest", text)
+	if len(faults) > 0 {
 		t.Fatalf("want a valid Spec, got %v in\n%s", faults, text)
+	}
+	if got := own.Guests[firstWorker].OnUnhealthy; got != spec.PolicyRecreate {
+		t.Errorf("the stuck worker has the policy %s, want recreate", got)
 	}
 
 	for _, taken := range []string{"100-199", "192.0.2.20-192.0.2.49", "vlan: 7", "local-zfs", "storage: big", "image: rocky-9", "cpu: host", "disk: 10GiB", "HTTPS_PROXY", "10.52.0.0/16"} {
@@ -57,7 +61,7 @@ func TestTemporarySpecTakesOnlyWhatTheTestNeeds(t *testing.T) {
 			t.Errorf("it lacks %q", taken)
 		}
 	}
-	for _, left := range []string{"heal", "own", "4242", "debian", "18d1", "0000:01", "192.0.2.10", "flannel", "coredns"} {
+	for _, left := range []string{"heal:", "own", "4242", "debian", "18d1", "0000:01", "192.0.2.10", "flannel", "coredns"} {
 		if strings.Contains(string(text), left) {
 			t.Errorf("it has %q", left)
 		}

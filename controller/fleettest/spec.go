@@ -13,7 +13,7 @@ import (
 // Subnet is the network of the guests of Spec.
 const Subnet = "10.0.0.0/24"
 
-// Spec returns a Spec of n hosts with one guest each. The first three guests are servers.
+// Spec returns a Spec of n hosts with one guest each. The first three guests are servers. An unhealthy one is recreated at once.
 func Spec(n int) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, `apiVersion: homelab/v1
@@ -26,6 +26,7 @@ images:
 defaults:
   image: noble
   user: ubuntu
+  onUnhealthy: recreate
   sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIHgdrP1GzEyOSis+hpSb8+IrV9ifTf5nOmLWIqXXUvOQ admin@laptop"]
   networks: [lan]
   disk: 10GiB

@@ -112,6 +112,7 @@ func hashGuests(h hash.Hash, sp *spec.Spec) error {
 	var encoded []byte
 	for _, name := range sp.GuestNames() {
 		rest := hashIdentity(h, *sp.Guests[name])
+		rest.OnUnhealthy = policyInDigest(sp.Guests[name])
 		if len(rest.NICs) == 0 {
 			rest.NICs = noNICs
 		} else {
@@ -146,4 +147,15 @@ func hashIdentity(h hash.Hash, g spec.Guest) spec.Guest {
 		g.NICs[i].MAC = ""
 	}
 	return g
+}
+
+// policyInDigest returns the word for a guest's policy in the digest. Stored goals have the former defaults for an omitted policy.
+func policyInDigest(g *spec.Guest) spec.Policy {
+	switch {
+	case !g.OmitsPolicy:
+		return g.OnUnhealthy
+	case g.K3s == nil:
+		return spec.PolicyRestart
+	}
+	return spec.PolicyRecreate
 }

@@ -75,6 +75,7 @@ func parseStory(t *testing.T, archive *txtar.Archive) *story {
 		t.Fatal(err)
 	}
 
+	useHarshestPolicy(parsed)
 	s.want = assess.Desired{Spec: parsed, Fleet: parsed.Name, Guests: map[string]records.Guest{}}
 	s.seen = assess.Observed{Hosts: map[string]inventory.Observed{}}
 	s.readRecords(t, files["remembered.yaml"])
@@ -105,6 +106,20 @@ func parseStory(t *testing.T, archive *txtar.Archive) *story {
 		s.want.Operation = s.stages[0].Op
 	}
 	return s
+}
+
+// useHarshestPolicy treats a story without a policy as if its defaults said recreate. With the default policy, a start would come
+// first, and hide whether the guards against a recreation work.
+func useHarshestPolicy(sp *spec.Spec) {
+	for _, g := range sp.Guests {
+		switch {
+		case !g.OmitsPolicy:
+		case g.K3s == nil:
+			g.OnUnhealthy = spec.PolicyRestart
+		default:
+			g.OnUnhealthy = spec.PolicyRecreate
+		}
+	}
 }
 
 // readInspection reads inspection.yaml: the packages of guests, and what depends on hosts.

@@ -63,7 +63,8 @@ var perGuestKeys = []string{"host", "count", "vmid", "dataDisks", "pci", "usb", 
 // readDefaults reads the defaults section, which every guest inherits.
 func (r *guestReader) readDefaults(top *mapping) guestEntry {
 	base := guestEntry{path: "defaults", guest: &Guest{
-		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, OnUnhealthy: PolicyRecreate, Backup: true, Keep: DefaultKeep,
+		User: "ubuntu", Clone: CloneAuto, Firmware: FirmwareSeaBIOS, State: StateRunning, Backup: true, Keep: DefaultKeep,
+		OnUnhealthy: PolicyRepair, OmitsPolicy: true,
 		Timeouts: Timeouts{Boot: 5 * time.Minute, CloudInit: 10 * time.Minute, Join: 10 * time.Minute,
 			UnwellAfter: 60 * time.Second, Soak: 30 * time.Second, Drain: time.Minute, Verify: DefaultVerifyTimeout},
 	}}
@@ -209,6 +210,7 @@ func (r *guestReader) readSharedKeys(m *mapping, e *guestEntry) {
 	}
 	setWord(m, "state", &g.State)
 	setWord(m, "onUnhealthy", &g.OnUnhealthy)
+	g.OmitsPolicy = g.OmitsPolicy && !m.has("onUnhealthy")
 	setParsed(m, "keep", &g.Keep, parseDaysOrDuration)
 
 	if n := m.value("timeouts"); n != nil {

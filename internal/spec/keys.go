@@ -351,8 +351,8 @@ var Keys = []Key{
 	},
 	{
 		Path:        "guests.*.onUnhealthy",
-		Form:        oneOf(PolicyRecreate, PolicyRepair, PolicyRestart, PolicyReport),
-		Description: "[repair policy](repair.md#repair-policies) for an unhealthy guest. Defaults to `recreate` for nodes, and `restart` for other guests. Every policy except `report` can recreate a node",
+		Form:        oneOf(PolicyRecreate, PolicyRepair, PolicyRestart, PolicyReport).withDefault("repair"),
+		Description: "[repair policy](repair.md#repair-policies) for an unhealthy guest. Every policy except `report` can recreate a node",
 		Change:      Live,
 	},
 	{

@@ -114,6 +114,16 @@ guests:
   "0": {host: "on", state: stopped, startup: {order: 0, down: 9}, existing: 1}
 `
 
+func TestDefaultPolicyIsRepair(t *testing.T) {
+	s, faults := Parse("homelab.yaml", []byte("apiVersion: homelab/v1\nname: home\nguests: {server: {k3s: {role: server}}, nas: {cpus: 1}}\n"))
+	if err := faults.Err(); err != nil {
+		t.Fatal(err)
+	}
+
+	expect.Equal(t, "the policy of a node", s.Guests["server"].OnUnhealthy, PolicyRepair)
+	expect.Equal(t, "the policy of another guest", s.Guests["nas"].OnUnhealthy, PolicyRepair)
+}
+
 // The cluster has no copy of such a guest's data, so only the guest's own entry can allow a recreation.
 func TestGuestWithoutK3sIsRecreatedOnlyByItsOwnSetting(t *testing.T) {
 	text := strings.Replace(exampleOdd, `startup: {order: 0, down: 9}, existing: 1}`, `onUnhealthy: recreate}`, 1)

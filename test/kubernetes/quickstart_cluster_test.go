@@ -29,13 +29,14 @@ const (
 // The GiB that the worker uses, for meminfo.sh.
 const fitsTheServer, exceedsTheServer = "1", "6"
 
-// siteDefaults replaces the first line of the section defaults in the guide's Spec.
+// siteDefaults replaces the first line of the section guests in the guide's Spec.
 const siteDefaults = `images: {debian: {url: "file:/run/site/lab/files/lab.img"}}
 defaults:
   image: debian
   user: debian
   sshKeys: [%q]
-  timeouts: {soak: 5s}`
+  timeouts: {soak: 5s}
+guests:`
 
 // siteK3s replaces the line with the region.
 const siteK3s = `region: home
@@ -72,7 +73,7 @@ func useQuickStart(t *testing.T) *cluster {
 	adapt := strings.NewReplacer(
 		"192.0.2.20-192.0.2.49", serverAddress+"-10.77.0.109",
 		"size: 32G", "size: 1G", // a stage fills one
-		"defaults:", fmt.Sprintf(siteDefaults, c.must("cat", "lab/pki/id_ed25519.pub")),
+		"guests:", fmt.Sprintf(siteDefaults, c.must("cat", "lab/pki/id_ed25519.pub")),
 		"region: home", fmt.Sprintf(siteK3s, oldVersion),
 	)
 	c.writeFile("homelab.yaml", adapt.Replace(c.findInDocs("guide/quick-start.md", "# homelab.yaml\n[^`]+")))
