@@ -11,12 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/step"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -48,19 +50,32 @@ func (m Node) SavePriorities(ctx context.Context) {
 	_, _ = m.Shell.Run(ctx, savePrioritiesScript, nil) // without the file, the pods' volumes decide the order
 }
 
-// ExceedsShutdownGrace reports whether an application asks for more time than the kubelet gives it at a shutdown. It saves the
-// priorities first.
-func (m Node) ExceedsShutdownGrace(ctx context.Context) bool {
+// MustStopBeforeShutdown reports whether the kubelet's shutdown would harm an application. It may ask for more time than the kubelet
+// gives it. Or it has data in a hostPath: the kubelet marks the pods that it stops as failed, and their replacements start on
+// other nodes. It saves the priorities first.
+func (m Node) MustStopBeforeShutdown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the guest may be stopped because it hangs
 	defer cancel()
 	m.SavePriorities(ctx)
+
 	running, _ := m.listPods(ctx, ifUp) // without containerd, there is no kubelet either
 	for _, p := range running {
 		if p.group == application && p.grace > k3s.ApplicationShutdownTime {
 			return true
 		}
 	}
-	return false
+	return m.hasDataInHostPath(ctx)
+}
+
+// hasDataInHostPath judges by the saved pods, which include those whose containers are between two starts.
+func (m Node) hasDataInHostPath(ctx context.Context) bool {
+	saved, err := m.Shell.Run(ctx, "cat "+prioritiesPath, nil)
+	if err != nil {
+		return false
+	}
+
+	listed, _, _ := k3s.ParsePage[workload.Pod](saved.Stdout) // the pods may not have been saved
+	return slices.ContainsFunc(listed, func(p workload.Pod) bool { return p.HostPathWithData() != "" })
 }
 
 // StopApplications stops the applications only. Those of other nodes may still need this node's storage.

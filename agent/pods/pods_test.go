@@ -134,13 +134,26 @@ func TestSignalsAreTheLastResort(t *testing.T) {
 
 func TestShutdownIsOutlastedOnlyBySlowApplication(t *testing.T) {
 	g := newGuest(priorities)
-	if !g.node().ExceedsShutdownGrace(t.Context()) {
+	if !g.node().MustStopBeforeShutdown(t.Context()) {
 		t.Error("the database asks for half an hour")
 	}
 	delete(g.running, "db")
 	delete(g.running, "proxy")
-	if g.node().ExceedsShutdownGrace(t.Context()) {
+	if g.node().MustStopBeforeShutdown(t.Context()) {
 		t.Error("only a critical pod asks for more than the default")
+	}
+}
+
+func TestApplicationWithAHostPathIsNotLeftToTheKubelet(t *testing.T) {
+	const saved = `{"kind":"PodList","items":[{"metadata":{"uid":"web","ownerReferences":[{"kind":%q,"name":"web","controller":true}]},
+"spec":{"volumes":[{"name":"d","hostPath":{"path":"/srv/web"}}],"containers":[{"volumeMounts":[{"name":"d"}]}]}}]}`
+
+	for kind, want := range map[string]bool{"StatefulSet": true, "DaemonSet": false} {
+		g := &fakeGuest{running: map[string]string{}, note: fmt.Sprintf(saved, kind)}
+		g.add("apps", "web", "web", 30)
+		if got := g.node().MustStopBeforeShutdown(t.Context()); got != want {
+			t.Errorf("the pod of a %s must stop before the shutdown: %t, want %t", kind, got, want)
+		}
 	}
 }
 

@@ -120,7 +120,7 @@ func (s *power) cutPower(ctx context.Context, id *homelabv1.Identity, e step.Emi
 	return nil
 }
 
-// prepareShutdown tries to stop k3s and the pods, unless the kubelet gives the pods enough time at the shutdown.
+// prepareShutdown tries to stop k3s and the pods, unless the kubelet can stop the pods at the shutdown without harm.
 func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, e step.Emit) {
 	reach, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -137,7 +137,7 @@ func (s *power) prepareShutdown(ctx context.Context, want *homelabv1.GuestWant, 
 	script := k3s.GracefulStopScript
 	if want.GetK3S() {
 		guest.AddStartHooks(ctx, sh, "", e)
-		if node.ExceedsShutdownGrace(ctx) {
+		if node.MustStopBeforeShutdown(ctx) {
 			script = k3s.StopUnitsScript
 		}
 	}

@@ -208,17 +208,6 @@ func TestRestoreOverAVMIsNotAdvisedAtAnyRisk(t *testing.T) {
 	}
 }
 
-func TestRecreationNamesAHostPath(t *testing.T) {
-	s := newVolumeStory(t, volumeScene{})
-	s.want.Spec.Guests["worker"].Keep = 7 * day
-	s.want.Check.HostPaths = []records.HostPath{{Workload: "apps/ha", Node: "worker", Path: "/opt/ha"}, {Workload: "apps/db", Node: "worker", Path: "/data/db"}}
-
-	p := s.plan()
-	expect.Contains(t, render(p), "destroy/pve1/worker", "(/opt/ha of apps/ha)", "does not expire")
-	expect.Absent(t, render(p), "/data/db")
-	expect.Equal(t, "a step records the folder", slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return len(s.GetKept().GetClaims()) == 1 }), true)
-}
-
 func TestDestructionGivesTheAgeOfTheBackup(t *testing.T) {
 	s := newBackupStory(t)
 	s.observe()

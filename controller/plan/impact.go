@@ -46,6 +46,7 @@ func (o Outage) Message() *homelabv1.Outage {
 		m.LostClaims = append(m.LostClaims, s.GetLostClaims()...)
 		if s.GetAction() == homelabv1.Action_ACTION_DRAIN {
 			m.Drained = true
+			m.Restarts = s.GetRestarts()
 			m.RetainedMounts = s.GetRetainedMounts()
 			m.KeepsContainers = s.GetKeepsContainers()
 			m.KeepsBudgets = m.GetKeepsBudgets() || s.GetKeepsBudgets()
@@ -54,6 +55,14 @@ func (o Outage) Message() *homelabv1.Outage {
 		}
 	}
 	return m
+}
+
+// endsByItself reports whether the Nodes of an outage only restart. Those of a drained host may stay off until Kubernetes replaces their pods.
+func (o Outage) endsByItself(p *homelabv1.Plan) bool {
+	if slices.Contains(p.GetDrain().GetGuests(), o[0].GetGuest()) {
+		return slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_REBOOT })
+	}
+	return o[0].GetRestarts()
 }
 
 // addWorker adds up the memory of workers that are drained together. Each argument may be nil.
@@ -68,6 +77,12 @@ func addWorker(sum, next *homelabv1.OnlyServer) *homelabv1.OnlyServer {
 
 // AddImpacts adds the impact of each outage to a plan, with warnings that summarize the impacts. The plan's digest does not change.
 func AddImpacts(p *homelabv1.Plan, impacts []*homelabv1.Impact) {
+	for i, o := range Outages(p) {
+		if o.endsByItself(p) { // the pods stay on their Nodes
+			impacts[i].HostPaths = nil
+		}
+	}
+
 	p.Impacts = impacts
 	for _, text := range workload.Notes(impacts) {
 		p.Notes = append(p.Notes, blocker.Info(text).Note("", ""))

@@ -23,6 +23,8 @@ type ClusterCheck struct {
 	// Unknown says why the last check of the Faults and the Applications has failed.
 	Unknown   string     `json:"unknown,omitempty"`
 	HostPaths []HostPath `json:"hostPaths,omitempty"`
+	// DataUnknown is true in the state of a plan for which the HostPaths could not be read. They are then from an earlier reading.
+	DataUnknown bool `json:"-"`
 	// Replicated are the workloads of operators that have several pods with claims, as NAMESPACE/NAME.
 	Replicated []string `json:"replicated,omitempty"`
 }
@@ -36,7 +38,7 @@ func (c *ClusterCheck) Equal(other ClusterCheck) bool {
 
 // HasSameData reports whether two records agree on where workloads keep data.
 func (c *ClusterCheck) HasSameData(other ClusterCheck) bool {
-	return slices.Equal(c.HostPaths, other.HostPaths) && slices.Equal(c.Replicated, other.Replicated)
+	return c.DataUnknown == other.DataUnknown && slices.Equal(c.HostPaths, other.HostPaths) && slices.Equal(c.Replicated, other.Replicated)
 }
 
 // Fault is a fault of an add-on. Lasted counts only the time in which it was observed, up to its grace period.

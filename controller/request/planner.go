@@ -60,10 +60,12 @@ func (pl *Planner) Make(sp *spec.Spec, w fleet.State) *homelabv1.Plan {
 // WithWorkloadData returns p, or plans again if p puts data at risk, and w was out of date about where workloads keep data. A
 // requested snapshot counts too, because the cluster may not answer when that snapshot is restored.
 func (pl *Planner) WithWorkloadData(ctx context.Context, req Request, w *fleet.State, p *homelabv1.Plan) *homelabv1.Plan {
-	destroys := slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool {
+	steps := slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()) // a repair announces its recreation
+	destroys := slices.ContainsFunc(steps, func(s *homelabv1.Step) bool {
 		return s.GetAction() == homelabv1.Action_ACTION_DESTROY || s.GetAction() == homelabv1.Action_ACTION_FREE
 	})
-	needsData := destroys || (w.Request.Op.Is(assess.OpRestore, assess.OpSnapshot) && !req.Unattended)
+	mayBeBlocked := len(plan.Obstacles(p)) > 0 && len(pl.fleet.Desired(req.Spec, *w).Check.HostPaths) > 0 // by a hostPath that is gone
+	needsData := destroys || (!req.Unattended && (mayBeBlocked || w.Request.Op.Is(assess.OpRestore, assess.OpSnapshot)))
 	if needsData && req.Spec.K3s != nil && pl.fleet.ReadWorkloadData(ctx, req.Spec, w, 0) {
 		return pl.Make(req.Spec, *w)
 	}

@@ -96,7 +96,9 @@ func drainMovesTheOnlyReplica(l *lab) {
 func workerGetsItsApplicationsBack(l *lab) {
 	const wiki = `{kind: Deployment, metadata: {name: wiki}, spec: {replicas: 1, template: {metadata: {labels: {app: wiki}},
   spec: {volumes: [{name: d, hostPath: {path: /srv/wiki}}], containers: [{name: c, volumeMounts: [{name: d}]}]}}}}`
+	const blog = `{kind: Deployment, metadata: {name: blog}, spec: {replicas: 1, template: {metadata: {labels: {app: blog}}}}}`
 	l.inGuest("k3s-1", "echo '"+wiki+"' | k3s kubectl create -f -")
+	l.inGuest("k3s-1", "echo '"+blog+"' | k3s kubectl create -f -")
 	l.applyChanges(withTimeout("verify", "30s"))
 
 	mustBeOnWorker := func() {
@@ -109,7 +111,8 @@ func workerGetsItsApplicationsBack(l *lab) {
 	}
 
 	restarts := l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2")
-	l.mustReport(restarts, "could overload the only server: default/wiki", "empty folder: default/wiki (/srv/wiki)")
+	l.mustReport(restarts, "could overload the only server: default/blog", "use a local volume: default/wiki")
+	expect.Absent(l.t, restarts.stdout, "empty folder")
 	mustBeOnWorker()
 
 	l.mustDo(0, "hosts", "reboot", "pve2")

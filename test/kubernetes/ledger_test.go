@@ -48,7 +48,7 @@ func (c *cluster) deployLedgers(nodes ...string) (all []ledger) {
 			{Kind: "DaemonSet", Node: node, Port: 8082, Flush: 35 * time.Second, PreStop: "{httpGet: {path: /preStop, port: http}}", address: address},
 		}
 
-		c.mustInGuest(node, "k3s ctr images import "+archive+" && install -D /dev/null /var/lib/events/log")
+		c.mustInGuest(node, "k3s ctr images import "+archive+" && install -D /dev/null /var/log/events/log")
 		for _, l := range ledgers {
 			c.mustInGuest(node, "mkdir -p "+l.Folder())
 		}
@@ -112,7 +112,7 @@ func (c *cluster) mustHaveRunPreStop(ledgers []ledger) {
 // mustHaveRecorded checks that the pods of a Node have recorded two events in this order.
 func (c *cluster) mustHaveRecorded(node, first, second string) {
 	c.t.Helper()
-	events := strings.Fields(c.mustInGuest(node, "cat /var/lib/events/log"))
+	events := strings.Fields(c.mustInGuest(node, "cat /var/log/events/log"))
 	if at := slices.Index(events, first); at < 0 || slices.Index(events, second) < at {
 		c.t.Errorf("the pods of %s have recorded %v; want %s before %s", node, events, first, second)
 	}

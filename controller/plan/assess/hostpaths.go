@@ -1,6 +1,9 @@
 package assess
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
@@ -19,8 +22,8 @@ func (st *State) hostPathVolumes() (all []cluster.PersistentVolume) {
 	return all
 }
 
-// HostPathsOn names those of the folders that may have files on a disk of the guest, by their volume names.
-func (st *State) HostPathsOn(g *Guest, slot string) map[string]string {
+// hostPathsOn names those of the folders that may have files on a disk of the guest, by their volume names.
+func (st *State) hostPathsOn(g *Guest, slot string) map[string]string {
 	all := map[string]string{}
 	for _, v := range st.hostPathVolumes() {
 		if g.mayHaveOn(slot, v) {
@@ -28,4 +31,8 @@ func (st *State) HostPathsOn(g *Guest, slot string) map[string]string {
 		}
 	}
 	return all
+}
+
+func (st *State) namesOfHostPathsOn(g *Guest, slot string) []string {
+	return slices.Sorted(maps.Values(st.hostPathsOn(g, slot)))
 }

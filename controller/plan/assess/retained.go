@@ -118,7 +118,7 @@ func RetainedDiskText(d *homelabv1.KeptDisk) string {
 
 // AddClaims adds the volumes on the guest's system disk to the description under which that disk is retained.
 func (st *State) AddClaims(g *Guest, d *homelabv1.KeptDisk) {
-	d.Claims = st.HostPathsOn(g, diskslot.System)
+	d.Claims = st.hostPathsOn(g, diskslot.System)
 	volumes, known := st.persistentVolumes()
 	if !known {
 		return

@@ -13,21 +13,25 @@ import (
 )
 
 // ClaimsOn returns the claims whose volumes have data on one disk of the guest, from the cluster's current or last
-// answer, and the folders there that claims have left behind. known is false if the cluster never listed them.
+// answer, the folders there that claims have left behind, and the hostPaths with data. known is false if the cluster never listed the
+// claims, or has just failed to list the hostPaths.
 func (st *State) ClaimsOn(g *Guest, slot string) (claims []string, known bool) {
 	volumes, known := st.localVolumes(g, g.Want.NodeName(), g.VM.GetUuid())
 	for _, left := range withoutClaims(st.volumeFolders(g), volumes) {
 		left.Claim = cmp.Or(left.Claim, "files") + " left in " + left.Path
 		volumes = append(volumes, left)
 	}
-	return claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().Mounts().contains(slot, v.Path) })), known
+
+	claims = claimsOf(slices.DeleteFunc(volumes, func(v cluster.Volume) bool { return !g.Disks().Mounts().contains(slot, v.Path) }))
+	return append(claims, st.namesOfHostPathsOn(g, slot)...), known && !st.Desired.Check.DataUnknown
 }
 
 // LiveClaimsOn is ClaimsOn without the folders that claims have left behind.
 func (st *State) LiveClaimsOn(g *Guest, slot string) []string {
-	return claimsOf(slices.DeleteFunc(st.VolumesOn(g), func(v cluster.Volume) bool {
+	claims := claimsOf(slices.DeleteFunc(st.VolumesOn(g), func(v cluster.Volume) bool {
 		return !g.Disks().Mounts().contains(slot, v.Path) || g.folderState(v.Path) == folderMissing
 	}))
+	return append(claims, st.namesOfHostPathsOn(g, slot)...)
 }
 
 // contains reports whether the disk in a slot has files of a folder. The system disk has all that is not provably below the

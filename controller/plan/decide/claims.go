@@ -87,7 +87,6 @@ func fateOfDataDisk(p *planner, d *Decision, slot string) blocker.Reason {
 
 // warnOfClaims says what becomes of the volumes on a data disk, and returns their claims.
 func warnOfClaims(p *planner, g *assess.Guest, slot string, fate blocker.Reason) []string {
-	warnOfHostPaths(p, g, slot, fate.Headline())
 	all, _ := claimsOnDisk(p, g, slot)
 	if len(all) == 0 {
 		return nil

@@ -3,7 +3,6 @@ package decide
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -289,12 +288,6 @@ func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homela
 		warn(text)
 	}
 
-	if retained != nil {
-		warnOfHostPaths(p, g, diskslot.System, "they remain on the old system disk, which does not expire, and the application starts without them")
-	} else {
-		warnOfHostPaths(p, g, diskslot.System, "they are destroyed too")
-	}
-
 	if len(lost) > 0 && !p.Desired.Operation.Is(assess.OpDestroy) { // hlctl destroy asks for the Spec's name instead
 		p.requireConfirmation(g.Name)
 	}
@@ -304,12 +297,6 @@ func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homela
 		}
 	}
 	return l
-}
-
-func warnOfHostPaths(p *planner, g *assess.Guest, slot, fate string) {
-	if folders := slices.Sorted(maps.Values(p.HostPathsOn(g, slot))); len(folders) > 0 {
-		p.note(g, blocker.Warning(fmt.Sprintf("disk %s has files in a hostPath (%s); %s", slot, blocker.JoinFirst(folders, 3), fate)))
-	}
 }
 
 // claimsOnDisk returns the claims whose volumes may be on one of the guest's disks.

@@ -403,8 +403,10 @@ type Outage struct {
 	OnlyServer *OnlyServer `protobuf:"bytes,7,opt,name=only_server,json=onlyServer,proto3" json:"only_server,omitempty"`
 	// For a recreation: the mount points of the data disks that the new VM gets.
 	RetainedMounts []string `protobuf:"bytes,8,rep,name=retained_mounts,json=retainedMounts,proto3" json:"retained_mounts,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether the Nodes come back with their disks and their pods. A pod with data in a hostPath then stays on its Node.
+	Restarts      bool `protobuf:"varint,9,opt,name=restarts,proto3" json:"restarts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Outage) Reset() {
@@ -491,6 +493,13 @@ func (x *Outage) GetRetainedMounts() []string {
 		return x.RetainedMounts
 	}
 	return nil
+}
+
+func (x *Outage) GetRestarts() bool {
+	if x != nil {
+		return x.Restarts
+	}
+	return false
 }
 
 // OnlyServer is the server that the drain of a worker must not overload.
@@ -1413,7 +1422,7 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\brecovery\x18\x02 \x01(\x0e2\x14.homelab.v1.RecoveryR\brecovery\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
 	"\aexcused\x18\x04 \x01(\bR\aexcused\x12\x1b\n" +
-	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"\xa3\x02\n" +
+	"\tonly_node\x18\x05 \x01(\tR\bonlyNode\"\xbf\x02\n" +
 	"\x06Outage\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\x12\x18\n" +
 	"\adrained\x18\x02 \x01(\bR\adrained\x12\x16\n" +
@@ -1424,7 +1433,8 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\rkeeps_budgets\x18\x06 \x01(\bR\fkeepsBudgets\x127\n" +
 	"\vonly_server\x18\a \x01(\v2\x16.homelab.v1.OnlyServerR\n" +
 	"onlyServer\x12'\n" +
-	"\x0fretained_mounts\x18\b \x03(\tR\x0eretainedMounts\"l\n" +
+	"\x0fretained_mounts\x18\b \x03(\tR\x0eretainedMounts\x12\x1a\n" +
+	"\brestarts\x18\t \x01(\bR\brestarts\"l\n" +
 	"\n" +
 	"OnlyServer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12'\n" +

@@ -8,7 +8,7 @@ import (
 )
 
 // Drain decides in which order the pods leave a Node once the EvictionPlan is done. A pod that cannot move is down until its Node is
-// back, so it stops last. If only k3s restarts, only the released pods leave.
+// back, so it stops last. A pod with data in a hostPath is not evicted for a restart. If only k3s restarts, only the released pods leave.
 type Drain struct {
 	Node   string
 	Outage *homelabv1.Outage

@@ -191,7 +191,7 @@ func (c *Cluster) whyDown(pods []*Pod, o *homelabv1.Outage) (cause homelabv1.Dow
 	switch {
 	case len(c.strandedPods(pods, o)) < len(pods):
 		return homelabv1.DownCause_DOWN_CAUSE_ONE_REPLICA, len(pods) == 1
-	case c.isBoundByVolume(pods[0], o.GetNodes()):
+	case c.isBoundByVolume(pods[0], o):
 		return homelabv1.DownCause_DOWN_CAUSE_LOCAL_VOLUME, true
 	case c.waitsForWorker(pods[0], o):
 		return homelabv1.DownCause_DOWN_CAUSE_WAITS_FOR_WORKER, true

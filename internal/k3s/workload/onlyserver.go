@@ -35,7 +35,7 @@ func (p *Pod) isCritical() bool {
 
 // waitsForWorker reports whether a pod is kept off the only server, which could run it.
 func (c *Cluster) waitsForWorker(p *Pod, o *homelabv1.Outage) bool {
-	if !c.leavesOnlyServer(o) || p.isCritical() || p.isReleased() || !c.canMove(p, o.GetNodes()) {
+	if !c.leavesOnlyServer(o) || p.isCritical() || p.isReleased() || !c.canMove(p, o) {
 		return false
 	}
 
@@ -48,7 +48,7 @@ func (c *Cluster) waitsForWorker(p *Pod, o *homelabv1.Outage) bool {
 // fitsOnlyServer reports whether the only server could run a pod, if no drain had cordoned the server.
 func (c *Cluster) fitsOnlyServer(p *Pod, o *homelabv1.Outage) bool {
 	server := c.node(o.GetOnlyServer().GetNode())
-	if server == nil || c.isBoundByVolume(p, o.GetNodes()) {
+	if server == nil || c.isBoundByVolume(p, o) {
 		return false
 	}
 

@@ -19,7 +19,7 @@ func (c *Cluster) mayBudgetOpen(p *Pod, o *homelabv1.Outage) bool {
 	if c.canAllowDisruption(c.blockingBudgets(p)) {
 		return true
 	}
-	return p.isManagedByOperator() && (p.mayServeVolumes() || c.canMove(p, o.GetNodes()) || len(c.standbysOf(p)) > 0)
+	return p.isManagedByOperator() && (p.mayServeVolumes() || c.canMove(p, o) || len(c.standbysOf(p)) > 0)
 }
 
 // isBudgetOpening reports whether there is progress toward the eviction of a pod that a budget blocks.

@@ -162,14 +162,18 @@ func (v *Volume) attachesOnce() bool {
 
 // isBoundByVolume reports whether a volume keeps the replacement pod off all other Nodes. A volume that attaches to one Node
 // does so while another pod uses it there.
-func (c *Cluster) isBoundByVolume(p *Pod, away []string) bool {
+func (c *Cluster) isBoundByVolume(p *Pod, o *homelabv1.Outage) bool {
+	if c.staysInPlace(p, o) {
+		return true
+	}
+
 	for i := range c.Volumes {
 		v := &c.Volumes[i]
 		if !p.usesVolume(v) {
 			continue
 		}
 		affinity := v.Spec.NodeAffinity.Required
-		local := len(affinity.NodeSelectorTerms) > 0 && !c.anyOtherNode(away, affinity.selects)
+		local := len(affinity.NodeSelectorTerms) > 0 && !c.anyOtherNode(o.GetNodes(), affinity.selects)
 		shared := v.attachesOnce() && slices.ContainsFunc(c.Pods, func(other *Pod) bool { return other != p && other.isLive() && other.usesVolume(v) })
 		if local || shared {
 			return true
@@ -179,8 +183,8 @@ func (c *Cluster) isBoundByVolume(p *Pod, away []string) bool {
 }
 
 // canMove reports whether a Node that stays up can run the replacement pod.
-func (c *Cluster) canMove(p *Pod, away []string) bool {
-	return !c.isBoundByVolume(p, away) && c.hasOtherNode(p, away)
+func (c *Cluster) canMove(p *Pod, o *homelabv1.Outage) bool {
+	return !c.isBoundByVolume(p, o) && c.hasOtherNode(p, o.GetNodes())
 }
 
 // movesAway reports whether a pod gets a replacement on another Node during a drain.
@@ -188,7 +192,7 @@ func (c *Cluster) movesAway(p *Pod, o *homelabv1.Outage) bool {
 	if o.GetKeepsContainers() {
 		return c.startsReplacementFirst(p, o)
 	}
-	return c.canMove(p, o.GetNodes()) && !c.waitsForWorker(p, o)
+	return c.canMove(p, o) && !c.waitsForWorker(p, o)
 }
 
 func (c *Cluster) hasOtherNode(p *Pod, away []string) bool {
@@ -196,13 +200,18 @@ func (c *Cluster) hasOtherNode(p *Pod, away []string) bool {
 }
 
 func (c *Cluster) admits(n *Node, p *Pod) bool {
+	repelled := slices.ContainsFunc(n.Spec.Taints, func(t taint) bool { return !p.tolerates(t) })
+	return !repelled && c.isSelectedBy(n, p)
+}
+
+// isSelectedBy reports whether the selectors of a pod and of its volumes allow a Node.
+func (c *Cluster) isSelectedBy(n *Node, p *Pod) bool {
 	for i := range c.Volumes {
 		if v := &c.Volumes[i]; p.usesVolume(v) && !v.Spec.NodeAffinity.Required.selects(n) {
 			return false
 		}
 	}
-	repelled := slices.ContainsFunc(n.Spec.Taints, func(t taint) bool { return !p.tolerates(t) })
-	return !repelled && hasLabels(n.Metadata.Labels, p.Spec.NodeSelector) && p.Spec.Affinity.NodeAffinity.Required.selects(n)
+	return hasLabels(n.Metadata.Labels, p.Spec.NodeSelector) && p.Spec.Affinity.NodeAffinity.Required.selects(n)
 }
 
 func (c *Cluster) anyOtherNode(away []string, matches func(*Node) bool) bool {

@@ -132,7 +132,7 @@ func (c *Cluster) workloadState(w *homelabv1.Workload, all []*Pod) *homelabv1.Wo
 // onlyNode returns the Node that several replicas share although they could be spread, or "". Operators place their own pods.
 func (c *Cluster) onlyNode(replicas []*Pod) string {
 	nodes := nodesOf(replicas)
-	if len(replicas) < 2 || len(nodes) > 1 || replicas[0].isManagedByOperator() || !c.canMove(replicas[0], nodes) {
+	if len(replicas) < 2 || len(nodes) > 1 || replicas[0].isManagedByOperator() || !c.canMove(replicas[0], &homelabv1.Outage{Nodes: nodes}) {
 		return ""
 	}
 	return nodes[0]

@@ -41,6 +41,8 @@ func (d *Drain) RemainingPods(c *Cluster, pods, stranded []*Pod) (s RemainingPod
 			for _, b := range budgets {
 				s.Budgets = append(s.Budgets, b.Metadata.path())
 			}
+		case c.staysInPlace(p, d.Outage):
+			continue // it stops with its Node
 		default:
 			s.Evictable = append(s.Evictable, p.Path())
 			s.Evictions = append(s.Evictions, p.Evict())

@@ -9,7 +9,7 @@ import (
 )
 
 func TestDataIsRetainedOnlyIfAllOfItIsOnRetainedDisks(t *testing.T) {
-	withHostPath := func(folder string, readOnly bool) string {
+	withMount := func(folder string, readOnly bool) string {
 		return fmt.Sprintf(`spec: {volumes: [{persistentVolumeClaim: {claimName: local}}, {name: v, hostPath: {path: %s}}],
   containers: [{volumeMounts: [{name: v, readOnly: %t}]}]}`, folder, readOnly)
 	}
@@ -27,11 +27,11 @@ func TestDataIsRetainedOnlyIfAllOfItIsOnRetainedDisks(t *testing.T) {
 		"a claim of a storage system":   {pod: []string{onLonghorn}, folder: "/data/pvc-1"},
 		"no claim":                      {folder: "/data/pvc-1"},
 		"a storage pod with a claim":    {pod: []string{onLocal, "spec: {priority: 1000000000}"}, folder: "/data/pvc-1"},
-		"a hostPath on the disk":        {pod: []string{withHostPath("/data/wal", false)}, folder: "/data/pvc-1", want: true},
-		"a hostPath on the system disk": {pod: []string{withHostPath("/srv/wal", true)}, folder: "/data/pvc-1"},
-		"a system folder with writes":   {pod: []string{withHostPath("/etc/db", false)}, folder: "/data/pvc-1"},
-		"the time zone":                 {pod: []string{withHostPath("/etc/localtime", true)}, folder: "/data/pvc-1", want: true},
-		"a device":                      {pod: []string{withHostPath("/dev/dri", false)}, folder: "/data/pvc-1", want: true},
+		"a hostPath on the disk":        {pod: []string{withMount("/data/wal", false)}, folder: "/data/pvc-1", want: true},
+		"a hostPath on the system disk": {pod: []string{withMount("/srv/wal", true)}, folder: "/data/pvc-1"},
+		"a system folder with writes":   {pod: []string{withMount("/etc/db", false)}, folder: "/data/pvc-1"},
+		"the time zone":                 {pod: []string{withMount("/etc/localtime", true)}, folder: "/data/pvc-1", want: true},
+		"a device":                      {pod: []string{withMount("/dev/dri", false)}, folder: "/data/pvc-1", want: true},
 	} {
 		c := twoNodes("", "", pods{wt.Pod("db-1", "a", tc.pod...)})
 		c.Volumes[1].Spec.HostPath.Path = tc.folder

@@ -64,7 +64,7 @@ func (c *Cluster) startsReplacementFirst(p *Pod, o *homelabv1.Outage) bool {
 // canSurge reports whether a Ready pod could leave the Nodes of an outage without a failed request.
 func (c *Cluster) canSurge(p *Pod, o *homelabv1.Outage) bool {
 	id, _ := p.workload()
-	if !o.GetSurges() || !p.MayRunTwice() || !c.Owners[id].allowsSurge() || !c.canMove(p, o.GetNodes()) {
+	if !o.GetSurges() || !p.MayRunTwice() || !c.Owners[id].allowsSurge() || !c.canMove(p, o) {
 		return false
 	}
 

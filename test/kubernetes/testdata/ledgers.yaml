@@ -17,7 +17,7 @@ spec:
       priorityClassName: storage
       volumes:
       - {name: data, hostPath: {path: /var/lib/rancher/k3s/storage}}
-      - {name: events, hostPath: {path: /var/lib/events}}
+      - {name: events, hostPath: {path: /var/log/events}}
       containers:
       - name: storage
         image: test.invalid/ledger:1
@@ -59,7 +59,7 @@ spec:
       terminationGracePeriodSeconds: 55
       volumes:
       - {name: data, persistentVolumeClaim: {claimName: {{.Name}}}}
-      - {name: events, hostPath: {path: /var/lib/events}}
+      - {name: events, hostPath: {path: /var/log/events}}
       containers:
       - name: ledger
         image: test.invalid/ledger:1
