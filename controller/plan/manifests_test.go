@@ -1,13 +1,16 @@
 package plan_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/tools/txtar"
 
 	"github.com/homeiac/homelab/controller/plan"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestManifestsThatWereNotProbedAreJudgedByTheLastSpec(t *testing.T) {
@@ -42,4 +45,38 @@ func TestManifestsThatWereNotProbedAreJudgedByTheLastSpec(t *testing.T) {
 			t.Errorf("%s: want either a refusal or an update, got:\n%s", name, got)
 		}
 	}
+}
+
+// newDeletionStory returns a server with a manifest whose object has left the Spec.
+func newDeletionStory(t *testing.T, object string) *story {
+	archive, err := txtar.ParseFile("testdata/k3s-manifests-lose-objects.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	s := parseStory(t, archive)
+	s.seen.Hosts["pve1"].Probes["k3s-1"].K3S.Manifests.Files[0].Objects = []string{object}
+	return s
+}
+
+func TestDeletionOfDataNeedsANameAndASnapshot(t *testing.T) {
+	for object, want := range map[string]struct{ name, snapshot bool }{
+		"cluster.postgresql.cnpg.io/db": {name: true, snapshot: true},
+		"secret/key":                    {snapshot: true},
+		"ingressroute.traefik.io/web":   {},
+	} {
+		p := newDeletionStory(t, object).plan()
+
+		expect.Equal(t, object+" needs its name", slices.Contains(p.GetByName(), object), want.name)
+		expect.Equal(t, object+" waits for a snapshot", strings.Contains(renderGraph(p), "after snapshot/pve1/k3s-1"), want.snapshot)
+	}
+}
+
+func TestDeletionGoesOnIfNoSnapshotIsPossible(t *testing.T) {
+	s := newDeletionStory(t, "secret/key")
+	s.seen.Hosts["pve1"].Probes["k3s-1"].K3S.Datastore = homelabv1.Datastore_DATASTORE_SQLITE
+
+	p := s.plan()
+	expect.DeepEqual(t, "the steps", actionsOf(p), []homelabv1.Action{homelabv1.Action_ACTION_UPDATE})
+	expect.Contains(t, renderProse(p), "no etcd snapshot is taken", "SQLite")
 }

@@ -38,26 +38,10 @@ func (o Object) ID() ObjectID {
 	if group, _, ok := strings.Cut(o.APIVersion, "/"); ok {
 		kind += "." + group
 	}
-	namespaced, known := dataKinds[kind]
-	clusterWide := known && !namespaced
-	if o.Namespace == "" || o.Namespace == "default" || clusterWide {
+	if o.Namespace == "" || o.Namespace == "default" || slices.Contains(clusterWideDataKinds, kind) {
 		return ObjectID(kind + "/" + o.Name)
 	}
 	return ObjectID(kind + "/" + o.Namespace + "/" + o.Name)
-}
-
-// dataKinds lists the kinds whose deletion also deletes user data, and whether each is namespaced.
-// Deleting a CRD deletes all its objects, and deleting a HelmChart deletes its claims.
-var dataKinds = map[string]bool{
-	"namespace": false, "persistentvolume": false, "customresourcedefinition.apiextensions.k8s.io": false,
-	"persistentvolumeclaim": true, "helmchart.helm.cattle.io": true,
-}
-
-// StoresData reports whether deleting the object can delete user data.
-func (id ObjectID) StoresData() bool {
-	kind, _, _ := strings.Cut(string(id), "/")
-	_, is := dataKinds[kind]
-	return is
 }
 
 // ObjectsIn returns the objects in a manifest, including the items of lists. It skips documents

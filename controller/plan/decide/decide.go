@@ -125,6 +125,7 @@ func All(st *assess.State) Result {
 	}
 	noteNodeSettings(p)
 	warnOfDeletes(p)
+	snapshotBeforeDeletes(p)
 	warnOfLostFiles(p)
 	warnOfBackupJobs(p)
 	warnOfOverrides(p)

@@ -18,6 +18,7 @@ const (
 	hostUpdate
 	soakBeforeRecreation
 	recreation
+	snapshotBeforeDeletes
 	liveUpdate
 	check
 	soakBeforeRestart
@@ -81,6 +82,8 @@ func phaseOf(d *decide.Decision) phase {
 	switch k := d.Kind; {
 	case d.Recovery == decide.AfterRecovery:
 		return afterRecovery
+	case d.PrecedesDeletes():
+		return snapshotBeforeDeletes
 	case k == decide.Create && d.Creation.AwaitsMemory:
 		return lateCreation
 	case k == decide.Soak && d.Precedes == decide.Recreate:

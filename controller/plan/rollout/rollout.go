@@ -67,6 +67,7 @@ func Order(st *assess.State, decisions []*decide.Decision) []*Task {
 		q.interruptions.recordInterruption(t)
 		q.joins.orderTask(q, t)
 		q.safeguards.orderTask(t)
+		q.orderAroundSnapshot(t)
 		q.awaitPrerequisites(t)
 		q.push(t)
 	}
@@ -87,6 +88,7 @@ type queue struct {
 	healthChecks  healthChecks
 	joins         joins
 	safeguards    safeguards
+	beforeDeletes *Task // the snapshot before objects are deleted
 }
 
 func (q *queue) push(t *Task) {

@@ -45,3 +45,16 @@ func (s *safeguards) awaitSafeguards(t *Task) {
 		t.await(before, Done)
 	}
 }
+
+// orderAroundSnapshot puts the snapshot before deletions after the repair of its server. The deletions wait for the snapshot, and
+// so does a restart of that server.
+func (q *queue) orderAroundSnapshot(t *Task) {
+	switch snapshot := q.beforeDeletes; {
+	case t.PrecedesDeletes():
+		t.await(q.last[t.Via.Name], Done)
+		q.beforeDeletes = t
+	case snapshot == nil:
+	case t.NeedsSnapshot(), t.Disrupts != decide.NoDisruption && t.Guest != nil && t.Guest.Name == snapshot.Via.Name:
+		t.await(snapshot, Done)
+	}
+}
