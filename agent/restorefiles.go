@@ -17,7 +17,8 @@ func (s *Service) CheckRestore(ctx context.Context, req *agentv1.CheckRestoreReq
 		return nil, err
 	}
 	if req.GetPods() {
-		return &agentv1.CheckRestoreResponse{}, s.cluster.CheckPodsOfClaims(ctx, req.GetWant(), req.GetFiles())
+		members, err := s.cluster.CheckPodsOfClaims(ctx, req.GetWant(), req.GetFiles())
+		return &agentv1.CheckRestoreResponse{Members: members}, err
 	}
 
 	if err := checkTargets(req.GetFiles()); err != nil {

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
@@ -15,19 +16,25 @@ import (
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// CheckPodsOfClaims returns ErrRefused if the pods of restored claims cannot be replaced.
-func (s *Steps) CheckPodsOfClaims(ctx context.Context, server *homelabv1.GuestWant, files *homelabv1.FileRestore) error {
+// CheckPodsOfClaims returns ErrRefused if the pods of restored claims cannot be replaced. Otherwise it returns the members of their
+// workloads, whose claims may have to go back too.
+func (s *Steps) CheckPodsOfClaims(ctx context.Context, server *homelabv1.GuestWant, files *homelabv1.FileRestore) ([]*homelabv1.ClaimUser, error) {
 	api := &serverAPI{guests: s.Guests, server: server}
 	defer api.close()
 
 	c, err := api.readPods(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if why := c.WhyNotReplaceable(claimsOf(files)); why.Exists() {
-		return errdefs.Errorf(errdefs.ErrRefused, "%v", why)
+	claims := claimsOf(files)
+	if why := c.WhyNotReplaceable(claims); why.Exists() {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%v", why)
 	}
-	return nil
+
+	if slices.ContainsFunc(c.Pods, (*workload.Pod).InStatefulSet) {
+		err = api.call(ctx, func(ctx context.Context, _ *guest.Shell) error { return addOwners(ctx, api.reader, c) })
+	}
+	return c.MembersOf(claims), err
 }
 
 // replacePods deletes the pods of restored claims, which still use the old files. It waits until they are gone, and their successors are Ready.

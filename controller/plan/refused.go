@@ -58,6 +58,23 @@ func IsRefused(p *homelabv1.Plan) bool { return p.GetDigest() == refusedDigest }
 // CheckK3sVersion returns why a node cannot go to the Spec's version of k3s.
 func CheckK3sVersion(st *assess.State) blocker.Reason { return decide.CheckK3sVersion(st) }
 
+// CheckMembers refuses a restore of files that leaves out claims which must go back with its targets. Otherwise it warns of the
+// members that cannot go back. A plan that only finishes an interrupted restore needs no check.
+func CheckMembers(p *homelabv1.Plan, st *assess.State, members []*homelabv1.ClaimUser) {
+	swaps := slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_SWAP_FILES })
+	if !swaps || len(members) == 0 {
+		return
+	}
+
+	refusal, warnings := decide.CheckMembers(st, members)
+	if refusal.Blocks() {
+		Refuse(p, refusal.Note("", ""))
+	}
+	for _, warning := range warnings {
+		p.Notes = append(p.Notes, warning.Note("", ""))
+	}
+}
+
 // refusedGuests returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
 func refusedGuests(p *homelabv1.Plan) (guests []string) {
 	for _, n := range p.GetNotes() {

@@ -51,22 +51,9 @@ func (pl *Planner) refuseForFiles(ctx context.Context, req Request, w fleet.Stat
 		return
 	}
 
-	var server string
-	var err error
-	claims := &homelabv1.FileRestore{}
-	for _, s := range p.GetSteps() {
-		switch {
-		case s.GetAction() == homelabv1.Action_ACTION_SWAP_FILES && err == nil:
-			err = pl.checkRestore(ctx, req, w, s.GetGuest(), &agentv1.CheckRestoreRequest{Files: s.GetFiles()})
-		case s.GetAction() == homelabv1.Action_ACTION_REPLACE_PODS:
-			server = s.GetThrough()
-			claims.Targets = append(claims.Targets, s.GetFiles().GetTargets()...)
-		}
-	}
-	if err == nil && server != "" {
-		err = pl.checkRestore(ctx, req, w, server, &agentv1.CheckRestoreRequest{Files: claims, Pods: true})
-	}
+	members, err := pl.checkFileSteps(ctx, req, w, p)
 	if err == nil {
+		plan.CheckMembers(p, pl.fleet.Assess(req.Spec, w), members)
 		return
 	}
 
@@ -78,18 +65,43 @@ func (pl *Planner) refuseForFiles(ctx context.Context, req Request, w fleet.Stat
 	plan.Refuse(p, note)
 }
 
-func (pl *Planner) checkRestore(ctx context.Context, req Request, w fleet.State, guest string, check *agentv1.CheckRestoreRequest) (err error) {
+// checkFileSteps checks the files in each guest, and then the pods of the whole claims. It returns the members of their workloads.
+func (pl *Planner) checkFileSteps(ctx context.Context, req Request, w fleet.State, p *homelabv1.Plan) ([]*homelabv1.ClaimUser, error) {
+	var server string
+	claims := &homelabv1.FileRestore{}
+	for _, s := range p.GetSteps() {
+		switch s.GetAction() {
+		case homelabv1.Action_ACTION_SWAP_FILES:
+			if _, err := pl.checkRestore(ctx, req, w, s.GetGuest(), &agentv1.CheckRestoreRequest{Files: s.GetFiles()}); err != nil {
+				return nil, err
+			}
+		case homelabv1.Action_ACTION_REPLACE_PODS:
+			server = s.GetThrough()
+			claims.Targets = append(claims.Targets, s.GetFiles().GetTargets()...)
+		default:
+		}
+	}
+	if server == "" {
+		return nil, nil
+	}
+
+	resp, err := pl.checkRestore(ctx, req, w, server, &agentv1.CheckRestoreRequest{Files: claims, Pods: true})
+	return resp.GetMembers(), err
+}
+
+func (pl *Planner) checkRestore(
+	ctx context.Context, req Request, w fleet.State, guest string, check *agentv1.CheckRestoreRequest,
+) (_ *agentv1.CheckRestoreResponse, err error) {
 	rec := w.Guests[guest]
 	if check.Want, err = pl.fleet.Signer.GuestWant(req.Spec, rec); err != nil {
-		return err
+		return nil, err
 	}
 	client, err := pl.fleet.Agents.Client(rec.Host, pl.fleet.AddressOf(rec.Host))
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, checkFilesTimeout)
 	defer cancel()
-	_, err = client.CheckRestore(ctx, check)
-	return err
+	return client.CheckRestore(ctx, check)
 }

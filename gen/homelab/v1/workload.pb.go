@@ -930,6 +930,79 @@ func (x *HostPathData) GetNode() string {
 	return ""
 }
 
+// ClaimUser is a pod that keeps its own data in claims.
+type ClaimUser struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its namespace and name (apps/db-1).
+	Pod string `protobuf:"bytes,1,opt,name=pod,proto3" json:"pod,omitempty"`
+	// The kind, namespace and name of its workload (Cluster apps/db).
+	Workload string `protobuf:"bytes,2,opt,name=workload,proto3" json:"workload,omitempty"`
+	// Its claims, as namespace/name.
+	Claims []string `protobuf:"bytes,3,rep,name=claims,proto3" json:"claims,omitempty"`
+	// Whether an operator manages it. Its claims are then only valid together.
+	OfOperator    bool `protobuf:"varint,4,opt,name=of_operator,json=ofOperator,proto3" json:"of_operator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimUser) Reset() {
+	*x = ClaimUser{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimUser) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimUser) ProtoMessage() {}
+
+func (x *ClaimUser) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimUser.ProtoReflect.Descriptor instead.
+func (*ClaimUser) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ClaimUser) GetPod() string {
+	if x != nil {
+		return x.Pod
+	}
+	return ""
+}
+
+func (x *ClaimUser) GetWorkload() string {
+	if x != nil {
+		return x.Workload
+	}
+	return ""
+}
+
+func (x *ClaimUser) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *ClaimUser) GetOfOperator() bool {
+	if x != nil {
+		return x.OfOperator
+	}
+	return false
+}
+
 // Override says that a guest's change went on although pods had not left its Node.
 type Override struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -945,7 +1018,7 @@ type Override struct {
 
 func (x *Override) Reset() {
 	*x = Override{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1030,7 @@ func (x *Override) String() string {
 func (*Override) ProtoMessage() {}
 
 func (x *Override) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[8]
+	mi := &file_homelab_v1_workload_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1043,7 @@ func (x *Override) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Override.ProtoReflect.Descriptor instead.
 func (*Override) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{8}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Override) GetGuest() string {
@@ -1011,7 +1084,7 @@ type LostMajority struct {
 
 func (x *LostMajority) Reset() {
 	*x = LostMajority{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	mi := &file_homelab_v1_workload_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1096,7 @@ func (x *LostMajority) String() string {
 func (*LostMajority) ProtoMessage() {}
 
 func (x *LostMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[9]
+	mi := &file_homelab_v1_workload_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1109,7 @@ func (x *LostMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostMajority.ProtoReflect.Descriptor instead.
 func (*LostMajority) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{9}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LostMajority) GetName() string {
@@ -1082,7 +1155,7 @@ type PodFindings struct {
 
 func (x *PodFindings) Reset() {
 	*x = PodFindings{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[10]
+	mi := &file_homelab_v1_workload_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1167,7 @@ func (x *PodFindings) String() string {
 func (*PodFindings) ProtoMessage() {}
 
 func (x *PodFindings) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[10]
+	mi := &file_homelab_v1_workload_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1180,7 @@ func (x *PodFindings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PodFindings.ProtoReflect.Descriptor instead.
 func (*PodFindings) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{10}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PodFindings) GetReleased() []string {
@@ -1144,7 +1217,7 @@ type StuckPods struct {
 
 func (x *StuckPods) Reset() {
 	*x = StuckPods{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[11]
+	mi := &file_homelab_v1_workload_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1229,7 @@ func (x *StuckPods) String() string {
 func (*StuckPods) ProtoMessage() {}
 
 func (x *StuckPods) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[11]
+	mi := &file_homelab_v1_workload_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1242,7 @@ func (x *StuckPods) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckPods.ProtoReflect.Descriptor instead.
 func (*StuckPods) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{11}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StuckPods) GetNode() string {
@@ -1217,7 +1290,7 @@ type Application struct {
 
 func (x *Application) Reset() {
 	*x = Application{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[12]
+	mi := &file_homelab_v1_workload_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1302,7 @@ func (x *Application) String() string {
 func (*Application) ProtoMessage() {}
 
 func (x *Application) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[12]
+	mi := &file_homelab_v1_workload_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1315,7 @@ func (x *Application) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Application.ProtoReflect.Descriptor instead.
 func (*Application) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{12}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Application) GetName() string {
@@ -1341,7 +1414,7 @@ type AddOnFault struct {
 
 func (x *AddOnFault) Reset() {
 	*x = AddOnFault{}
-	mi := &file_homelab_v1_workload_proto_msgTypes[13]
+	mi := &file_homelab_v1_workload_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1353,7 +1426,7 @@ func (x *AddOnFault) String() string {
 func (*AddOnFault) ProtoMessage() {}
 
 func (x *AddOnFault) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_v1_workload_proto_msgTypes[13]
+	mi := &file_homelab_v1_workload_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1366,7 +1439,7 @@ func (x *AddOnFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOnFault.ProtoReflect.Descriptor instead.
 func (*AddOnFault) Descriptor() ([]byte, []int) {
-	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{13}
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AddOnFault) GetKind() AddOnFaultKind {
@@ -1470,7 +1543,13 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
 	"\bhostname\x18\x03 \x01(\tR\bhostname\x12\x12\n" +
-	"\x04node\x18\x04 \x01(\tR\x04node\"N\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\"r\n" +
+	"\tClaimUser\x12\x10\n" +
+	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x1a\n" +
+	"\bworkload\x18\x02 \x01(\tR\bworkload\x12\x16\n" +
+	"\x06claims\x18\x03 \x03(\tR\x06claims\x12\x1f\n" +
+	"\vof_operator\x18\x04 \x01(\bR\n" +
+	"ofOperator\"N\n" +
 	"\bOverride\x12\x14\n" +
 	"\x05guest\x18\x01 \x01(\tR\x05guest\x12\x12\n" +
 	"\x04pods\x18\x02 \x03(\tR\x04pods\x12\x18\n" +
@@ -1542,7 +1621,7 @@ func file_homelab_v1_workload_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_homelab_v1_workload_proto_goTypes = []any{
 	(Recovery)(0),               // 0: homelab.v1.Recovery
 	(DownCause)(0),              // 1: homelab.v1.DownCause
@@ -1555,13 +1634,14 @@ var file_homelab_v1_workload_proto_goTypes = []any{
 	(*ClosedBudget)(nil),        // 8: homelab.v1.ClosedBudget
 	(*Impact)(nil),              // 9: homelab.v1.Impact
 	(*HostPathData)(nil),        // 10: homelab.v1.HostPathData
-	(*Override)(nil),            // 11: homelab.v1.Override
-	(*LostMajority)(nil),        // 12: homelab.v1.LostMajority
-	(*PodFindings)(nil),         // 13: homelab.v1.PodFindings
-	(*StuckPods)(nil),           // 14: homelab.v1.StuckPods
-	(*Application)(nil),         // 15: homelab.v1.Application
-	(*AddOnFault)(nil),          // 16: homelab.v1.AddOnFault
-	(*durationpb.Duration)(nil), // 17: google.protobuf.Duration
+	(*ClaimUser)(nil),           // 11: homelab.v1.ClaimUser
+	(*Override)(nil),            // 12: homelab.v1.Override
+	(*LostMajority)(nil),        // 13: homelab.v1.LostMajority
+	(*PodFindings)(nil),         // 14: homelab.v1.PodFindings
+	(*StuckPods)(nil),           // 15: homelab.v1.StuckPods
+	(*Application)(nil),         // 16: homelab.v1.Application
+	(*AddOnFault)(nil),          // 17: homelab.v1.AddOnFault
+	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
 }
 var file_homelab_v1_workload_proto_depIdxs = []int32{
 	3,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
@@ -1573,11 +1653,11 @@ var file_homelab_v1_workload_proto_depIdxs = []int32{
 	3,  // 6: homelab.v1.Impact.workloads:type_name -> homelab.v1.Workload
 	7,  // 7: homelab.v1.Impact.down:type_name -> homelab.v1.DownWorkload
 	8,  // 8: homelab.v1.Impact.budgets:type_name -> homelab.v1.ClosedBudget
-	12, // 9: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
+	13, // 9: homelab.v1.Impact.lost_majorities:type_name -> homelab.v1.LostMajority
 	10, // 10: homelab.v1.Impact.host_paths:type_name -> homelab.v1.HostPathData
-	14, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
+	15, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
 	2,  // 12: homelab.v1.AddOnFault.kind:type_name -> homelab.v1.AddOnFaultKind
-	17, // 13: homelab.v1.AddOnFault.grace:type_name -> google.protobuf.Duration
+	18, // 13: homelab.v1.AddOnFault.grace:type_name -> google.protobuf.Duration
 	14, // [14:14] is the sub-list for method output_type
 	14, // [14:14] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
@@ -1596,7 +1676,7 @@ func file_homelab_v1_workload_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_workload_proto_rawDesc), len(file_homelab_v1_workload_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -27,29 +28,46 @@ func (c *Cluster) usersOf(claims []string) []*Pod {
 	return filterPods(c.Pods, func(p *Pod) bool { return p.usesAny(claims) })
 }
 
-// WhyNotReplaceable returns why the claims must not get older files: a pod would not return, or a member of a replicated workload would
-// go back without the others.
+// WhyNotReplaceable returns why the claims must not get older files: a pod would not return.
 func (c *Cluster) WhyNotReplaceable(claims []string) remediation.Text {
-	byWorkload := c.podsByWorkload()
 	for _, p := range filterPods(c.usersOf(claims), (*Pod).isLive) {
 		if kind := p.controller().Kind; kind == "" || kind == "Node" {
 			return remediation.Textf("pod %s has no controller, so it would not return\n%v", p.Path(),
 				remediation.Manual("delete that pod, restore the claim, and create the pod again"))
 		}
-
-		id, _ := p.workload()
-		var others []string
-		for _, member := range byWorkload[id] {
-			if !member.usesAny(claims) && (p.InStatefulSet() || p.isManagedByOperator()) {
-				others = append(others, member.claims()...)
-			}
-		}
-		if others = distinct(others); len(others) > 0 {
-			return remediation.Textf("%s has further members with their own data, and one member must not go back alone\n%v", id,
-				remediation.RestoreFiles.To("to restore all members from the same night", slices.Concat(claims, others)...))
-		}
 	}
 	return remediation.Text{}
+}
+
+// MembersOf returns the pods with claims of each StatefulSet and each operator's workload that uses one of the claims. Owners must
+// have the StatefulSets.
+func (c *Cluster) MembersOf(claims []string) (members []*homelabv1.ClaimUser) {
+	affected := map[ID]bool{}
+	for _, p := range c.usersOf(claims) {
+		if id, ofOperator := c.groupOf(p); ofOperator || id.Kind == StatefulSet {
+			affected[id] = true
+		}
+	}
+
+	for _, p := range c.Pods {
+		if id, ofOperator := c.groupOf(p); affected[id] && p.HasClaim() && !p.isFinished() {
+			members = append(members, &homelabv1.ClaimUser{Pod: p.Path(), Workload: id.String(), Claims: distinct(p.claims()), OfOperator: ofOperator})
+		}
+	}
+	return members
+}
+
+// groupOf returns the workload of a pod, or the operator's object above its StatefulSet. Some operators give each member a StatefulSet.
+func (c *Cluster) groupOf(p *Pod) (id ID, ofOperator bool) {
+	id, keepsRunning := p.workload()
+	if !keepsRunning {
+		return ID{}, false
+	}
+
+	if above := c.Owners[id].Metadata.controller(); p.InStatefulSet() && above.isOperator() {
+		return ID{Kind: above.Kind, Namespace: id.Namespace, Name: above.Name}, true
+	}
+	return id, p.isManagedByOperator()
 }
 
 // Replacement is the replacement of the pods that use some claims.

@@ -1,9 +1,12 @@
 package workload_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/internal/k3s/workload"
 	wt "github.com/homeiac/homelab/internal/k3s/workload/workloadtest"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -12,36 +15,50 @@ func withClaim(name string) string {
 	return "spec: {volumes: [{persistentVolumeClaim: {claimName: " + name + "}}]}"
 }
 
-func TestClaimsAreRestoredOnlyIfTheirPodsReturnTogether(t *testing.T) {
-	const ofSet = "metadata: {ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: db}]}"
+func TestClaimsAreRestoredOnlyIfTheirPodsReturn(t *testing.T) {
 	const bare = "metadata: {ownerReferences: []}"
-	members := func(owner string) pods {
-		return pods{wt.Pod("db-0", "a", owner, withClaim("first")), wt.Pod("db-1", "b", owner, withClaim("second"))}
-	}
-	first := []string{"home/first"}
-	both := []string{"home/first", "home/second"}
 
 	for name, tc := range map[string]struct {
-		pods   pods
-		claims []string
-		want   string
+		pods pods
+		want string
 	}{
-		"a Deployment":                 {pods{wt.Pod("web-1", "a", withClaim("first")), wt.Pod("web-2", "a", withClaim("first"))}, first, ""},
-		"a bare pod":                   {pods{wt.Pod("shell-1", "a", bare, withClaim("first"))}, first, "pod home/shell-1 has no controller"},
-		"a bare pod that has ended":    {pods{wt.Pod("shell-1", "a", bare, withClaim("first"), "status: {phase: Succeeded}")}, first, ""},
-		"a bare pod of another claim":  {pods{wt.Pod("shell-1", "a", bare, withClaim("second"))}, first, ""},
-		"one member of a StatefulSet":  {members(ofSet), first, "volumes restore home/first home/second"},
-		"one member of an operator":    {members(ofOperator), first, "volumes restore home/first home/second"},
-		"all members of a StatefulSet": {members(ofSet), both, ""},
-		"all members of an operator":   {members(ofOperator), both, ""},
-		"the only member":              {members(ofSet)[:1], first, ""},
+		"a Deployment":                {pods{wt.Pod("web-1", "a", withClaim("first")), wt.Pod("web-2", "a", withClaim("first"))}, ""},
+		"a bare pod":                  {pods{wt.Pod("shell-1", "a", bare, withClaim("first"))}, "pod home/shell-1 has no controller"},
+		"a bare pod that has ended":   {pods{wt.Pod("shell-1", "a", bare, withClaim("first"), "status: {phase: Succeeded}")}, ""},
+		"a bare pod of another claim": {pods{wt.Pod("shell-1", "a", bare, withClaim("second"))}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			why := twoNodes("", "", tc.pods).WhyNotReplaceable(tc.claims)
+			why := twoNodes("", "", tc.pods).WhyNotReplaceable([]string{"home/first"})
 
 			expect.Equal(t, "refused", why.Exists(), tc.want != "")
 			expect.Contains(t, why.String(), tc.want)
 		})
+	}
+}
+
+func TestMembersAreThePodsOfAStatefulSetOrAnOperator(t *testing.T) {
+	ofSet := func(name string) string {
+		return "metadata: {ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: " + name + "}]}"
+	}
+	const operated = "metadata: {namespace: home, name: %s, ownerReferences: [{apiVersion: example.org/v1, kind: Postgres, name: db, controller: true}]}"
+	sets := []workload.Owner{wt.Object[workload.Owner](fmt.Sprintf(operated, "one")), wt.Object[workload.Owner](fmt.Sprintf(operated, "two"))}
+
+	for name, tc := range map[string]struct{ first, second, want string }{
+		"a Deployment":             {"", "", ""},
+		"a StatefulSet":            {ofSet("db"), ofSet("db"), "[home/first] false [home/second] false "},
+		"another StatefulSet":      {ofSet("db"), ofSet("cache"), "[home/first] false "},
+		"an operator":              {ofOperator, ofOperator, "[home/first] true [home/second] true "},
+		"a StatefulSet per member": {ofSet("one"), ofSet("two"), "[home/first] true [home/second] true "},
+	} {
+		c := twoNodes("", "", pods{wt.Pod("db-0", "a", tc.first, withClaim("first")), wt.Pod("db-1", "b", tc.second, withClaim("second"))})
+		c.Owners = map[workload.ID]workload.Owner{}
+		c.AddOwners(workload.StatefulSet, sets)
+
+		var got strings.Builder
+		for _, m := range c.MembersOf([]string{"home/first"}) {
+			fmt.Fprint(&got, m.GetClaims(), m.GetOfOperator(), " ")
+		}
+		expect.Equal(t, name, got.String(), tc.want)
 	}
 }
 
