@@ -52,6 +52,8 @@ func (a *fakeAgent) CheckCluster(_ context.Context, req *agentv1.CheckClusterReq
 	}
 	if req.GetHostPaths() {
 		resp.Replicated = (&workload.Cluster{Pods: a.f.apps.pods}).Replicated()
+		resp.HostPaths = a.f.apps.hostPaths
+		return resp, a.f.apps.hostPathsErr
 	}
 	return resp, nil
 }

@@ -22,11 +22,13 @@ const (
 
 // fakePods is what runs in a fakeFleet.
 type fakePods struct {
-	pods        []*workload.Pod
-	budgets     []workload.Budget
-	rejections  []*homelabv1.AddOnFault
-	unreachable bool
-	reads       int
+	pods         []*workload.Pod
+	budgets      []workload.Budget
+	rejections   []*homelabv1.AddOnFault
+	unreachable  bool
+	reads        int
+	hostPaths    []*homelabv1.HostPathData
+	hostPathsErr error
 }
 
 func (a *fakeAgent) ReadWorkloads(_ context.Context, req *agentv1.ReadWorkloadsRequest) (*agentv1.ReadWorkloadsResponse, error) {

@@ -30,6 +30,9 @@ func TestClaimsThatAreOnlyValidTogetherGoBackTogether(t *testing.T) {
 	member := func(pod string, claims ...string) *homelabv1.ClaimUser {
 		return &homelabv1.ClaimUser{Pod: pod, Workload: "Cluster apps/db", Claims: claims, OfOperator: true}
 	}
+	ofSet := func(pod string, claims ...string) *homelabv1.ClaimUser {
+		return &homelabv1.ClaimUser{Pod: pod, Workload: "StatefulSet apps/db", Claims: claims}
+	}
 	first := member("apps/db-1", "apps/db-1", "apps/wal-1")
 	second := member("apps/db-2", "apps/db-2", "apps/wal-2")
 	alone := []*homelabv1.ClaimUser{first}
@@ -49,11 +52,11 @@ func TestClaimsThatAreOnlyValidTogetherGoBackTogether(t *testing.T) {
 			members: []*homelabv1.ClaimUser{{Pod: "apps/db-1", Claims: first.GetClaims()}}, runs: true,
 		},
 		"a claim that members share": {
-			members:   []*homelabv1.ClaimUser{{Pod: "apps/db-1", Claims: []string{"apps/db-1", "apps/nas"}}, {Pod: "apps/db-2", Claims: []string{"apps/db-2", "apps/nas"}}},
+			members:   []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1", "apps/nas"), ofSet("apps/db-2", "apps/db-2", "apps/nas")},
 			secondAge: ofToday, runs: true, want: "delete pod/db-2 pvc/db-2\n",
 		},
 		"another member of a StatefulSet": {
-			members:   []*homelabv1.ClaimUser{{Pod: "apps/db-1", Claims: []string{"apps/db-1"}}, {Pod: "apps/db-2", Claims: []string{"apps/db-2", "apps/cache-2"}}},
+			members:   []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1"), ofSet("apps/db-2", "apps/db-2", "apps/cache-2")},
 			secondAge: old, want: "hlctl volumes restore apps/db-1 apps/db-2\n",
 		},
 		"a log without a backup": {

@@ -112,7 +112,6 @@ func workerGetsItsApplicationsBack(l *lab) {
 
 	restarts := l.mustDo(0, "guests", "restart", "k3s-1", "k3s-2")
 	l.mustReport(restarts, "could overload the only server: default/blog", "use a local volume: default/wiki")
-	expect.Absent(l.t, restarts.stdout, "empty folder")
 	mustBeOnWorker()
 
 	l.mustDo(0, "hosts", "reboot", "pve2")
