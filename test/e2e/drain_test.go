@@ -97,8 +97,12 @@ func workerGetsItsApplicationsBack(l *lab) {
 	const wiki = `{kind: Deployment, metadata: {name: wiki}, spec: {replicas: 1, template: {metadata: {labels: {app: wiki}},
   spec: {volumes: [{name: d, hostPath: {path: /srv/wiki}}], containers: [{name: c, volumeMounts: [{name: d}]}]}}}}`
 	const blog = `{kind: Deployment, metadata: {name: blog}, spec: {replicas: 1, template: {metadata: {labels: {app: blog}}}}}`
-	l.inGuest("k3s-1", "echo '"+wiki+"' | k3s kubectl create -f -")
-	l.inGuest("k3s-1", "echo '"+blog+"' | k3s kubectl create -f -")
+	l.inGuest("k3s-1", "k3s kubectl cordon k3s-1 && echo '"+wiki+"' | k3s kubectl create -f -")
+	l.eventually("the wiki has its files on the worker", func() (bool, string) {
+		pods := l.output("k3s-1", "k3s kubectl get pods -o json")
+		return regexp.MustCompile(`(?s)"name": "wiki-.*?"nodeName": "k3s-2"`).MatchString(pods), pods
+	})
+	l.inGuest("k3s-1", "k3s kubectl uncordon k3s-1 && echo '"+blog+"' | k3s kubectl create -f -")
 	l.applyChanges(withTimeout("verify", "30s"))
 
 	mustBeOnWorker := func() {
