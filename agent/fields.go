@@ -73,6 +73,8 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.Change.from":                            line,
 	"homelab.v1.Change.to":                              line,
 
+	"homelab.agent.v1.RunRequest.bootstrap_refusal": line,
+
 	"homelab.v1.Fact.reason":             line,
 	"homelab.v1.Packages.names":          line,
 	"homelab.v1.Packages.versions":       line,

@@ -539,6 +539,9 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	if vm == nil || a.f.etcdMembers[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}
+	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN {
+		return &agentv1.CredentialsResponse{Secret: []byte("abcdef.0123456789abcdef")}, nil
+	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG {
 		return &agentv1.CredentialsResponse{Secret: []byte(kubeconfig)}, nil
 	}

@@ -16,46 +16,68 @@ import (
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
-// Credentials reads the join token or the kubeconfig from a k3s server, which is either a guest or
-// a server of an external cluster. It also reads the Node password of any guest.
+// Credentials reads a secret from a guest, or from a server of an external cluster.
 func (s *Steps) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
-	var script, what string
-	switch req.GetKind() {
-	case agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN:
-		script, what = k3s.ReadFileScript(k3s.ServerToken), k3s.ServerToken
-	case agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG:
-		script, what = k3s.ReadFileScript(k3s.Kubeconfig), k3s.Kubeconfig
-	case agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD:
-		script, what = k3s.NodePasswordScript, k3s.NodePass
-	case agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN:
-		script, what = k3s.SavedAgentTokenScript, "the agent token in "+k3s.OldServerDir
-	default:
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials of kind %s", req.GetKind())
+	read, err := s.credentialsReader(req)
+	if err != nil {
+		return nil, err
 	}
-
 	sh, err := s.openServer(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	defer sh.Close()
 
-	secret, err := readOutput(ctx, sh, script, what)
+	answer, err := read(ctx, sh)
 	if err != nil {
 		return nil, err
 	}
-
-	answer := &agentv1.CredentialsResponse{Secret: secret, At: timestamppb.New(s.Now())}
-	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN {
-		if answer.AgentToken, err = readAgentToken(ctx, sh); err != nil {
-			return nil, err
-		}
-	}
-	if req.GetExternalServer() != "" {
-		if err := describeExternal(ctx, sh, req, answer); err != nil {
-			return nil, err
-		}
-	}
+	answer.At = timestamppb.New(s.Now())
 	return answer, nil
+}
+
+type credentialsReader func(context.Context, *guest.Shell) (*agentv1.CredentialsResponse, error)
+
+func (s *Steps) credentialsReader(req *agentv1.CredentialsRequest) (credentialsReader, error) {
+	switch req.GetKind() {
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN:
+		return func(ctx context.Context, sh *guest.Shell) (*agentv1.CredentialsResponse, error) {
+			return readJoinTokens(ctx, sh, req)
+		}, nil
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN:
+		return provideBootstrapToken, nil
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG:
+		return outputReader(k3s.ReadFileScript(k3s.Kubeconfig), k3s.Kubeconfig), nil
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD:
+		return outputReader(k3s.NodePasswordScript, k3s.NodePass), nil
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN:
+		return outputReader(k3s.SavedAgentTokenScript, "the agent token in "+k3s.OldServerDir), nil
+	default:
+		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials of kind %s", req.GetKind())
+	}
+}
+
+// outputReader returns the reader of a secret that a script prints. what names that secret in an error.
+func outputReader(script, what string) credentialsReader {
+	return func(ctx context.Context, sh *guest.Shell) (*agentv1.CredentialsResponse, error) {
+		secret, err := readOutput(ctx, sh, script, what)
+		return &agentv1.CredentialsResponse{Secret: secret}, err
+	}
+}
+
+// readJoinTokens reads a server's token and its agent token. It also describes an external server.
+func readJoinTokens(ctx context.Context, sh *guest.Shell, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
+	answer, err := outputReader(k3s.ReadFileScript(k3s.ServerToken), k3s.ServerToken)(ctx, sh)
+	if err != nil {
+		return nil, err
+	}
+	if answer.AgentToken, err = readAgentToken(ctx, sh); err != nil {
+		return nil, err
+	}
+	if req.GetExternalServer() == "" {
+		return answer, nil
+	}
+	return answer, describeExternal(ctx, sh, req, answer)
 }
 
 // describeExternal adds the Nodes and the k3s installation of an external cluster's server to answer.

@@ -325,6 +325,7 @@ func readEtcdView(ctx context.Context, sh *guest.Shell) *homelabv1.EtcdView {
 	v.SelfName = m.name
 	if fact.IsYes(v.GetKnown()) {
 		v.TokenId = m.tokenID(ctx)
+		v.BootstrapTokenIds, v.BootstrapTokensKnown = m.bootstrapTokenIDs(ctx)
 	}
 	return v
 }

@@ -431,9 +431,10 @@ func k3sFacts(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.
 		Datastore:    p.Datastore,
 		UserFiles:    p.UserFiles,
 
-		System:          p.System,
-		HasSqliteFile:   p.HasSQLiteFile,
-		KeepsContainers: p.Needs.KillMode == "process",
+		BootstrapTokenId: p.BootstrapTokenID,
+		System:           p.System,
+		HasSqliteFile:    p.HasSQLiteFile,
+		KeepsContainers:  p.Needs.KillMode == "process",
 	}
 	if !p.Version.Known {
 		k.Looked = fact.Unknown(p.Version.Reason)

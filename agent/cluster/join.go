@@ -35,7 +35,7 @@ type joiner struct {
 	returning bool
 	// older is the role of an older k3s installation that must be removed first.
 	older k3s.Role
-	// moved is true if k3s was restarted to use new addresses.
+	// moved is true if k3s was restarted to use new addresses or a new bootstrap token.
 	moved bool
 	// returningTaints keep pods off the new Node until it has the settings of the old one.
 	returningTaints []string
@@ -394,7 +394,7 @@ func (j *joiner) awaitForeignK3s(ctx context.Context, p k3s.Probe) error {
 func (j *joiner) awaitRecovery(ctx context.Context) (in bool, err error) {
 	voter, _ := j.isVoter(ctx)
 	if !voter {
-		if j.awaitHealthyNode(ctx, min(time.Minute, action.JoinTimeout(j.want)/3)) == nil {
+		if j.awaitHealthyNode(ctx, j.timeToRecover()) == nil {
 			return true, ctx.Err()
 		}
 		voter, _ = j.isVoter(ctx) // its etcd may only have been unreachable
@@ -407,6 +407,9 @@ func (j *joiner) awaitRecovery(ctx context.Context) (in bool, err error) {
 	}
 	return false, nil // the join never finished, and the Spec may have been corrected since
 }
+
+// timeToRecover returns how long a running node may take to become healthy by itself.
+func (j *joiner) timeToRecover() time.Duration { return min(time.Minute, action.JoinTimeout(j.want)/3) }
 
 // unitExists reports whether a systemd unit exists. systemctl reports a missing unit as inactive or
 // unknown.

@@ -87,7 +87,7 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	return true, u.writeToken(ctx, token)
 }
 
-// writeToken gives a node the server token. If the cluster has an agent token, a worker gets that instead.
+// writeToken gives a node a token. If the cluster has an agent token, a worker gets that instead.
 func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
 	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
 		token = forAgents.Full()
@@ -106,8 +106,11 @@ func (j *joiner) acceptAgentToken(ctx context.Context) error {
 }
 
 // startWithToken updates the token and restarts k3s on a node that cannot start with the token
-// from before a rotation.
+// from before a rotation, or with a bootstrap token that is gone.
 func (j *joiner) startWithToken(ctx context.Context, p k3s.Probe) error {
+	if j.role == k3s.Agent && p.BootstrapTokenID != "" {
+		return j.renewBootstrapToken(ctx, p)
+	}
 	if isUnitActive(p, j.role) {
 		return nil // the next apply restarts the nodes one at a time
 	}

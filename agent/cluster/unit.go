@@ -19,12 +19,19 @@ type k3sUnit struct {
 	role k3s.Role // "" in the soak of a guest that is not a node
 	// agentToken is the token that a server requires from workers; zero if the request has none.
 	agentToken k3s.Secret
+	// bootstrapToken is zero unless the request has one for a worker. bootstrapRefusal may say why it has none.
+	bootstrapToken   k3s.Secret
+	bootstrapRefusal string
 	// isFirstServer is true for a server that joins no other.
 	isFirstServer bool
 }
 
 func (s *Steps) newUnit(req *agentv1.RunRequest, e step.Emit, phase string) *k3sUnit {
-	return &k3sUnit{s.newSession(req, e, phase), roleOf(req.GetK3S()), k3s.NewSecret(string(req.GetAgentToken())), req.GetK3S().GetClusterInit()}
+	return &k3sUnit{
+		session: s.newSession(req, e, phase), role: roleOf(req.GetK3S()), isFirstServer: req.GetK3S().GetClusterInit(),
+		agentToken:     k3s.NewSecret(string(req.GetAgentToken())),
+		bootstrapToken: k3s.NewSecret(string(req.GetBootstrapToken())), bootstrapRefusal: req.GetBootstrapRefusal(),
+	}
 }
 
 // roleOf returns the wanted k3s role, or "" if there is none.

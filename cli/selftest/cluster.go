@@ -129,10 +129,22 @@ func (t *Test) testCreate(ctx context.Context) (string, error) {
 		return "", err
 	}
 	began := t.Now()
-	if _, _, err := t.applyAndCheckReady(ctx, t.withoutNewNode(t.layout.First)); err != nil {
+	_, s, err := t.applyAndCheckReady(ctx, t.withoutNewNode(t.layout.First))
+	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d nodes are Ready", len(t.current.Guests)), t.checkDuration(began, createTimeout)
+	return fmt.Sprintf("%d nodes are Ready", len(t.current.Guests)) + describeWorkerToken(s, firstWorker), t.checkDuration(began, createTimeout)
+}
+
+// describeWorkerToken returns the end of a row's text, which says how a worker has joined. It is empty if that is unknown.
+func describeWorkerToken(s *controllerv1.StatusResponse, worker string) string {
+	switch probe := guestIn(s.GetGuests(), worker).GetLook().GetK3S(); {
+	case probe.GetBootstrapTokenId() != "":
+		return "; the worker has a bootstrap token"
+	case probe.GetTokenId() != "":
+		return "; the worker has the server token, because a bootstrap token did not work"
+	}
+	return ""
 }
 
 func (t *Test) testSecondRun(ctx context.Context) (string, error) {
@@ -183,7 +195,7 @@ func (t *Test) testNewNode(ctx context.Context) (string, error) {
 	if outside := len(l.Addresses) > 0 && !l.Addresses.Contains(parsed); outside || !slices.Contains(has, address) {
 		return "", failedError(showRunFix(t.lastRun), "%s joined with %s instead of its assigned address", name, address)
 	}
-	return "joined with " + address + ", and no other guest was changed", nil
+	return "joined with " + address + ", and no other guest was changed" + describeWorkerToken(s, name), nil
 }
 
 // testStuckVM powers a worker off without telling homelab.

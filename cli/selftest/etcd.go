@@ -53,10 +53,12 @@ func (t *Test) testRestore(ctx context.Context) (string, error) {
 	case slices.Contains(has, after):
 		return "", failedError(reportBugFix, "an object from after the snapshot is still there")
 	}
-	if _, err := t.statusIfReady(ctx); err != nil {
+	s, err := t.statusIfReady(ctx)
+	if err != nil {
 		return "", err
 	}
-	return t.checkClaim(ctx, "an object from before the snapshot was restored, and a later object is gone")
+	seen, err := t.checkClaim(ctx, "an object from before the snapshot was restored, and a later object is gone")
+	return seen + describeWorkerToken(s, firstWorker), err
 }
 
 // testReplaceServer recreates the first of three servers, while a client writes through the second.

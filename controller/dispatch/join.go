@@ -85,6 +85,16 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 	}
 
 	want := req.GetK3S()
+	if want.GetRole() == homelabv1.Role_ROLE_AGENT {
+		err = j.tokens.addBootstrapToken(ctx, req, secrets, server)
+	}
+	if err != nil && j.tokens.isOptionalFor(s.GetGuest()) {
+		return nil // the worker starts with the token that it has
+	}
+	if err != nil {
+		return err
+	}
+
 	if token.CAHash != "" {
 		want.CaHash = token.CAHash
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -23,6 +24,9 @@ type tokens struct {
 	guests   *guestRecords
 	progress *progress
 	servers  *servers
+
+	mu        sync.Mutex // workers that join at once must not each create a bootstrap token
+	bootstrap k3s.Secret // as ID.SECRET; zero until a server has provided it
 }
 
 // isOptionalFor reports whether a guest can start k3s without a token, because it is a node that still has its data.
@@ -99,4 +103,40 @@ func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	if changesToken {
 		req.K3S.ServerUrl = k3s.ServerURL(from.Address)
 	}
+}
+
+// addBootstrapToken adds the token that a worker gets instead of the server token, or why there is none. A cluster with an agent
+// token needs neither.
+func (t *tokens) addBootstrapToken(ctx context.Context, req *agentv1.RunRequest, secrets fleet.Tokens, from fleet.Server) error {
+	if _, hasAgentToken := k3s.SeparateAgentToken(secrets.Server, secrets.Agent); hasAgentToken {
+		return nil
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.bootstrap.IsZero() {
+		resp, err := t.run.fleet.ProvideBootstrapToken(ctx, t.run.sp, from, t.run.state.Hosts)
+		if err != nil {
+			return errdefs.Unknownf("the bootstrap token cannot be read: %v", err)
+		}
+		req.BootstrapRefusal = resp.GetRefusal()
+		t.bootstrap = k3s.NewSecret(string(resp.GetSecret()))
+	}
+
+	if !t.bootstrap.IsZero() {
+		server, _ := k3s.ParseToken(secrets.Server) // the agent refuses a request with an invalid server token
+		req.BootstrapToken = k3s.Token{CAHash: server.CAHash, Password: t.bootstrap}.Full().Bytes()
+	}
+	return nil
+}
+
+// addForWorker adds all tokens to the update of a worker whose bootstrap token is gone.
+func (t *tokens) addForWorker(ctx context.Context, req *agentv1.RunRequest) error {
+	secrets, from, err := t.readFor(ctx, "")
+	if err != nil {
+		return err
+	}
+	secrets.AddTo(req)
+	req.K3S.ServerUrl = k3s.ServerURL(from.Address)
+	return t.addBootstrapToken(ctx, req, secrets, from)
 }

@@ -34,6 +34,11 @@ func (u *updater) fillUpdate(ctx context.Context, s *homelabv1.Step, req *agentv
 		u.fillCheck(s, req)
 		return nil
 	}
+	if action.RenewsBootstrapToken(s.GetChanges()) {
+		if err := u.tokens.addForWorker(ctx, req); err != nil {
+			return err
+		}
+	}
 	if action.LiveOnly(s.GetChanges()) {
 		return nil
 	}

@@ -28,34 +28,31 @@ func (f *Fleet) probeExternalCluster(ctx context.Context, sp *spec.Spec, hosts m
 	}
 }
 
-// QueryExternalCluster asks the existing cluster's server for its token and Nodes. Each agent has its own SSH key, so it
-// tries the agents until the server accepts one.
+// QueryExternalCluster asks the existing cluster's server for its token and Nodes.
 func (f *Fleet) QueryExternalCluster(ctx context.Context, sp *spec.Spec, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
+	return f.askExternalServer(ctx, sp, hosts, agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN)
+}
+
+// askExternalServer tries the agents until the existing cluster's server accepts one, because each has its own SSH key.
+func (f *Fleet) askExternalServer(
+	ctx context.Context, sp *spec.Spec, hosts map[string]HostState, kind agentv1.CredentialsKind,
+) (*agentv1.CredentialsResponse, error) {
+	req := &agentv1.CredentialsRequest{
+		Kind: kind, ExternalServer: ExternalServer(sp.K3s.Existing), ExternalHostKey: sp.K3s.Existing.HostKey, FindKubeVips: sp.K3s.VIP.IsValid(),
+	}
+
 	last := errdefs.Errorf(errdefs.ErrUnavailable, "no host agent is available to contact the server")
 	for _, host := range sp.HostNames() {
 		if !IsReachable(hosts[host]) {
 			continue
 		}
-		resp, err := f.queryExternalClusterFrom(ctx, sp, host, hosts[host].Address)
+		resp, err := f.requestCredentials(ctx, host, hosts[host].Address, req)
 		if err == nil {
 			return resp, nil
 		}
 		last = err
 	}
 	return nil, last
-}
-
-func (f *Fleet) queryExternalClusterFrom(ctx context.Context, sp *spec.Spec, host, address string) (*agentv1.CredentialsResponse, error) {
-	client, err := f.Agents.Client(host, address)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, CredentialsTimeout)
-	defer cancel()
-	return client.Credentials(ctx, &agentv1.CredentialsRequest{
-		Kind: agentv1.CredentialsKind_CREDENTIALS_KIND_TOKEN, ExternalServer: ExternalServer(sp.K3s.Existing),
-		ExternalHostKey: sp.K3s.Existing.HostKey, FindKubeVips: sp.K3s.VIP.IsValid(),
-	})
 }
 
 // ExternalServer returns user@address, with the port if the Spec sets one.

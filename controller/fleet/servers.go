@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -66,18 +67,32 @@ func (f *Fleet) ReadTokens(ctx context.Context, sp *spec.Spec, sv Server) (Token
 	return TokensOf(resp), err
 }
 
+// ProvideBootstrapToken has a server read or create the bootstrap token for workers. A server without a guest is that of the
+// existing cluster.
+func (f *Fleet) ProvideBootstrapToken(ctx context.Context, sp *spec.Spec, sv Server, hosts map[string]HostState) (*agentv1.CredentialsResponse, error) {
+	const kind = agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN
+	if sv.Guest == "" {
+		return f.askExternalServer(ctx, sp, hosts, kind)
+	}
+	return f.askServer(ctx, sp, sv, kind)
+}
+
 func (f *Fleet) askServer(ctx context.Context, sp *spec.Spec, sv Server, kind agentv1.CredentialsKind) (*agentv1.CredentialsResponse, error) {
 	want, err := f.Signer.GuestWant(sp, sv.Record)
 	if err != nil {
 		return nil, err
 	}
-	client, err := f.Agents.Client(sv.Record.Host, sv.AgentAddress)
+	return f.requestCredentials(ctx, sv.Record.Host, sv.AgentAddress, &agentv1.CredentialsRequest{Want: want, Kind: kind})
+}
+
+func (f *Fleet) requestCredentials(ctx context.Context, host, address string, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
+	client, err := f.Agents.Client(host, address)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, CredentialsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(slowCredentials[req.GetKind()], CredentialsTimeout))
 	defer cancel()
-	return client.Credentials(ctx, &agentv1.CredentialsRequest{Want: want, Kind: kind})
+	return client.Credentials(ctx, req)
 }
 
 // AddressOf returns the address of a host's agent: from the gossip, else the last known.
@@ -115,6 +130,11 @@ func (f *Fleet) HealthyServerNames(sp *spec.Spec, w State) []string {
 
 // CredentialsTimeout bounds the reading of a token or a kubeconfig.
 const CredentialsTimeout = 15 * time.Second
+
+// slowCredentials has the timeouts of the kinds that can take longer.
+var slowCredentials = map[agentv1.CredentialsKind]time.Duration{
+	agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN: time.Minute, // it may wait for a webhook
+}
 
 // reachServer returns the agent of a server's host, and what that agent needs to log in to the server.
 func (f *Fleet) reachServer(sp *spec.Spec, sv Server) (agentv1.AgentServiceClient, *homelabv1.GuestWant, error) {

@@ -111,8 +111,10 @@ type Probe struct {
 	Installation *Installation
 	// UserFiles are the files in k3s's folders that neither k3s nor homelab wrote.
 	UserFiles []string
-	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token.
+	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token or a bootstrap token.
 	TokenID string
+	// BootstrapTokenID is "" unless that file has a bootstrap token.
+	BootstrapTokenID string
 	// CAHash identifies the CA of a server; "" when it was not read.
 	CAHash string
 	// Nodes is the list from the API on this guest; unknown when no server runs there.
@@ -169,6 +171,9 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Config = readConfig(sections)
 	sum, _ := readSection(sections, "token-sum", 0)
 	p.TokenID = tokenIDOfSum(sum)
+	if id, found := strings.CutPrefix(sum, bootstrapIDPrefix); found {
+		p.BootstrapTokenID = id
+	}
 	root, _ := readSection(sections, "root", 0)
 	p.MappedRoot = root != ""
 	p.Needs = readNeeds(sections)

@@ -103,10 +103,18 @@ func TokenOutdated(node, cluster string) bool {
 	return node != "" && cluster != "" && node != cluster
 }
 
-// tokenSection prints the SHA-256 of the password in the node's token file. It skips an agent token, which
-// a rotation does not change.
-const tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; [ -n "$t" ] && [ "$t" = "${t#K10*::` + agentUser + `:}" ] && printf %s "${t#K10*::*:}" | sha256sum'
+// tokenSection prints the SHA-256 of the password in the node's token file, or only the id of a bootstrap token. It skips an
+// agent token. A rotation changes neither of those two.
+var tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; login=${t#K10*::}
+case $login in
+"" | ` + agentUser + `:*) exit 1 ;;
+` + bootstrapTokenGlob + `) echo "` + bootstrapIDPrefix + `${login%.*}" ;;
+*) printf %s "${t#K10*::*:}" | sha256sum ;;
+esac'
 `
+
+// bootstrapIDPrefix precedes the id of a bootstrap token in the output of tokenSection.
+const bootstrapIDPrefix = "id:"
 
 // CAHash returns the CA hash in a cluster's tokens, as k3s calculates it: the hex SHA-256 of the CA
 // file that /cacerts serves. If the file has several certificates (a custom CA, or after a

@@ -64,6 +64,11 @@ func kubectlCalls() []kubectlCall {
 	gone := k3s.ObjectRef{Namespace: "db", Name: "gone", UID: "uid"}
 	rename := k3s.MetadataPatch{Labels: k3s.Patch{"app": nil, "was": new("web")}}
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
+	_, tokenSecret := k3s.NewWorkerToken()
+	hasWorkerToken := func(r result) string {
+		token, err := k3s.ParseWorkerToken([]byte(r.stdout))
+		return fmt.Sprint(!token.IsZero(), err)
+	}
 
 	return []kubectlCall{
 		nodes("k3s-2"),
@@ -132,6 +137,10 @@ func kubectlCalls() []kubectlCall {
 		{of: "ListTestPods", script: kubectlLine(k3s.ListTestPods()), read: readPods, want: "[]"},
 		// A command in a pod needs a kubelet: podnet_test.go has those.
 		{of: "ShowPodNetwork", script: kubectlLine(k3s.ShowPodNetwork("one")), fails: true, read: func(r result) string { return r.stderr }, want: "not found"},
+
+		{of: "CreateWorkerTokenScript", script: k3s.CreateWorkerTokenScript, stdin: tokenSecret.Reveal()},
+		{of: "CreateWorkerTokenScript", script: k3s.CreateWorkerTokenScript, stdin: tokenSecret.Reveal(), fails: true},
+		{of: "WorkerTokenScript", script: k3s.WorkerTokenScript, read: hasWorkerToken, want: "true <nil>"},
 
 		secret("k3s-1", "true"),
 		{of: "DeleteSecretScript", script: k3s.DeleteSecretScript("k3s-1")},

@@ -32,6 +32,7 @@ func TestQuickStart(t *testing.T) {
 		{"database", underWrites((*cluster).maintainDatabaseNode)},
 		{"reboot", underWrites((*cluster).rebootOnlyHost)},
 		{"restore", underWrites((*cluster).restoreDeletedIngress)},
+		{"token", (*cluster).renewBootstrapToken},
 		{"faults", (*cluster).crashPodsAndFillDisk},
 		{"files", (*cluster).restoreFileAndClaim},
 		{"deleted-claim", (*cluster).recoverDeletedClaim},

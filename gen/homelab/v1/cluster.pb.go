@@ -839,6 +839,10 @@ type EtcdView struct {
 	// Identifies the server token with which the cluster's keys are encrypted: the first 6 hex digits of the SHA-256 of
 	// its password. Empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The public ids of the cluster's bootstrap tokens.
+	BootstrapTokenIds []string `protobuf:"bytes,1180,rep,name=bootstrap_token_ids,json=bootstrapTokenIds,proto3" json:"bootstrap_token_ids,omitempty"`
+	// Whether bootstrap_token_ids was read.
+	BootstrapTokensKnown bool `protobuf:"varint,1181,opt,name=bootstrap_tokens_known,json=bootstrapTokensKnown,proto3" json:"bootstrap_tokens_known,omitempty"`
 	// The database of the member that answered; unset when not known. Its quota is negative when
 	// it has no limit.
 	Space *EtcdSpace `protobuf:"bytes,61,opt,name=space,proto3" json:"space,omitempty"`
@@ -921,6 +925,20 @@ func (x *EtcdView) GetTokenId() string {
 		return x.TokenId
 	}
 	return ""
+}
+
+func (x *EtcdView) GetBootstrapTokenIds() []string {
+	if x != nil {
+		return x.BootstrapTokenIds
+	}
+	return nil
+}
+
+func (x *EtcdView) GetBootstrapTokensKnown() bool {
+	if x != nil {
+		return x.BootstrapTokensKnown
+	}
+	return false
 }
 
 func (x *EtcdView) GetSpace() *EtcdSpace {
@@ -2024,7 +2042,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
 	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls\x12\x18\n" +
 	"\alearner\x18\x04 \x01(\bR\alearner\x12*\n" +
-	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xcd\x02\n" +
+	"\ahealthy\x18\x05 \x01(\v2\x10.homelab.v1.FactR\ahealthy\"\xb5\x03\n" +
 	"\bEtcdView\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.homelab.v1.EtcdMemberR\amembers\x12\x17\n" +
@@ -2032,7 +2050,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x122\n" +
 	"\x15voters_without_quorum\x18< \x01(\x05R\x13votersWithoutQuorum\x12\x19\n" +
-	"\btoken_id\x182 \x01(\tR\atokenId\x12+\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\x12/\n" +
+	"\x13bootstrap_token_ids\x18\x9c\t \x03(\tR\x11bootstrapTokenIds\x125\n" +
+	"\x16bootstrap_tokens_known\x18\x9d\t \x01(\bR\x14bootstrapTokensKnown\x12+\n" +
 	"\x05space\x18= \x01(\v2\x15.homelab.v1.EtcdSpaceR\x05space\x12\x16\n" +
 	"\x06alarms\x18> \x03(\tR\x06alarms\x12\x1b\n" +
 	"\tself_name\x18? \x01(\tR\bselfName\"a\n" +

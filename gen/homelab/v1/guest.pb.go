@@ -2807,6 +2807,8 @@ type K3SLook struct {
 	Manifests *ManifestsView `protobuf:"bytes,80,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	// Identifies the token with which k3s starts here, as EtcdView.token_id does; empty when not known.
 	TokenId string `protobuf:"bytes,50,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
+	// The public id of that token if it is a bootstrap token. token_id is empty then.
+	BootstrapTokenId string `protobuf:"bytes,1180,opt,name=bootstrap_token_id,json=bootstrapTokenId,proto3" json:"bootstrap_token_id,omitempty"`
 	// Whether this server reaches the cluster's API at the virtual IP; unset when it was not asked. It is never yes
 	// on the server that has the virtual IP, because that connection does not cross the network.
 	VipAnswers *Fact `protobuf:"bytes,81,opt,name=vip_answers,json=vipAnswers,proto3" json:"vip_answers,omitempty"`
@@ -2954,6 +2956,13 @@ func (x *K3SLook) GetManifests() *ManifestsView {
 func (x *K3SLook) GetTokenId() string {
 	if x != nil {
 		return x.TokenId
+	}
+	return ""
+}
+
+func (x *K3SLook) GetBootstrapTokenId() string {
+	if x != nil {
+		return x.BootstrapTokenId
 	}
 	return ""
 }
@@ -3925,7 +3934,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xe4\b\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\x93\t\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -3943,7 +3952,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"configYaml\x12,\n" +
 	"\bprovided\x18\v \x01(\v2\x10.homelab.v1.FactR\bprovided\x127\n" +
 	"\tmanifests\x18P \x01(\v2\x19.homelab.v1.ManifestsViewR\tmanifests\x12\x19\n" +
-	"\btoken_id\x182 \x01(\tR\atokenId\x121\n" +
+	"\btoken_id\x182 \x01(\tR\atokenId\x12-\n" +
+	"\x12bootstrap_token_id\x18\x9c\t \x01(\tR\x10bootstrapTokenId\x121\n" +
 	"\vvip_answers\x18Q \x01(\v2\x10.homelab.v1.FactR\n" +
 	"vipAnswers\x12\x1b\n" +
 	"\tholds_vip\x18R \x01(\bR\bholdsVip\x12\"\n" +

@@ -96,7 +96,12 @@ section unit-agent 5 systemctl is-active "$agent_unit"
 agent_code=$code
 section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/member /var/lib/rancher/k3s/server/db/state.db /var/lib/rancher/k3s/agent/client-ca.crt /usr/local/bin/k3s-uninstall.sh /usr/local/bin/k3s-agent-uninstall.sh
 section version 10 k3s --version
-section token-sum 2 sh -c 'read -r t </etc/rancher/k3s/token; [ -n "$t" ] && [ "$t" = "${t#K10*::node:}" ] && printf %s "${t#K10*::*:}" | sha256sum'
+section token-sum 2 sh -c 'read -r t </etc/rancher/k3s/token; login=${t#K10*::}
+case $login in
+"" | node:*) exit 1 ;;
+[a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9].[a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9]) echo "id:${login%.*}" ;;
+*) printf %s "${t#K10*::*:}" | sha256sum ;;
+esac'
 section config 2 sh -c 'drop=1
 while IFS= read -r line || [ -n "$line" ]; do
 	case $line in

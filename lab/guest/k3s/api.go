@@ -100,7 +100,7 @@ func (s *server) requireToken(role string, fn http.HandlerFunc) http.HandlerFunc
 		user, pass, _ := r.BasicAuth()
 		asServer := user == "server" && pass == s.pass
 		asNode := user == "node" && role == "" && pass == s.agentPass
-		if !asServer && !asNode {
+		if !asServer && !asNode && (role != "" || !s.hasBootstrapToken(r)) {
 			http.Error(w, "401 Unauthorized", http.StatusUnauthorized)
 			return
 		}

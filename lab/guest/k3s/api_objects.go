@@ -32,6 +32,7 @@ func (s *server) registerObjectRoutes(mux *http.ServeMux) {
 
 	mux.HandleFunc("GET /api/v1/secrets", s.forAdmins("secrets", s.listSecrets))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets", s.forAdmins("secrets", s.listSecrets))
+	mux.HandleFunc("POST /api/v1/namespaces/{ns}/secrets", s.forAdmins("secrets", s.createSecret))
 	mux.HandleFunc("GET /api/v1/namespaces/{ns}/secrets/{name}", s.forAdmins("secrets", s.getSecret))
 	mux.HandleFunc("DELETE /api/v1/namespaces/{ns}/secrets/{name}", s.forAdmins("secrets", s.deleteSecret))
 	mux.HandleFunc("PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}", s.forNode("leases", s.renewLease))
@@ -268,6 +269,7 @@ func (s *server) listSecrets(r *http.Request) (any, error) {
 	}
 
 	secrets, rev, err := listObjects[secretObject](r.Context(), s.client, prefix)
+	secrets = slices.DeleteFunc(secrets, func(o secretObject) bool { return !matchesSelector(o.Meta.Labels, r.URL.Query().Get("labelSelector")) })
 	slices.SortFunc(secrets, func(a, b secretObject) int { return strings.Compare(a.Meta.Name, b.Meta.Name) })
 	return listOf("SecretList", secrets, rev), err
 }

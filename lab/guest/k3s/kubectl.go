@@ -503,6 +503,9 @@ func (k *kube) delete(ctx context.Context, w []string) error {
 	if res == "pods" && len(names) == 0 && k.selector != "" {
 		return k.deletePods(ctx)
 	}
+	if res == "secrets" && len(names) == 0 && k.selector != "" {
+		return k.deleteSecrets(ctx)
+	}
 	deletable := slices.Contains([]string{"nodes", "secrets", "poddisruptionbudgets", "pods", "deployments", "services", "networkpolicies", "persistentvolumeclaims", "persistentvolumes"}, res)
 	if !deletable || len(names) == 0 {
 		return errUnsupported

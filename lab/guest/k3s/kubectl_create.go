@@ -51,7 +51,7 @@ func (k *kube) createObject(ctx context.Context, doc map[string]any) error {
 	if node := o.Meta.Annotations["volume.kubernetes.io/selected-node"]; o.Kind == "PersistentVolumeClaim" && node != "" {
 		return k.provisionVolume(ctx, o.Meta, node)
 	}
-	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service", "NetworkPolicy"}, o.Kind) {
+	if !slices.Contains([]string{"PersistentVolume", "PodDisruptionBudget", "Pod", "Deployment", "Service", "NetworkPolicy", "Secret"}, o.Kind) {
 		return errUnsupported
 	}
 

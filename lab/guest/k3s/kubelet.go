@@ -70,7 +70,9 @@ func (c *conn) do(ctx context.Context, method, path string, body any) ([]byte, i
 		return nil, 0, err
 	}
 	maps.Copy(req.Header, c.head)
-	if c.token.user != "" {
+	if c.token.bootstrap {
+		req.Header.Set("Authorization", "Bearer "+c.token.pass)
+	} else if c.token.user != "" {
 		req.SetBasicAuth(c.token.user, c.token.pass)
 	}
 

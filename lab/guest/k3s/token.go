@@ -8,11 +8,13 @@ import (
 	"strings"
 )
 
-// secret is a token taken apart: K10HASH::USER:PASS, or the password alone.
+// secret is a token taken apart: K10HASH::USER:PASS, K10HASH::ID.SECRET, or the last part alone.
 type secret struct {
 	hash string // of the server CA's PEM file; "" in the short form
 	user string
 	pass string
+	// bootstrap is true for ID.SECRET, which is sent as a bearer token.
+	bootstrap bool
 }
 
 var errTokenFormat = errors.New("failed to normalize server token; must be in format K10<CA-HASH>::<USERNAME>:<PASSWORD> or <PASSWORD>")
@@ -23,9 +25,12 @@ func parseToken(s string) (secret, error) {
 		if s == "" || strings.Contains(s, "::") {
 			return secret{}, errTokenFormat
 		}
-		return secret{user: "", pass: s}, nil
+		return secret{pass: s, bootstrap: bootstrapToken.MatchString(s)}, nil
 	}
 	hash, cred, _ := strings.Cut(rest, "::")
+	if len(hash) == 64 && bootstrapToken.MatchString(cred) {
+		return secret{hash: hash, pass: cred, bootstrap: true}, nil
+	}
 	user, pass, ok := strings.Cut(cred, ":")
 	if len(hash) != 64 || !ok || pass == "" {
 		return secret{}, errTokenFormat

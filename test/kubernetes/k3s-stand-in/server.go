@@ -90,13 +90,16 @@ func (m *nodeProcess) startControlPlane(ctx context.Context) (api, error) {
 		"--client-ca-file="+caName+".crt", "--anonymous-auth=false", "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
 		"--service-account-issuer=k3s-stand-in", "--service-account-key-file="+caName+".key", "--service-account-signing-key-file="+caName+".key",
 		"--kubelet-client-certificate="+adminName+".crt", "--kubelet-client-key="+adminName+".key", "--kubelet-preferred-address-types=InternalIP",
-		"--allow-privileged=true", "--enable-aggregator-routing=true")
+		"--allow-privileged=true", "--enable-aggregator-routing=true", m.bootstrapTokenFlag())
 
 	kube, err := newAPI()
 	if err != nil {
 		return kube, err
 	}
 	if err := retry(ctx, "Waiting for the API server", func() error { return kube.call(ctx, http.MethodGet, "/readyz", "", nil) }); err != nil {
+		return kube, err
+	}
+	if err := retry(ctx, "Waiting to admit bootstrap tokens", func() error { return kube.permitReadyz(ctx) }); err != nil {
 		return kube, err
 	}
 

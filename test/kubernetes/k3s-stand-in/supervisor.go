@@ -38,12 +38,7 @@ func (s *supervisor) serve(ctx context.Context) error {
 }
 
 func (s *supervisor) answer(ctx context.Context, w http.ResponseWriter, r *http.Request) {
-	role, password, _ := r.BasicAuth()
-	wanted := s.password
-	if role == "agent" {
-		wanted = s.agentPassword
-	}
-	if password != wanted {
+	if !s.isAuthorized(ctx, r) {
 		http.Error(w, "not authorized", http.StatusUnauthorized)
 		return
 	}

@@ -66,11 +66,13 @@ type State struct {
 	// KubeVIPs are the user's own kube-vips; see NodesView.kube_vips.
 	KubeVIPs map[string]string
 
-	ownCNI      bool
-	servers     []*homelabv1.Node
-	nodes       map[string]*homelabv1.Node
-	volumes     localVolumes
-	datastoreOn Answer // the server that reported Datastore
+	ownCNI               bool
+	servers              []*homelabv1.Node
+	nodes                map[string]*homelabv1.Node
+	bootstrapTokens      []string // their ids
+	knowsBootstrapTokens bool
+	volumes              localVolumes
+	datastoreOn          Answer // the server that reported Datastore
 }
 
 // Of merges the answers of the fleet's cluster (see chooseAnswers), and that of an existing server, which may be nil. A Node
@@ -149,6 +151,8 @@ func (c *State) mergeAnswer(who string, k *homelabv1.K3SLook, members map[string
 	}
 
 	c.TokenID = cmp.Or(c.TokenID, k.GetEtcd().GetTokenId())
+	c.bootstrapTokens = append(c.bootstrapTokens, k.GetEtcd().GetBootstrapTokenIds()...)
+	c.knowsBootstrapTokens = c.knowsBootstrapTokens || k.GetEtcd().GetBootstrapTokensKnown()
 	c.addSpace(k.GetEtcd())
 	for _, e := range k.GetEtcd().GetMembers() {
 		old := members[e.GetId()]
@@ -247,6 +251,11 @@ func (c *State) finish(members map[string]*homelabv1.EtcdMember) {
 	if c.Split != "" {
 		c.TokenID = ""
 	}
+}
+
+// LacksBootstrapToken reports whether the bootstrap token with this id is known to be gone. id may be empty.
+func (c *State) LacksBootstrapToken(id string) bool {
+	return id != "" && c.knowsBootstrapTokens && c.Split == "" && !slices.Contains(c.bootstrapTokens, id)
 }
 
 // Node returns the Node of that name, or nil.

@@ -41,16 +41,19 @@ const (
 	CredentialsKind_CREDENTIALS_KIND_NODE_PASSWORD CredentialsKind = 320
 	// The agent token in the data that a restore has moved aside in a server; empty if there is none.
 	CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN CredentialsKind = 750
+	// The bootstrap token for workers, as ID.SECRET. The server creates it if the cluster has none, and tests it.
+	CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN CredentialsKind = 1180
 )
 
 // Enum value maps for CredentialsKind.
 var (
 	CredentialsKind_name = map[int32]string{
-		0:   "CREDENTIALS_KIND_UNSPECIFIED",
-		1:   "CREDENTIALS_KIND_TOKEN",
-		2:   "CREDENTIALS_KIND_KUBECONFIG",
-		320: "CREDENTIALS_KIND_NODE_PASSWORD",
-		750: "CREDENTIALS_KIND_SAVED_AGENT_TOKEN",
+		0:    "CREDENTIALS_KIND_UNSPECIFIED",
+		1:    "CREDENTIALS_KIND_TOKEN",
+		2:    "CREDENTIALS_KIND_KUBECONFIG",
+		320:  "CREDENTIALS_KIND_NODE_PASSWORD",
+		750:  "CREDENTIALS_KIND_SAVED_AGENT_TOKEN",
+		1180: "CREDENTIALS_KIND_BOOTSTRAP_TOKEN",
 	}
 	CredentialsKind_value = map[string]int32{
 		"CREDENTIALS_KIND_UNSPECIFIED":       0,
@@ -58,6 +61,7 @@ var (
 		"CREDENTIALS_KIND_KUBECONFIG":        2,
 		"CREDENTIALS_KIND_NODE_PASSWORD":     320,
 		"CREDENTIALS_KIND_SAVED_AGENT_TOKEN": 750,
+		"CREDENTIALS_KIND_BOOTSTRAP_TOKEN":   1180,
 	}
 )
 
@@ -562,6 +566,11 @@ type RunRequest struct {
 	// CredentialsResponse.agent_token of the server that token is from; for join and update. For restore, the token to use
 	// if the snapshot has no record of one. Secret.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
+	// The full token that a worker gets instead of the server token; for join and update. Empty if the cluster has an agent
+	// token. Secret.
+	BootstrapToken []byte `protobuf:"bytes,1180,opt,name=bootstrap_token,json=bootstrapToken,proto3" json:"bootstrap_token,omitempty"`
+	// CredentialsResponse.refusal, if that is why bootstrap_token is empty.
+	BootstrapRefusal string `protobuf:"bytes,1181,opt,name=bootstrap_refusal,json=bootstrapRefusal,proto3" json:"bootstrap_refusal,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
 	// The guest's Node and etcd member; for drain and leave.
@@ -735,6 +744,20 @@ func (x *RunRequest) GetAgentToken() []byte {
 		return x.AgentToken
 	}
 	return nil
+}
+
+func (x *RunRequest) GetBootstrapToken() []byte {
+	if x != nil {
+		return x.BootstrapToken
+	}
+	return nil
+}
+
+func (x *RunRequest) GetBootstrapRefusal() string {
+	if x != nil {
+		return x.BootstrapRefusal
+	}
+	return ""
 }
 
 func (x *RunRequest) GetThrough() *v1.GuestWant {
@@ -1770,7 +1793,9 @@ type CredentialsResponse struct {
 	// an old k3s.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
 	// The version, the datastore and the installation of an external server.
-	K3S           *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
+	K3S *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
+	// Why the cluster gives no bootstrap token that works, in one line. The secret is empty then.
+	Refusal       string `protobuf:"bytes,1180,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1838,6 +1863,13 @@ func (x *CredentialsResponse) GetK3S() *v1.K3SLook {
 		return x.K3S
 	}
 	return nil
+}
+
+func (x *CredentialsResponse) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
 }
 
 // MayLeaveRequest names a server that will be stopped.
@@ -4430,7 +4462,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xe7\x0f\n" +
+	"\x0fPrepareResponse\"\xc4\x10\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -4441,7 +4473,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03k3s\x18\x06 \x01(\v2\x13.homelab.v1.K3sWantR\x03k3s\x12\x19\n" +
 	"\x05token\x18\a \x01(\fB\x03\x80\x01\x01R\x05token\x12%\n" +
 	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
-	"agentToken\x12/\n" +
+	"agentToken\x12-\n" +
+	"\x0fbootstrap_token\x18\x9c\t \x01(\fB\x03\x80\x01\x01R\x0ebootstrapToken\x12,\n" +
+	"\x11bootstrap_refusal\x18\x9d\t \x01(\tR\x10bootstrapRefusal\x12/\n" +
 	"\athrough\x18\b \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\t \x01(\v2\x15.homelab.v1.MemberRefR\x06member\x12,\n" +
 	"\x06holder\x18\n" +
@@ -4543,14 +4577,15 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\x0e2!.homelab.agent.v1.CredentialsKindR\x04kind\x12'\n" +
 	"\x0fexternal_server\x18\x03 \x01(\tR\x0eexternalServer\x12*\n" +
 	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\x12%\n" +
-	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"\xda\x01\n" +
+	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"\xf5\x01\n" +
 	"\x13CredentialsResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\fB\x03\x80\x01\x01R\x06secret\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12+\n" +
 	"\x05nodes\x18\x03 \x01(\v2\x15.homelab.v1.NodesViewR\x05nodes\x12%\n" +
 	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
 	"agentToken\x12&\n" +
-	"\x03k3s\x18\xfe\x03 \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\"q\n" +
+	"\x03k3s\x18\xfe\x03 \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x19\n" +
+	"\arefusal\x18\x9c\t \x01(\tR\arefusal\"q\n" +
 	"\x0fMayLeaveRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\x02 \x01(\v2\x15.homelab.v1.MemberRefR\x06member\">\n" +
@@ -4702,13 +4737,14 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ProtectArchiveRequest\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
 	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x18\n" +
-	"\x16ProtectArchiveResponse*\xbe\x01\n" +
+	"\x16ProtectArchiveResponse*\xe5\x01\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
-	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x052\x83\x16\n" +
+	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x05\x12%\n" +
+	" CREDENTIALS_KIND_BOOTSTRAP_TOKEN\x10\x9c\t2\x83\x16\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
