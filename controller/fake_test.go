@@ -536,6 +536,9 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN {
 		return &agentv1.CredentialsResponse{Secret: []byte(a.savedAgentToken)}, a.savedAgentTokenErr
 	}
+	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES {
+		return &agentv1.CredentialsResponse{}, nil
+	}
 	if vm == nil || a.f.etcdMembers[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s/workload"
@@ -101,7 +102,7 @@ func TestRestoreNeverGuessesTheSavedAgentToken(t *testing.T) {
 	}
 }
 
-func TestRestoreNamesReplicatedWorkloadsAlsoWhileTheAPIIsDown(t *testing.T) {
+func TestRestoreWarnsOfReplicatedWorkloadsOnlyWithoutPresentEtcdData(t *testing.T) {
 	t.Parallel()
 	const instance = `{metadata: {ownerReferences: [{apiVersion: example.com/v1, kind: Cluster, name: db}]},
   spec: {volumes: [{persistentVolumeClaim: {claimName: db}}]}}`
@@ -111,6 +112,10 @@ func TestRestoreNamesReplicatedWorkloadsAlsoWhileTheAPIIsDown(t *testing.T) {
 	})
 
 	p, _ := c.planAndConfirm(t, fleettest.Spec(3), req.GetOperation(), "lab")
+	expect.Absent(t, fmt.Sprint(p.GetNotes()), "earlier primary")
+
+	withoutServers := &controllerv1.PlanRequest{Spec: req.GetSpec(), Operation: req.GetOperation(), Destroy: []string{"k3s-1", "k3s-2", "k3s-3"}}
+	p = must(c.client.Plan(t.Context(), withoutServers)).GetPlan()
 	expect.Contains(t, fmt.Sprint(p.GetNotes()), "earlier primary, and lose writes: home/db", "stop all writes")
 	expect.Absent(t, fmt.Sprint(p.GetNotes()), "are not changed")
 

@@ -52,6 +52,8 @@ func (s *Steps) credentialsReader(req *agentv1.CredentialsRequest) (credentialsR
 		return outputReader(k3s.NodePasswordScript, k3s.NodePass), nil
 	case agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN:
 		return outputReader(k3s.SavedAgentTokenScript, "the agent token in "+k3s.OldServerDir), nil
+	case agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES:
+		return s.Snapshots.readSavedStatuses, nil
 	default:
 		return nil, errdefs.Errorf(errdefs.ErrInvalid, "credentials of kind %s", req.GetKind())
 	}

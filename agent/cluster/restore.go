@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"os"
 	"strings"
 	"time"
 
@@ -18,8 +17,11 @@ import (
 
 // restoration identifies a restore and the etcd snapshot that it uses.
 type restoration struct {
-	id   string
-	snap *homelabv1.Snapshot
+	id    string
+	snap  *homelabv1.Snapshot
+	store *Snapshots
+	// statuses is nil if no server has present data.
+	statuses *agentv1.SavedStatuses
 }
 
 // restore starts a new cluster from an etcd snapshot. The other servers join afterwards.
@@ -39,7 +41,7 @@ func (s *Steps) restore(ctx context.Context, req *agentv1.RunRequest, e step.Emi
 	server, _ := k3s.ParseToken(tokens.Server) // getForRestore has checked it
 	j.token = server.Password
 	j.agentToken = cmp.Or(tokens.Agent, j.agentToken)
-	j.from = &restoration{id: req.GetRestoration(), snap: snap}
+	j.from = &restoration{id: req.GetRestoration(), snap: snap, store: s.Snapshots, statuses: req.GetSavedStatuses()}
 	if forAgents, separate := k3s.SeparateAgentToken(j.token, j.agentToken); separate {
 		// A reset without this token, as by an earlier release, leaves a k3s that does not start. It must be repeated.
 		j.from.id += k3s.TokenID(forAgents.Password)
@@ -72,7 +74,7 @@ func (j *joiner) restoreData(ctx context.Context) error {
 		return err
 	}
 
-	f, err := os.Open(j.from.snap.GetPath())
+	f, err := j.openSnapshot()
 	if err != nil {
 		return err
 	}

@@ -74,6 +74,7 @@ func (f *clusterInitializer) fillRestore(ctx context.Context, s *homelabv1.Step,
 		return err
 	}
 	req.AgentToken = token.Bytes()
+	req.SavedStatuses = f.findSavedStatuses(ctx, s, from.GetSnapshot())
 	return f.fillInit(ctx, s, req)
 }
 

@@ -47,6 +47,12 @@ func (f *Fleet) ReadCredentials(ctx context.Context, sp *spec.Spec, sv Server, k
 	return k3s.NewSecret(string(resp.GetSecret())), err
 }
 
+// ReadSavedStatuses reads the statuses in the etcd data that a restore has moved aside in a server. It returns nil if there is no such data.
+func (f *Fleet) ReadSavedStatuses(ctx context.Context, sp *spec.Spec, sv Server) (*agentv1.SavedStatuses, error) {
+	resp, err := f.askServer(ctx, sp, sv, agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES)
+	return resp.GetSavedStatuses(), err
+}
+
 // Tokens are the tokens that a server requires from joining servers and workers.
 type Tokens k3s.Tokens
 
@@ -133,7 +139,8 @@ const CredentialsTimeout = 15 * time.Second
 
 // slowCredentials has the timeouts of the kinds that can take longer.
 var slowCredentials = map[agentv1.CredentialsKind]time.Duration{
-	agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN: time.Minute, // it may wait for a webhook
+	agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN: time.Minute,     // it may wait for a webhook
+	agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES:  5 * time.Minute, // it copies etcd's database
 }
 
 // reachServer returns the agent of a server's host, and what that agent needs to log in to the server.

@@ -3,6 +3,7 @@ package plan_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -354,4 +355,26 @@ func TestVMOfARemovedHostIsRestoredElsewhere(t *testing.T) {
 		"its disks were on that host": {happen: noEvent, allowed: true, why: "must not be started again"},
 		"its disks are shared":        blocks("is still on the shared storage", func(s *story) { s.observation("pve1").GetStorages()[0].Shared = true }),
 	})
+}
+
+func TestRestoreOfTheOnlyServersVMBesideAWorkerWarnsOfReplicatedWorkloads(t *testing.T) {
+	for _, lost := range [][]string{{"k3s-1"}, {"k3s-3"}, {"k3s-1", "k3s-3"}} {
+		w := twoServers()
+		delete(w.Spec.Guests, "k3s-2")
+		mustApply(t, w, w.Plan())
+		w.PassTime(time.Hour)
+		backUpAll(w)
+
+		s := storyOf(w)
+		s.want.Check.Replicated = []string{"apps/db"}
+		s.addClaim("k3s-3")
+		for _, name := range lost {
+			s.lose(name)
+		}
+
+		text := fmt.Sprint(s.plan())
+		expect.Contains(t, text, "restore_vm/")
+		warns := strings.Contains(text, "earlier primary, and lose writes: apps/db")
+		expect.Equal(t, fmt.Sprint("a warning after the loss of ", lost), warns, slices.Equal(lost, []string{"k3s-1"}))
+	}
 }

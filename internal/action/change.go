@@ -122,5 +122,7 @@ func NewBootstrapToken(cost homelabv1.ChangeCost) *homelabv1.Change {
 
 // RenewsBootstrapToken reports whether the changes include that of NewBootstrapToken.
 func RenewsBootstrapToken(changes []*homelabv1.Change) bool {
-	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool { return setting.Parse(c).Is(setting.K3sToken) && c.GetTo() == bootstrapToken })
+	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool {
+		return setting.Parse(c).Is(setting.K3sToken) && c.GetTo() == bootstrapToken
+	})
 }

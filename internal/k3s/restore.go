@@ -9,6 +9,12 @@ import (
 // SnapshotPath is the guest file that holds an etcd snapshot until k3s has restored it.
 const SnapshotPath = "/var/lib/hl/etcd-snapshot.db"
 
+// SavedDatabase is the database of a server's etcd member, once a restore has moved the server's data aside.
+const SavedDatabase = OldServerDir + "/db/etcd/member/snap/db"
+
+// SavedDatabaseTimeScript prints when SavedDatabase was last written, in Unix seconds, or nothing if there is no such file.
+const SavedDatabaseTimeScript = "[ ! -e " + SavedDatabase + " ] || stat -c %Y " + SavedDatabase
+
 // restoredPath holds the id of the last restore in this guest.
 const restoredPath = "/var/lib/hl/restored"
 

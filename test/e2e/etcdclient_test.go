@@ -227,7 +227,7 @@ func (l *lab) putEtcdValue(key, value string) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
-	if _, err := l.openEtcd("k3s-1").clientFor(1).Put(ctx, "/test/"+key, value); err != nil {
+	if _, err := l.openEtcd("k3s-1").clientFor(1).Put(ctx, etcdKey(key), value); err != nil {
 		l.t.Fatal(err)
 	}
 }
@@ -236,7 +236,7 @@ func (l *lab) mustHaveEtcdValue(key, want string) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), hangTimeout)
 	defer cancel()
-	r, err := l.openEtcd("k3s-1").clientFor(1).Get(ctx, "/test/"+key)
+	r, err := l.openEtcd("k3s-1").clientFor(1).Get(ctx, etcdKey(key))
 	if err != nil {
 		l.t.Fatalf("Get: %v\n%v", err, key)
 	}
@@ -299,4 +299,12 @@ func (l *lab) mustHaveWrites(c *clientv3.Client, keys []string) {
 	if lost := slices.DeleteFunc(keys, func(key string) bool { return stored[key] }); len(lost) > 0 {
 		l.t.Errorf("these are lost: %q", lost)
 	}
+}
+
+// etcdKey puts a key below /test, unless it is absolute.
+func etcdKey(key string) string {
+	if strings.HasPrefix(key, "/") {
+		return key
+	}
+	return "/test/" + key
 }

@@ -39,7 +39,7 @@ func restoreCluster(p *planner, op assess.Operation) {
 
 	at := snap.GetAt().AsTime()
 	files := "files in persistent volumes are not changed"
-	if len(p.Desired.Check.Replicated) > 0 {
+	if len(p.Desired.Check.Replicated) > 0 && !keepsPresentStatuses(p) {
 		files = "an operator may then change the files in its persistent volumes"
 	}
 	p.noteFleet(blocker.Warning(fmt.Sprintf("the cluster is restored to etcd snapshot %s (taken %s, %s ago)\nchanges in Kubernetes since then are lost\nall pods are stopped; %s",
@@ -49,7 +49,9 @@ func restoreCluster(p *planner, op assess.Operation) {
 			had, p.Spec.K3s.Version, p.KeyPosition("k3s.version"))))
 	}
 
-	warnOfReplicatedWorkloads(p)
+	if !keepsPresentStatuses(p) {
+		warnOfReplicatedWorkloads(p)
+	}
 	warnOfDroppedClaims(p, snap)
 	warnOfClaimsWithoutFiles(p, snap)
 	warnOfOtherCluster(p, op)
@@ -57,7 +59,16 @@ func restoreCluster(p *planner, op assess.Operation) {
 	discardCluster(p)
 }
 
-// warnOfReplicatedWorkloads names the databases whose operator may promote the snapshot's primary, although that instance is behind.
+// keepsPresentStatuses reports whether a restore can count on a server's present etcd data, from which replicated workloads keep
+// their status.
+func keepsPresentStatuses(p *planner) bool {
+	return p.Cluster.HasQuorum() && slices.ContainsFunc(p.servers, func(s *assess.Guest) bool {
+		isCurrent := s.Situation == assess.Booted && hasVote(p, s) && fact.IsYes(p.EtcdMember(s).GetHealthy())
+		return isCurrent && !isDiscarded(p, s) && !checkWipe(p, s).Blocks()
+	})
+}
+
+// warnOfReplicatedWorkloads names the databases whose operator may promote an earlier primary, although that instance is behind.
 // CloudNativePG then erases the newer rows from the other instance.
 func warnOfReplicatedWorkloads(p *planner) {
 	replicated := p.Desired.Check.Replicated

@@ -47,8 +47,17 @@ func restoreLostVMs(p *planner) bool {
 	for _, g := range blocked {
 		p.note(g, checkEmptyVM(p, g).As(blocker.Warning))
 	}
+	if restoresOnlyServerBesideWorker(p) {
+		warnOfReplicatedWorkloads(p)
+	}
 	p.noteFleet(blocker.Info("all changes since these backups are lost; the rest of the Spec is applied once the VMs are restored"))
 	return true
+}
+
+// restoresOnlyServerBesideWorker reports whether the plan takes Kubernetes back in time, but not the disks of a worker.
+func restoresOnlyServerBesideWorker(p *planner) bool {
+	survives := func(g *assess.Guest) bool { return g.Want.IsWorker() && g.Situation != assess.Absent }
+	return len(p.servers) == 1 && p.has(p.servers[0], RestoreVM) && slices.ContainsFunc(p.guests, survives)
 }
 
 // wantsBackup reports whether a guest has lost data that a backup has, and no person has given that data up.

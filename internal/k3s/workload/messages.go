@@ -253,6 +253,11 @@ func BlockedByBudgets(budgets []*homelabv1.ClosedBudget) (s RemainingPods) {
 // DatabasesPage is the manual's section about the databases of operators.
 const DatabasesPage = "docs/reference/add-ons.md#cloudnativepg"
 
+// PlainRestoreText says that a restore does not keep the present status of replicated workloads, and why.
+func PlainRestoreText(why string) string {
+	return "the snapshot is restored unchanged, because " + why + "\na replicated database can return to an earlier primary, and lose writes; see " + DatabasesPage
+}
+
 // ToOpenBudget is the fix for a PodDisruptionBudget that can never allow a disruption.
 var ToOpenBudget = remediation.Manual("to let the pods be evicted, change or remove the PodDisruptionBudget; for a database, see " + DatabasesPage)
 

@@ -43,6 +43,8 @@ const (
 	CredentialsKind_CREDENTIALS_KIND_SAVED_AGENT_TOKEN CredentialsKind = 750
 	// The bootstrap token for workers, as ID.SECRET. The server creates it if the cluster has none, and tests it.
 	CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN CredentialsKind = 1180
+	// CredentialsResponse.saved_statuses.
+	CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES CredentialsKind = 1181
 )
 
 // Enum value maps for CredentialsKind.
@@ -54,6 +56,7 @@ var (
 		320:  "CREDENTIALS_KIND_NODE_PASSWORD",
 		750:  "CREDENTIALS_KIND_SAVED_AGENT_TOKEN",
 		1180: "CREDENTIALS_KIND_BOOTSTRAP_TOKEN",
+		1181: "CREDENTIALS_KIND_SAVED_STATUSES",
 	}
 	CredentialsKind_value = map[string]int32{
 		"CREDENTIALS_KIND_UNSPECIFIED":       0,
@@ -62,6 +65,7 @@ var (
 		"CREDENTIALS_KIND_NODE_PASSWORD":     320,
 		"CREDENTIALS_KIND_SAVED_AGENT_TOKEN": 750,
 		"CREDENTIALS_KIND_BOOTSTRAP_TOKEN":   1180,
+		"CREDENTIALS_KIND_SAVED_STATUSES":    1181,
 	}
 )
 
@@ -614,6 +618,8 @@ type RunRequest struct {
 	KeepSnapshots int32 `protobuf:"varint,41,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	// The id of the restoration; for restore. A second attempt with the same id continues the first.
 	Restoration string `protobuf:"bytes,42,opt,name=restoration,proto3" json:"restoration,omitempty"`
+	// The statuses that replace those in the snapshot; for restore. Unset if no server has present data.
+	SavedStatuses *SavedStatuses `protobuf:"bytes,1182,opt,name=saved_statuses,json=savedStatuses,proto3" json:"saved_statuses,omitempty"`
 	// How long the pods can take to leave the Node; for drain. Unset is a minute.
 	DrainTimeout *durationpb.Duration `protobuf:"bytes,80,opt,name=drain_timeout,json=drainTimeout,proto3" json:"drain_timeout,omitempty"`
 	// Whether a cordon stays unless the Node says that homelab set it; for uncordon.
@@ -891,6 +897,13 @@ func (x *RunRequest) GetRestoration() string {
 		return x.Restoration
 	}
 	return ""
+}
+
+func (x *RunRequest) GetSavedStatuses() *SavedStatuses {
+	if x != nil {
+		return x.SavedStatuses
+	}
+	return nil
 }
 
 func (x *RunRequest) GetDrainTimeout() *durationpb.Duration {
@@ -1795,7 +1808,9 @@ type CredentialsResponse struct {
 	// The version, the datastore and the installation of an external server.
 	K3S *v1.K3SLook `protobuf:"bytes,510,opt,name=k3s,proto3" json:"k3s,omitempty"`
 	// Why the cluster gives no bootstrap token that works, in one line. The secret is empty then.
-	Refusal       string `protobuf:"bytes,1180,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal string `protobuf:"bytes,1180,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// From the etcd data that a restore has moved aside in a server; unset if there is none.
+	SavedStatuses *SavedStatuses `protobuf:"bytes,1181,opt,name=saved_statuses,json=savedStatuses,proto3" json:"saved_statuses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1872,6 +1887,78 @@ func (x *CredentialsResponse) GetRefusal() string {
 	return ""
 }
 
+func (x *CredentialsResponse) GetSavedStatuses() *SavedStatuses {
+	if x != nil {
+		return x.SavedStatuses
+	}
+	return nil
+}
+
+// SavedStatuses has the status of each custom resource that owns replicated claims, from the data of a stopped etcd.
+type SavedStatuses struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A JSON object that has each status under the uid of its resource; empty for none. Secret, because an operator can write
+	// anything there.
+	ByUid []byte `protobuf:"bytes,1,opt,name=by_uid,json=byUid,proto3" json:"by_uid,omitempty"`
+	// etcd's revision.
+	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// When etcd last wrote the data, by the guest's clock.
+	Written       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedStatuses) Reset() {
+	*x = SavedStatuses{}
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedStatuses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedStatuses) ProtoMessage() {}
+
+func (x *SavedStatuses) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedStatuses.ProtoReflect.Descriptor instead.
+func (*SavedStatuses) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SavedStatuses) GetByUid() []byte {
+	if x != nil {
+		return x.ByUid
+	}
+	return nil
+}
+
+func (x *SavedStatuses) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SavedStatuses) GetWritten() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Written
+	}
+	return nil
+}
+
 // MayLeaveRequest names a server that will be stopped.
 type MayLeaveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1885,7 +1972,7 @@ type MayLeaveRequest struct {
 
 func (x *MayLeaveRequest) Reset() {
 	*x = MayLeaveRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1984,7 @@ func (x *MayLeaveRequest) String() string {
 func (*MayLeaveRequest) ProtoMessage() {}
 
 func (x *MayLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1997,7 @@ func (x *MayLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayLeaveRequest.ProtoReflect.Descriptor instead.
 func (*MayLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MayLeaveRequest) GetThrough() *v1.GuestWant {
@@ -1938,7 +2025,7 @@ type MayLeaveResponse struct {
 
 func (x *MayLeaveResponse) Reset() {
 	*x = MayLeaveResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1950,7 +2037,7 @@ func (x *MayLeaveResponse) String() string {
 func (*MayLeaveResponse) ProtoMessage() {}
 
 func (x *MayLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1963,7 +2050,7 @@ func (x *MayLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MayLeaveResponse.ProtoReflect.Descriptor instead.
 func (*MayLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MayLeaveResponse) GetAllowed() *v1.Fact {
@@ -1982,7 +2069,7 @@ type OrphansRequest struct {
 
 func (x *OrphansRequest) Reset() {
 	*x = OrphansRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2081,7 @@ func (x *OrphansRequest) String() string {
 func (*OrphansRequest) ProtoMessage() {}
 
 func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2094,7 @@ func (x *OrphansRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansRequest.ProtoReflect.Descriptor instead.
 func (*OrphansRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 // OrphansResponse holds the volumes.
@@ -2023,7 +2110,7 @@ type OrphansResponse struct {
 
 func (x *OrphansResponse) Reset() {
 	*x = OrphansResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2122,7 @@ func (x *OrphansResponse) String() string {
 func (*OrphansResponse) ProtoMessage() {}
 
 func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2135,7 @@ func (x *OrphansResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphansResponse.ProtoReflect.Descriptor instead.
 func (*OrphansResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OrphansResponse) GetOrphans() []*v1.Orphan {
@@ -2076,7 +2163,7 @@ type ResolveImageRequest struct {
 
 func (x *ResolveImageRequest) Reset() {
 	*x = ResolveImageRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2175,7 @@ func (x *ResolveImageRequest) String() string {
 func (*ResolveImageRequest) ProtoMessage() {}
 
 func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2188,7 @@ func (x *ResolveImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageRequest.ProtoReflect.Descriptor instead.
 func (*ResolveImageRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ResolveImageRequest) GetImage() *v1.ImageSource {
@@ -2124,7 +2211,7 @@ type ResolveImageResponse struct {
 
 func (x *ResolveImageResponse) Reset() {
 	*x = ResolveImageResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2136,7 +2223,7 @@ func (x *ResolveImageResponse) String() string {
 func (*ResolveImageResponse) ProtoMessage() {}
 
 func (x *ResolveImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2149,7 +2236,7 @@ func (x *ResolveImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveImageResponse.ProtoReflect.Descriptor instead.
 func (*ResolveImageResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResolveImageResponse) GetSha256() string {
@@ -2177,7 +2264,7 @@ type ResolveChannelRequest struct {
 
 func (x *ResolveChannelRequest) Reset() {
 	*x = ResolveChannelRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2189,7 +2276,7 @@ func (x *ResolveChannelRequest) String() string {
 func (*ResolveChannelRequest) ProtoMessage() {}
 
 func (x *ResolveChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2202,7 +2289,7 @@ func (x *ResolveChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveChannelRequest.ProtoReflect.Descriptor instead.
 func (*ResolveChannelRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResolveChannelRequest) GetChannel() string {
@@ -2223,7 +2310,7 @@ type ResolveChannelResponse struct {
 
 func (x *ResolveChannelResponse) Reset() {
 	*x = ResolveChannelResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2322,7 @@ func (x *ResolveChannelResponse) String() string {
 func (*ResolveChannelResponse) ProtoMessage() {}
 
 func (x *ResolveChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2335,7 @@ func (x *ResolveChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveChannelResponse.ProtoReflect.Descriptor instead.
 func (*ResolveChannelResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ResolveChannelResponse) GetVersion() string {
@@ -2271,7 +2358,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2370,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2383,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListSnapshotsRequest) GetVerify() string {
@@ -2326,7 +2413,7 @@ type ListSnapshotsResponse struct {
 
 func (x *ListSnapshotsResponse) Reset() {
 	*x = ListSnapshotsResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2425,7 @@ func (x *ListSnapshotsResponse) String() string {
 func (*ListSnapshotsResponse) ProtoMessage() {}
 
 func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2438,7 @@ func (x *ListSnapshotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsResponse.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListSnapshotsResponse) GetSnapshots() []*v1.Snapshot {
@@ -2381,7 +2468,7 @@ type DeleteSnapshotRequest struct {
 
 func (x *DeleteSnapshotRequest) Reset() {
 	*x = DeleteSnapshotRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2480,7 @@ func (x *DeleteSnapshotRequest) String() string {
 func (*DeleteSnapshotRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2493,7 @@ func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteSnapshotRequest) GetName() string {
@@ -2432,7 +2519,7 @@ type DeleteSnapshotResponse struct {
 
 func (x *DeleteSnapshotResponse) Reset() {
 	*x = DeleteSnapshotResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2531,7 @@ func (x *DeleteSnapshotResponse) String() string {
 func (*DeleteSnapshotResponse) ProtoMessage() {}
 
 func (x *DeleteSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2544,7 @@ func (x *DeleteSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 // HandoverRequest asks what the agent knows of its fleet.
@@ -2469,7 +2556,7 @@ type HandoverRequest struct {
 
 func (x *HandoverRequest) Reset() {
 	*x = HandoverRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2568,7 @@ func (x *HandoverRequest) String() string {
 func (*HandoverRequest) ProtoMessage() {}
 
 func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2581,7 @@ func (x *HandoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverRequest.ProtoReflect.Descriptor instead.
 func (*HandoverRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 // HandoverResponse is what the agent knows of its fleet.
@@ -2516,7 +2603,7 @@ type HandoverResponse struct {
 
 func (x *HandoverResponse) Reset() {
 	*x = HandoverResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2615,7 @@ func (x *HandoverResponse) String() string {
 func (*HandoverResponse) ProtoMessage() {}
 
 func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2628,7 @@ func (x *HandoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoverResponse.ProtoReflect.Descriptor instead.
 func (*HandoverResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *HandoverResponse) GetTrust() *v11.Trust {
@@ -2590,7 +2677,7 @@ type GetSnapshotRequest struct {
 
 func (x *GetSnapshotRequest) Reset() {
 	*x = GetSnapshotRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2689,7 @@ func (x *GetSnapshotRequest) String() string {
 func (*GetSnapshotRequest) ProtoMessage() {}
 
 func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2702,7 @@ func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetSnapshotRequest) GetSha256() string {
@@ -2641,7 +2728,7 @@ type GetSnapshotResponse struct {
 
 func (x *GetSnapshotResponse) Reset() {
 	*x = GetSnapshotResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2740,7 @@ func (x *GetSnapshotResponse) String() string {
 func (*GetSnapshotResponse) ProtoMessage() {}
 
 func (x *GetSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2753,7 @@ func (x *GetSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*GetSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetSnapshotResponse) GetToken() []byte {
@@ -2707,7 +2794,7 @@ type PutSnapshotRequest struct {
 
 func (x *PutSnapshotRequest) Reset() {
 	*x = PutSnapshotRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2719,7 +2806,7 @@ func (x *PutSnapshotRequest) String() string {
 func (*PutSnapshotRequest) ProtoMessage() {}
 
 func (x *PutSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2732,7 +2819,7 @@ func (x *PutSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*PutSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PutSnapshotRequest) GetSnapshot() *v1.Snapshot {
@@ -2772,7 +2859,7 @@ type PutSnapshotResponse struct {
 
 func (x *PutSnapshotResponse) Reset() {
 	*x = PutSnapshotResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +2871,7 @@ func (x *PutSnapshotResponse) String() string {
 func (*PutSnapshotResponse) ProtoMessage() {}
 
 func (x *PutSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +2884,7 @@ func (x *PutSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*PutSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 // BackUpGuestRequest asks for a backup of a guest's VM.
@@ -2817,7 +2904,7 @@ type BackUpGuestRequest struct {
 
 func (x *BackUpGuestRequest) Reset() {
 	*x = BackUpGuestRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2829,7 +2916,7 @@ func (x *BackUpGuestRequest) String() string {
 func (*BackUpGuestRequest) ProtoMessage() {}
 
 func (x *BackUpGuestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2842,7 +2929,7 @@ func (x *BackUpGuestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackUpGuestRequest.ProtoReflect.Descriptor instead.
 func (*BackUpGuestRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BackUpGuestRequest) GetIdentity() *v1.Identity {
@@ -2884,7 +2971,7 @@ type BackUpGuestResponse struct {
 
 func (x *BackUpGuestResponse) Reset() {
 	*x = BackUpGuestResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +2983,7 @@ func (x *BackUpGuestResponse) String() string {
 func (*BackUpGuestResponse) ProtoMessage() {}
 
 func (x *BackUpGuestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +2996,7 @@ func (x *BackUpGuestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackUpGuestResponse.ProtoReflect.Descriptor instead.
 func (*BackUpGuestResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BackUpGuestResponse) GetEvent() *v1.Event {
@@ -2937,7 +3024,7 @@ type KeepBackupRequest struct {
 
 func (x *KeepBackupRequest) Reset() {
 	*x = KeepBackupRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2949,7 +3036,7 @@ func (x *KeepBackupRequest) String() string {
 func (*KeepBackupRequest) ProtoMessage() {}
 
 func (x *KeepBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2962,7 +3049,7 @@ func (x *KeepBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepBackupRequest.ProtoReflect.Descriptor instead.
 func (*KeepBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *KeepBackupRequest) GetFile() *v1.BackupFile {
@@ -3002,7 +3089,7 @@ type KeepBackupResponse struct {
 
 func (x *KeepBackupResponse) Reset() {
 	*x = KeepBackupResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3014,7 +3101,7 @@ func (x *KeepBackupResponse) String() string {
 func (*KeepBackupResponse) ProtoMessage() {}
 
 func (x *KeepBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3027,7 +3114,7 @@ func (x *KeepBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepBackupResponse.ProtoReflect.Descriptor instead.
 func (*KeepBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 // ListBackupsRequest asks for backups of the fleet.
@@ -3041,7 +3128,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3053,7 +3140,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3066,7 +3153,7 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListBackupsRequest) GetPlace() *v1.BackupPlace {
@@ -3089,7 +3176,7 @@ type ListBackupsResponse struct {
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3188,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3201,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListBackupsResponse) GetFiles() []*v1.BackupFile {
@@ -3144,7 +3231,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3243,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3256,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetBackupRequest) GetName() string {
@@ -3197,7 +3284,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3296,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3309,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetBackupResponse) GetData() []byte {
@@ -3247,7 +3334,7 @@ type ProbeAddressesRequest struct {
 
 func (x *ProbeAddressesRequest) Reset() {
 	*x = ProbeAddressesRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3346,7 @@ func (x *ProbeAddressesRequest) String() string {
 func (*ProbeAddressesRequest) ProtoMessage() {}
 
 func (x *ProbeAddressesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3359,7 @@ func (x *ProbeAddressesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeAddressesRequest.ProtoReflect.Descriptor instead.
 func (*ProbeAddressesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ProbeAddressesRequest) GetBridge() string {
@@ -3307,7 +3394,7 @@ type ProbeAddressesResponse struct {
 
 func (x *ProbeAddressesResponse) Reset() {
 	*x = ProbeAddressesResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3406,7 @@ func (x *ProbeAddressesResponse) String() string {
 func (*ProbeAddressesResponse) ProtoMessage() {}
 
 func (x *ProbeAddressesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3419,7 @@ func (x *ProbeAddressesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeAddressesResponse.ProtoReflect.Descriptor instead.
 func (*ProbeAddressesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ProbeAddressesResponse) GetInUse() []*AddressInUse {
@@ -3355,7 +3442,7 @@ type AddressInUse struct {
 
 func (x *AddressInUse) Reset() {
 	*x = AddressInUse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3367,7 +3454,7 @@ func (x *AddressInUse) String() string {
 func (*AddressInUse) ProtoMessage() {}
 
 func (x *AddressInUse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3380,7 +3467,7 @@ func (x *AddressInUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressInUse.ProtoReflect.Descriptor instead.
 func (*AddressInUse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AddressInUse) GetAddress() string {
@@ -3408,7 +3495,7 @@ type SetTrustRequest struct {
 
 func (x *SetTrustRequest) Reset() {
 	*x = SetTrustRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3420,7 +3507,7 @@ func (x *SetTrustRequest) String() string {
 func (*SetTrustRequest) ProtoMessage() {}
 
 func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3433,7 +3520,7 @@ func (x *SetTrustRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustRequest.ProtoReflect.Descriptor instead.
 func (*SetTrustRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetTrustRequest) GetTrust() *v11.Trust {
@@ -3454,7 +3541,7 @@ type SetTrustResponse struct {
 
 func (x *SetTrustResponse) Reset() {
 	*x = SetTrustResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3553,7 @@ func (x *SetTrustResponse) String() string {
 func (*SetTrustResponse) ProtoMessage() {}
 
 func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3566,7 @@ func (x *SetTrustResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTrustResponse.ProtoReflect.Descriptor instead.
 func (*SetTrustResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetTrustResponse) GetRevocations() []byte {
@@ -3506,7 +3593,7 @@ type ReadWorkloadsRequest struct {
 
 func (x *ReadWorkloadsRequest) Reset() {
 	*x = ReadWorkloadsRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3518,7 +3605,7 @@ func (x *ReadWorkloadsRequest) String() string {
 func (*ReadWorkloadsRequest) ProtoMessage() {}
 
 func (x *ReadWorkloadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3531,7 +3618,7 @@ func (x *ReadWorkloadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadWorkloadsRequest.ProtoReflect.Descriptor instead.
 func (*ReadWorkloadsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReadWorkloadsRequest) GetThrough() *v1.GuestWant {
@@ -3577,7 +3664,7 @@ type ReadWorkloadsResponse struct {
 
 func (x *ReadWorkloadsResponse) Reset() {
 	*x = ReadWorkloadsResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +3676,7 @@ func (x *ReadWorkloadsResponse) String() string {
 func (*ReadWorkloadsResponse) ProtoMessage() {}
 
 func (x *ReadWorkloadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +3689,7 @@ func (x *ReadWorkloadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadWorkloadsResponse.ProtoReflect.Descriptor instead.
 func (*ReadWorkloadsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReadWorkloadsResponse) GetImpacts() []*v1.Impact {
@@ -3641,7 +3728,7 @@ type ListArchivesRequest struct {
 
 func (x *ListArchivesRequest) Reset() {
 	*x = ListArchivesRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3740,7 @@ func (x *ListArchivesRequest) String() string {
 func (*ListArchivesRequest) ProtoMessage() {}
 
 func (x *ListArchivesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3753,7 @@ func (x *ListArchivesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListArchivesRequest.ProtoReflect.Descriptor instead.
 func (*ListArchivesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListArchivesRequest) GetStorage() string {
@@ -3707,7 +3794,7 @@ type ListArchivesResponse struct {
 
 func (x *ListArchivesResponse) Reset() {
 	*x = ListArchivesResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3719,7 +3806,7 @@ func (x *ListArchivesResponse) String() string {
 func (*ListArchivesResponse) ProtoMessage() {}
 
 func (x *ListArchivesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3732,7 +3819,7 @@ func (x *ListArchivesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListArchivesResponse.ProtoReflect.Descriptor instead.
 func (*ListArchivesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListArchivesResponse) GetArchives() []*v1.Archive {
@@ -3782,7 +3869,7 @@ type CheckClusterRequest struct {
 
 func (x *CheckClusterRequest) Reset() {
 	*x = CheckClusterRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +3881,7 @@ func (x *CheckClusterRequest) String() string {
 func (*CheckClusterRequest) ProtoMessage() {}
 
 func (x *CheckClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +3894,7 @@ func (x *CheckClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClusterRequest.ProtoReflect.Descriptor instead.
 func (*CheckClusterRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CheckClusterRequest) GetThrough() *v1.GuestWant {
@@ -3864,7 +3951,7 @@ type CheckClusterResponse struct {
 
 func (x *CheckClusterResponse) Reset() {
 	*x = CheckClusterResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +3963,7 @@ func (x *CheckClusterResponse) String() string {
 func (*CheckClusterResponse) ProtoMessage() {}
 
 func (x *CheckClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +3976,7 @@ func (x *CheckClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckClusterResponse.ProtoReflect.Descriptor instead.
 func (*CheckClusterResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CheckClusterResponse) GetFaults() []*v1.AddOnFault {
@@ -3936,7 +4023,7 @@ type DescribeHostRequest struct {
 
 func (x *DescribeHostRequest) Reset() {
 	*x = DescribeHostRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3948,7 +4035,7 @@ func (x *DescribeHostRequest) String() string {
 func (*DescribeHostRequest) ProtoMessage() {}
 
 func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3961,7 +4048,7 @@ func (x *DescribeHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostRequest.ProtoReflect.Descriptor instead.
 func (*DescribeHostRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 // DescribeHostResponse has a host's part of a support bundle.
@@ -3975,7 +4062,7 @@ type DescribeHostResponse struct {
 
 func (x *DescribeHostResponse) Reset() {
 	*x = DescribeHostResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3987,7 +4074,7 @@ func (x *DescribeHostResponse) String() string {
 func (*DescribeHostResponse) ProtoMessage() {}
 
 func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4000,7 +4087,7 @@ func (x *DescribeHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeHostResponse.ProtoReflect.Descriptor instead.
 func (*DescribeHostResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DescribeHostResponse) GetParts() []*v1.Evidence {
@@ -4025,7 +4112,7 @@ type CheckRestoreRequest struct {
 
 func (x *CheckRestoreRequest) Reset() {
 	*x = CheckRestoreRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4037,7 +4124,7 @@ func (x *CheckRestoreRequest) String() string {
 func (*CheckRestoreRequest) ProtoMessage() {}
 
 func (x *CheckRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4050,7 +4137,7 @@ func (x *CheckRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRestoreRequest.ProtoReflect.Descriptor instead.
 func (*CheckRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CheckRestoreRequest) GetWant() *v1.GuestWant {
@@ -4085,7 +4172,7 @@ type CheckRestoreResponse struct {
 
 func (x *CheckRestoreResponse) Reset() {
 	*x = CheckRestoreResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4097,7 +4184,7 @@ func (x *CheckRestoreResponse) String() string {
 func (*CheckRestoreResponse) ProtoMessage() {}
 
 func (x *CheckRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4110,7 +4197,7 @@ func (x *CheckRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRestoreResponse.ProtoReflect.Descriptor instead.
 func (*CheckRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckRestoreResponse) GetMembers() []*v1.ClaimUser {
@@ -4137,7 +4224,7 @@ type CopyFilesRequest struct {
 
 func (x *CopyFilesRequest) Reset() {
 	*x = CopyFilesRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4149,7 +4236,7 @@ func (x *CopyFilesRequest) String() string {
 func (*CopyFilesRequest) ProtoMessage() {}
 
 func (x *CopyFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4162,7 +4249,7 @@ func (x *CopyFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyFilesRequest.ProtoReflect.Descriptor instead.
 func (*CopyFilesRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CopyFilesRequest) GetWant() *v1.GuestWant {
@@ -4206,7 +4293,7 @@ type CopyFilesResponse struct {
 
 func (x *CopyFilesResponse) Reset() {
 	*x = CopyFilesResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4218,7 +4305,7 @@ func (x *CopyFilesResponse) String() string {
 func (*CopyFilesResponse) ProtoMessage() {}
 
 func (x *CopyFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4231,7 +4318,7 @@ func (x *CopyFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyFilesResponse.ProtoReflect.Descriptor instead.
 func (*CopyFilesResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CopyFilesResponse) GetEvent() *v1.Event {
@@ -4259,7 +4346,7 @@ type EndCopyRequest struct {
 
 func (x *EndCopyRequest) Reset() {
 	*x = EndCopyRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4271,7 +4358,7 @@ func (x *EndCopyRequest) String() string {
 func (*EndCopyRequest) ProtoMessage() {}
 
 func (x *EndCopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4284,7 +4371,7 @@ func (x *EndCopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCopyRequest.ProtoReflect.Descriptor instead.
 func (*EndCopyRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *EndCopyRequest) GetId() string {
@@ -4303,7 +4390,7 @@ type EndCopyResponse struct {
 
 func (x *EndCopyResponse) Reset() {
 	*x = EndCopyResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4315,7 +4402,7 @@ func (x *EndCopyResponse) String() string {
 func (*EndCopyResponse) ProtoMessage() {}
 
 func (x *EndCopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4328,7 +4415,7 @@ func (x *EndCopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndCopyResponse.ProtoReflect.Descriptor instead.
 func (*EndCopyResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 // ProtectArchiveRequest names the backup of a VM.
@@ -4344,7 +4431,7 @@ type ProtectArchiveRequest struct {
 
 func (x *ProtectArchiveRequest) Reset() {
 	*x = ProtectArchiveRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4356,7 +4443,7 @@ func (x *ProtectArchiveRequest) String() string {
 func (*ProtectArchiveRequest) ProtoMessage() {}
 
 func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4369,7 +4456,7 @@ func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectArchiveRequest.ProtoReflect.Descriptor instead.
 func (*ProtectArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ProtectArchiveRequest) GetArchive() string {
@@ -4395,7 +4482,7 @@ type ProtectArchiveResponse struct {
 
 func (x *ProtectArchiveResponse) Reset() {
 	*x = ProtectArchiveResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4494,7 @@ func (x *ProtectArchiveResponse) String() string {
 func (*ProtectArchiveResponse) ProtoMessage() {}
 
 func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_homelab_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4507,7 @@ func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectArchiveResponse.ProtoReflect.Descriptor instead.
 func (*ProtectArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
@@ -4462,7 +4549,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xc4\x10\n" +
+	"\x0fPrepareResponse\"\x8d\x11\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -4498,7 +4585,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\arenamed\x18\x17 \x01(\v2\x14.homelab.v1.IdentityR\arenamed\x120\n" +
 	"\bsnapshot\x18( \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12%\n" +
 	"\x0ekeep_snapshots\x18) \x01(\x05R\rkeepSnapshots\x12 \n" +
-	"\vrestoration\x18* \x01(\tR\vrestoration\x12>\n" +
+	"\vrestoration\x18* \x01(\tR\vrestoration\x12G\n" +
+	"\x0esaved_statuses\x18\x9e\t \x01(\v2\x1f.homelab.agent.v1.SavedStatusesR\rsavedStatuses\x12>\n" +
 	"\rdrain_timeout\x18P \x01(\v2\x19.google.protobuf.DurationR\fdrainTimeout\x12&\n" +
 	"\x0fown_cordon_only\x18Q \x01(\bR\rownCordonOnly\x12(\n" +
 	"\x0fkeeps_passwords\x18\xc0\x02 \x01(\bR\x0ekeepsPasswords\x12$\n" +
@@ -4577,7 +4665,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\x0e2!.homelab.agent.v1.CredentialsKindR\x04kind\x12'\n" +
 	"\x0fexternal_server\x18\x03 \x01(\tR\x0eexternalServer\x12*\n" +
 	"\x11external_host_key\x18\x04 \x01(\tR\x0fexternalHostKey\x12%\n" +
-	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"\xf5\x01\n" +
+	"\x0efind_kube_vips\x18\x88\x04 \x01(\bR\ffindKubeVips\"\xbe\x02\n" +
 	"\x13CredentialsResponse\x12\x1b\n" +
 	"\x06secret\x18\x01 \x01(\fB\x03\x80\x01\x01R\x06secret\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12+\n" +
@@ -4585,7 +4673,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
 	"agentToken\x12&\n" +
 	"\x03k3s\x18\xfe\x03 \x01(\v2\x13.homelab.v1.K3sLookR\x03k3s\x12\x19\n" +
-	"\arefusal\x18\x9c\t \x01(\tR\arefusal\"q\n" +
+	"\arefusal\x18\x9c\t \x01(\tR\arefusal\x12G\n" +
+	"\x0esaved_statuses\x18\x9d\t \x01(\v2\x1f.homelab.agent.v1.SavedStatusesR\rsavedStatuses\"}\n" +
+	"\rSavedStatuses\x12\x1a\n" +
+	"\x06by_uid\x18\x01 \x01(\fB\x03\x80\x01\x01R\x05byUid\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x124\n" +
+	"\awritten\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\awritten\"q\n" +
 	"\x0fMayLeaveRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\x02 \x01(\v2\x15.homelab.v1.MemberRefR\x06member\">\n" +
@@ -4737,14 +4830,15 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x15ProtectArchiveRequest\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
 	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x18\n" +
-	"\x16ProtectArchiveResponse*\xe5\x01\n" +
+	"\x16ProtectArchiveResponse*\x8b\x02\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
 	"\x1bCREDENTIALS_KIND_KUBECONFIG\x10\x02\x12#\n" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
 	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x05\x12%\n" +
-	" CREDENTIALS_KIND_BOOTSTRAP_TOKEN\x10\x9c\t2\x83\x16\n" +
+	" CREDENTIALS_KIND_BOOTSTRAP_TOKEN\x10\x9c\t\x12$\n" +
+	"\x1fCREDENTIALS_KIND_SAVED_STATUSES\x10\x9d\t2\x83\x16\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -4792,7 +4886,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),            // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),             // 1: homelab.agent.v1.LookRequest
@@ -4812,254 +4906,258 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*ExecResponse)(nil),            // 15: homelab.agent.v1.ExecResponse
 	(*CredentialsRequest)(nil),      // 16: homelab.agent.v1.CredentialsRequest
 	(*CredentialsResponse)(nil),     // 17: homelab.agent.v1.CredentialsResponse
-	(*MayLeaveRequest)(nil),         // 18: homelab.agent.v1.MayLeaveRequest
-	(*MayLeaveResponse)(nil),        // 19: homelab.agent.v1.MayLeaveResponse
-	(*OrphansRequest)(nil),          // 20: homelab.agent.v1.OrphansRequest
-	(*OrphansResponse)(nil),         // 21: homelab.agent.v1.OrphansResponse
-	(*ResolveImageRequest)(nil),     // 22: homelab.agent.v1.ResolveImageRequest
-	(*ResolveImageResponse)(nil),    // 23: homelab.agent.v1.ResolveImageResponse
-	(*ResolveChannelRequest)(nil),   // 24: homelab.agent.v1.ResolveChannelRequest
-	(*ResolveChannelResponse)(nil),  // 25: homelab.agent.v1.ResolveChannelResponse
-	(*ListSnapshotsRequest)(nil),    // 26: homelab.agent.v1.ListSnapshotsRequest
-	(*ListSnapshotsResponse)(nil),   // 27: homelab.agent.v1.ListSnapshotsResponse
-	(*DeleteSnapshotRequest)(nil),   // 28: homelab.agent.v1.DeleteSnapshotRequest
-	(*DeleteSnapshotResponse)(nil),  // 29: homelab.agent.v1.DeleteSnapshotResponse
-	(*HandoverRequest)(nil),         // 30: homelab.agent.v1.HandoverRequest
-	(*HandoverResponse)(nil),        // 31: homelab.agent.v1.HandoverResponse
-	(*GetSnapshotRequest)(nil),      // 32: homelab.agent.v1.GetSnapshotRequest
-	(*GetSnapshotResponse)(nil),     // 33: homelab.agent.v1.GetSnapshotResponse
-	(*PutSnapshotRequest)(nil),      // 34: homelab.agent.v1.PutSnapshotRequest
-	(*PutSnapshotResponse)(nil),     // 35: homelab.agent.v1.PutSnapshotResponse
-	(*BackUpGuestRequest)(nil),      // 36: homelab.agent.v1.BackUpGuestRequest
-	(*BackUpGuestResponse)(nil),     // 37: homelab.agent.v1.BackUpGuestResponse
-	(*KeepBackupRequest)(nil),       // 38: homelab.agent.v1.KeepBackupRequest
-	(*KeepBackupResponse)(nil),      // 39: homelab.agent.v1.KeepBackupResponse
-	(*ListBackupsRequest)(nil),      // 40: homelab.agent.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),     // 41: homelab.agent.v1.ListBackupsResponse
-	(*GetBackupRequest)(nil),        // 42: homelab.agent.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),       // 43: homelab.agent.v1.GetBackupResponse
-	(*ProbeAddressesRequest)(nil),   // 44: homelab.agent.v1.ProbeAddressesRequest
-	(*ProbeAddressesResponse)(nil),  // 45: homelab.agent.v1.ProbeAddressesResponse
-	(*AddressInUse)(nil),            // 46: homelab.agent.v1.AddressInUse
-	(*SetTrustRequest)(nil),         // 47: homelab.agent.v1.SetTrustRequest
-	(*SetTrustResponse)(nil),        // 48: homelab.agent.v1.SetTrustResponse
-	(*ReadWorkloadsRequest)(nil),    // 49: homelab.agent.v1.ReadWorkloadsRequest
-	(*ReadWorkloadsResponse)(nil),   // 50: homelab.agent.v1.ReadWorkloadsResponse
-	(*ListArchivesRequest)(nil),     // 51: homelab.agent.v1.ListArchivesRequest
-	(*ListArchivesResponse)(nil),    // 52: homelab.agent.v1.ListArchivesResponse
-	(*CheckClusterRequest)(nil),     // 53: homelab.agent.v1.CheckClusterRequest
-	(*CheckClusterResponse)(nil),    // 54: homelab.agent.v1.CheckClusterResponse
-	(*DescribeHostRequest)(nil),     // 55: homelab.agent.v1.DescribeHostRequest
-	(*DescribeHostResponse)(nil),    // 56: homelab.agent.v1.DescribeHostResponse
-	(*CheckRestoreRequest)(nil),     // 57: homelab.agent.v1.CheckRestoreRequest
-	(*CheckRestoreResponse)(nil),    // 58: homelab.agent.v1.CheckRestoreResponse
-	(*CopyFilesRequest)(nil),        // 59: homelab.agent.v1.CopyFilesRequest
-	(*CopyFilesResponse)(nil),       // 60: homelab.agent.v1.CopyFilesResponse
-	(*EndCopyRequest)(nil),          // 61: homelab.agent.v1.EndCopyRequest
-	(*EndCopyResponse)(nil),         // 62: homelab.agent.v1.EndCopyResponse
-	(*ProtectArchiveRequest)(nil),   // 63: homelab.agent.v1.ProtectArchiveRequest
-	(*ProtectArchiveResponse)(nil),  // 64: homelab.agent.v1.ProtectArchiveResponse
-	nil,                             // 65: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                             // 66: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                             // 67: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),            // 68: homelab.v1.GuestWant
-	(*v1.Observation)(nil),          // 69: homelab.v1.Observation
-	(*v1.HostInspection)(nil),       // 70: homelab.v1.HostInspection
-	(*v1.Fence)(nil),                // 71: homelab.v1.Fence
-	(*v1.Step)(nil),                 // 72: homelab.v1.Step
-	(*v1.ImageSource)(nil),          // 73: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),              // 74: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),            // 75: homelab.v1.MemberRef
-	(*v1.Identity)(nil),             // 76: homelab.v1.Identity
-	(*v1.Disk)(nil),                 // 77: homelab.v1.Disk
-	(*durationpb.Duration)(nil),     // 78: google.protobuf.Duration
-	(*v1.Destination)(nil),          // 79: homelab.v1.Destination
-	(*v1.Snapshot)(nil),             // 80: homelab.v1.Snapshot
-	(*v1.Workload)(nil),             // 81: homelab.v1.Workload
-	(*v1.Outage)(nil),               // 82: homelab.v1.Outage
-	(*v1.Volume)(nil),               // 83: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),            // 84: homelab.v1.ImageCopy
-	(*v1.Override)(nil),             // 85: homelab.v1.Override
-	(*v1.Event)(nil),                // 86: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),   // 87: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),            // 88: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),              // 89: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                 // 90: homelab.v1.Fact
-	(*v1.Orphan)(nil),               // 91: homelab.v1.Orphan
-	(*v11.Trust)(nil),               // 92: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),   // 93: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),           // 94: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),          // 95: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),               // 96: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),        // 97: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),          // 98: homelab.v1.PodFindings
-	(*v1.Archive)(nil),              // 99: homelab.v1.Archive
-	(*v1.AddOnFault)(nil),           // 100: homelab.v1.AddOnFault
-	(*v1.HostPathData)(nil),         // 101: homelab.v1.HostPathData
-	(*v1.Application)(nil),          // 102: homelab.v1.Application
-	(*v1.Evidence)(nil),             // 103: homelab.v1.Evidence
-	(*v1.FileRestore)(nil),          // 104: homelab.v1.FileRestore
-	(*v1.ClaimUser)(nil),            // 105: homelab.v1.ClaimUser
-	(*v1.VolumeContent)(nil),        // 106: homelab.v1.VolumeContent
-	(*v1.Packages)(nil),             // 107: homelab.v1.Packages
-	(*SearchFileListsRequest)(nil),  // 108: homelab.agent.v1.SearchFileListsRequest
-	(*PruneFileListsRequest)(nil),   // 109: homelab.agent.v1.PruneFileListsRequest
-	(*SearchFileListsResponse)(nil), // 110: homelab.agent.v1.SearchFileListsResponse
-	(*PruneFileListsResponse)(nil),  // 111: homelab.agent.v1.PruneFileListsResponse
+	(*SavedStatuses)(nil),           // 18: homelab.agent.v1.SavedStatuses
+	(*MayLeaveRequest)(nil),         // 19: homelab.agent.v1.MayLeaveRequest
+	(*MayLeaveResponse)(nil),        // 20: homelab.agent.v1.MayLeaveResponse
+	(*OrphansRequest)(nil),          // 21: homelab.agent.v1.OrphansRequest
+	(*OrphansResponse)(nil),         // 22: homelab.agent.v1.OrphansResponse
+	(*ResolveImageRequest)(nil),     // 23: homelab.agent.v1.ResolveImageRequest
+	(*ResolveImageResponse)(nil),    // 24: homelab.agent.v1.ResolveImageResponse
+	(*ResolveChannelRequest)(nil),   // 25: homelab.agent.v1.ResolveChannelRequest
+	(*ResolveChannelResponse)(nil),  // 26: homelab.agent.v1.ResolveChannelResponse
+	(*ListSnapshotsRequest)(nil),    // 27: homelab.agent.v1.ListSnapshotsRequest
+	(*ListSnapshotsResponse)(nil),   // 28: homelab.agent.v1.ListSnapshotsResponse
+	(*DeleteSnapshotRequest)(nil),   // 29: homelab.agent.v1.DeleteSnapshotRequest
+	(*DeleteSnapshotResponse)(nil),  // 30: homelab.agent.v1.DeleteSnapshotResponse
+	(*HandoverRequest)(nil),         // 31: homelab.agent.v1.HandoverRequest
+	(*HandoverResponse)(nil),        // 32: homelab.agent.v1.HandoverResponse
+	(*GetSnapshotRequest)(nil),      // 33: homelab.agent.v1.GetSnapshotRequest
+	(*GetSnapshotResponse)(nil),     // 34: homelab.agent.v1.GetSnapshotResponse
+	(*PutSnapshotRequest)(nil),      // 35: homelab.agent.v1.PutSnapshotRequest
+	(*PutSnapshotResponse)(nil),     // 36: homelab.agent.v1.PutSnapshotResponse
+	(*BackUpGuestRequest)(nil),      // 37: homelab.agent.v1.BackUpGuestRequest
+	(*BackUpGuestResponse)(nil),     // 38: homelab.agent.v1.BackUpGuestResponse
+	(*KeepBackupRequest)(nil),       // 39: homelab.agent.v1.KeepBackupRequest
+	(*KeepBackupResponse)(nil),      // 40: homelab.agent.v1.KeepBackupResponse
+	(*ListBackupsRequest)(nil),      // 41: homelab.agent.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),     // 42: homelab.agent.v1.ListBackupsResponse
+	(*GetBackupRequest)(nil),        // 43: homelab.agent.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),       // 44: homelab.agent.v1.GetBackupResponse
+	(*ProbeAddressesRequest)(nil),   // 45: homelab.agent.v1.ProbeAddressesRequest
+	(*ProbeAddressesResponse)(nil),  // 46: homelab.agent.v1.ProbeAddressesResponse
+	(*AddressInUse)(nil),            // 47: homelab.agent.v1.AddressInUse
+	(*SetTrustRequest)(nil),         // 48: homelab.agent.v1.SetTrustRequest
+	(*SetTrustResponse)(nil),        // 49: homelab.agent.v1.SetTrustResponse
+	(*ReadWorkloadsRequest)(nil),    // 50: homelab.agent.v1.ReadWorkloadsRequest
+	(*ReadWorkloadsResponse)(nil),   // 51: homelab.agent.v1.ReadWorkloadsResponse
+	(*ListArchivesRequest)(nil),     // 52: homelab.agent.v1.ListArchivesRequest
+	(*ListArchivesResponse)(nil),    // 53: homelab.agent.v1.ListArchivesResponse
+	(*CheckClusterRequest)(nil),     // 54: homelab.agent.v1.CheckClusterRequest
+	(*CheckClusterResponse)(nil),    // 55: homelab.agent.v1.CheckClusterResponse
+	(*DescribeHostRequest)(nil),     // 56: homelab.agent.v1.DescribeHostRequest
+	(*DescribeHostResponse)(nil),    // 57: homelab.agent.v1.DescribeHostResponse
+	(*CheckRestoreRequest)(nil),     // 58: homelab.agent.v1.CheckRestoreRequest
+	(*CheckRestoreResponse)(nil),    // 59: homelab.agent.v1.CheckRestoreResponse
+	(*CopyFilesRequest)(nil),        // 60: homelab.agent.v1.CopyFilesRequest
+	(*CopyFilesResponse)(nil),       // 61: homelab.agent.v1.CopyFilesResponse
+	(*EndCopyRequest)(nil),          // 62: homelab.agent.v1.EndCopyRequest
+	(*EndCopyResponse)(nil),         // 63: homelab.agent.v1.EndCopyResponse
+	(*ProtectArchiveRequest)(nil),   // 64: homelab.agent.v1.ProtectArchiveRequest
+	(*ProtectArchiveResponse)(nil),  // 65: homelab.agent.v1.ProtectArchiveResponse
+	nil,                             // 66: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                             // 67: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                             // 68: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),            // 69: homelab.v1.GuestWant
+	(*v1.Observation)(nil),          // 70: homelab.v1.Observation
+	(*v1.HostInspection)(nil),       // 71: homelab.v1.HostInspection
+	(*v1.Fence)(nil),                // 72: homelab.v1.Fence
+	(*v1.Step)(nil),                 // 73: homelab.v1.Step
+	(*v1.ImageSource)(nil),          // 74: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),              // 75: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),            // 76: homelab.v1.MemberRef
+	(*v1.Identity)(nil),             // 77: homelab.v1.Identity
+	(*v1.Disk)(nil),                 // 78: homelab.v1.Disk
+	(*durationpb.Duration)(nil),     // 79: google.protobuf.Duration
+	(*v1.Destination)(nil),          // 80: homelab.v1.Destination
+	(*v1.Snapshot)(nil),             // 81: homelab.v1.Snapshot
+	(*v1.Workload)(nil),             // 82: homelab.v1.Workload
+	(*v1.Outage)(nil),               // 83: homelab.v1.Outage
+	(*v1.Volume)(nil),               // 84: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),            // 85: homelab.v1.ImageCopy
+	(*v1.Override)(nil),             // 86: homelab.v1.Override
+	(*v1.Event)(nil),                // 87: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),   // 88: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),            // 89: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),              // 90: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                 // 91: homelab.v1.Fact
+	(*v1.Orphan)(nil),               // 92: homelab.v1.Orphan
+	(*v11.Trust)(nil),               // 93: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),   // 94: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),           // 95: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),          // 96: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),               // 97: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),        // 98: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),          // 99: homelab.v1.PodFindings
+	(*v1.Archive)(nil),              // 100: homelab.v1.Archive
+	(*v1.AddOnFault)(nil),           // 101: homelab.v1.AddOnFault
+	(*v1.HostPathData)(nil),         // 102: homelab.v1.HostPathData
+	(*v1.Application)(nil),          // 103: homelab.v1.Application
+	(*v1.Evidence)(nil),             // 104: homelab.v1.Evidence
+	(*v1.FileRestore)(nil),          // 105: homelab.v1.FileRestore
+	(*v1.ClaimUser)(nil),            // 106: homelab.v1.ClaimUser
+	(*v1.VolumeContent)(nil),        // 107: homelab.v1.VolumeContent
+	(*v1.Packages)(nil),             // 108: homelab.v1.Packages
+	(*SearchFileListsRequest)(nil),  // 109: homelab.agent.v1.SearchFileListsRequest
+	(*PruneFileListsRequest)(nil),   // 110: homelab.agent.v1.PruneFileListsRequest
+	(*SearchFileListsResponse)(nil), // 111: homelab.agent.v1.SearchFileListsResponse
+	(*PruneFileListsResponse)(nil),  // 112: homelab.agent.v1.PruneFileListsResponse
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	68,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	69,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,   // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	69,  // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	68,  // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	65,  // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	70,  // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	66,  // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
-	71,  // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	72,  // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	68,  // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	73,  // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	74,  // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	68,  // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	75,  // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	76,  // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	77,  // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	78,  // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	70,  // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	69,  // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	66,  // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	71,  // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	67,  // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	72,  // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	73,  // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	69,  // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	74,  // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	75,  // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	69,  // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	76,  // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	77,  // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	78,  // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	79,  // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,   // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10,  // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	76,  // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	79,  // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	76,  // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	80,  // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
-	78,  // 23: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	78,  // 24: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	81,  // 25: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	82,  // 26: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	78,  // 27: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	83,  // 28: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	80,  // 29: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	77,  // 30: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	84,  // 31: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	85,  // 32: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
-	11,  // 33: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	86,  // 34: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
-	12,  // 35: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	68,  // 36: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	68,  // 37: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
-	0,   // 38: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	87,  // 39: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	88,  // 40: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	89,  // 41: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
-	68,  // 42: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	75,  // 43: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	90,  // 44: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	91,  // 45: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	90,  // 46: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	73,  // 47: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	80,  // 48: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	92,  // 49: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	67,  // 50: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	93,  // 51: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	80,  // 52: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	76,  // 53: homelab.agent.v1.BackUpGuestRequest.identity:type_name -> homelab.v1.Identity
-	86,  // 54: homelab.agent.v1.BackUpGuestResponse.event:type_name -> homelab.v1.Event
-	94,  // 55: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	95,  // 56: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	95,  // 57: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	94,  // 58: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	95,  // 59: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	46,  // 60: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	92,  // 61: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	68,  // 62: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	82,  // 63: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	81,  // 64: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	96,  // 65: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	97,  // 66: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	98,  // 67: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
-	99,  // 68: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	70,  // 69: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
-	68,  // 70: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
-	78,  // 71: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
-	100, // 72: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
-	101, // 73: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
-	102, // 74: homelab.agent.v1.CheckClusterResponse.applications:type_name -> homelab.v1.Application
-	103, // 75: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	68,  // 76: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
-	104, // 77: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
-	105, // 78: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
-	68,  // 79: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
-	104, // 80: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
-	86,  // 81: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
-	106, // 82: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
-	107, // 83: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	89,  // 84: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,   // 85: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,   // 86: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,   // 87: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14,  // 88: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16,  // 89: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	18,  // 90: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,   // 91: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	49,  // 92: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	53,  // 93: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
-	55,  // 94: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
-	51,  // 95: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	108, // 96: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
-	109, // 97: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
-	63,  // 98: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
-	57,  // 99: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
-	59,  // 100: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
-	61,  // 101: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
-	36,  // 102: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
-	20,  // 103: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	26,  // 104: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	32,  // 105: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	34,  // 106: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	28,  // 107: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	38,  // 108: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	40,  // 109: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	42,  // 110: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	22,  // 111: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	24,  // 112: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	44,  // 113: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	47,  // 114: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	30,  // 115: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,   // 116: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13,  // 117: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,   // 118: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15,  // 119: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17,  // 120: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	19,  // 121: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,   // 122: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	50,  // 123: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	54,  // 124: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	56,  // 125: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
-	52,  // 126: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	110, // 127: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
-	111, // 128: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
-	64,  // 129: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
-	58,  // 130: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
-	60,  // 131: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
-	62,  // 132: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
-	37,  // 133: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
-	21,  // 134: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	27,  // 135: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	33,  // 136: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	35,  // 137: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	29,  // 138: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	39,  // 139: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	41,  // 140: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	43,  // 141: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	23,  // 142: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	25,  // 143: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	45,  // 144: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	48,  // 145: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	31,  // 146: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	116, // [116:147] is the sub-list for method output_type
-	85,  // [85:116] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	77,  // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	80,  // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	77,  // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	81,  // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	18,  // 23: homelab.agent.v1.RunRequest.saved_statuses:type_name -> homelab.agent.v1.SavedStatuses
+	79,  // 24: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	79,  // 25: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	82,  // 26: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	83,  // 27: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	79,  // 28: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	84,  // 29: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	81,  // 30: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	78,  // 31: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	85,  // 32: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	86,  // 33: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	11,  // 34: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
+	87,  // 35: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	12,  // 36: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
+	69,  // 37: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	69,  // 38: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	0,   // 39: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
+	88,  // 40: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	89,  // 41: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	90,  // 42: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	18,  // 43: homelab.agent.v1.CredentialsResponse.saved_statuses:type_name -> homelab.agent.v1.SavedStatuses
+	88,  // 44: homelab.agent.v1.SavedStatuses.written:type_name -> google.protobuf.Timestamp
+	69,  // 45: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	76,  // 46: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	91,  // 47: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	92,  // 48: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	91,  // 49: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	74,  // 50: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	81,  // 51: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	93,  // 52: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	68,  // 53: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	94,  // 54: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	81,  // 55: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	77,  // 56: homelab.agent.v1.BackUpGuestRequest.identity:type_name -> homelab.v1.Identity
+	87,  // 57: homelab.agent.v1.BackUpGuestResponse.event:type_name -> homelab.v1.Event
+	95,  // 58: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	96,  // 59: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	96,  // 60: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	95,  // 61: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	96,  // 62: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	47,  // 63: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
+	93,  // 64: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	69,  // 65: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	83,  // 66: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	82,  // 67: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	97,  // 68: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	98,  // 69: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	99,  // 70: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	100, // 71: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	71,  // 72: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
+	69,  // 73: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
+	79,  // 74: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
+	101, // 75: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
+	102, // 76: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
+	103, // 77: homelab.agent.v1.CheckClusterResponse.applications:type_name -> homelab.v1.Application
+	104, // 78: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	69,  // 79: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
+	105, // 80: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
+	106, // 81: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
+	69,  // 82: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
+	105, // 83: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
+	87,  // 84: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
+	107, // 85: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
+	108, // 86: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	90,  // 87: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,   // 88: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,   // 89: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,   // 90: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14,  // 91: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16,  // 92: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	19,  // 93: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,   // 94: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	50,  // 95: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	54,  // 96: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
+	56,  // 97: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
+	52,  // 98: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	109, // 99: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
+	110, // 100: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	64,  // 101: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
+	58,  // 102: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
+	60,  // 103: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
+	62,  // 104: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
+	37,  // 105: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
+	21,  // 106: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	27,  // 107: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	33,  // 108: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	35,  // 109: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	29,  // 110: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	39,  // 111: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	41,  // 112: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	43,  // 113: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	23,  // 114: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	25,  // 115: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	45,  // 116: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	48,  // 117: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	31,  // 118: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,   // 119: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13,  // 120: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,   // 121: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15,  // 122: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17,  // 123: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	20,  // 124: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,   // 125: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	51,  // 126: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	55,  // 127: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	57,  // 128: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	53,  // 129: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	111, // 130: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	112, // 131: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	65,  // 132: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
+	59,  // 133: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
+	61,  // 134: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
+	63,  // 135: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
+	38,  // 136: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
+	22,  // 137: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	28,  // 138: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	34,  // 139: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	36,  // 140: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	30,  // 141: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	40,  // 142: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	42,  // 143: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	44,  // 144: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	24,  // 145: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	26,  // 146: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	46,  // 147: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	49,  // 148: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	32,  // 149: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	119, // [119:150] is the sub-list for method output_type
+	88,  // [88:119] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
@@ -5083,7 +5181,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
