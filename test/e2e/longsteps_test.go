@@ -58,5 +58,5 @@ func restoreOfAVMFinishesAfterARepair(l *lab) {
 
 	r := restore.wait()
 	expect.Equal(l.t, r.String(), r.exit, 0)
-	l.mustAnswer("web", "ls /srv", "www")
+	l.mustAnswer("web", "ls -d /srv/www", "/srv/www")
 }
