@@ -15,6 +15,9 @@ var (
 	flagLine = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w-]+)(?: (\S+))?`)
 )
 
+// removedFlags have an upgrade step in the changelog.
+var removedFlags = []string{"hlctl volumes restore --storage STORAGE", "hlctl volumes test --storage STORAGE"}
+
 func (s releasedSite) mustStillOfferCommands() {
 	commands, flags := s.mustStillOffer(nil)
 	s.t.Logf("%d commands, %d flags", commands, flags)
@@ -39,7 +42,7 @@ func (s releasedSite) mustStillOffer(path []string) (commands, flags int) {
 	offered := flagsOf(now.stdout)
 	for _, flag := range flagsOf(was.stdout) {
 		flags++
-		if !slices.Contains(offered, flag) {
+		if !slices.Contains(offered, flag) && !slices.Contains(removedFlags, name+" "+flag) {
 			s.t.Errorf("%s has lost %s", name, flag)
 		}
 	}
