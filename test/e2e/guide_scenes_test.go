@@ -45,6 +45,7 @@ func (g *guideReader) standIns() []standIn {
 		}},
 		{"hlctl hosts add root@192.0.2.12 root@192.0.2.13", overSSH, func() {
 			l.up("--hosts", "3")
+			g.enlargeNAS("pve2", "pve3")
 			l.awaitOnline("pve1", "pve2", "pve3")
 		}},
 		{"hlctl hosts upgrade", overSSH, nothing},
@@ -99,14 +100,19 @@ func (g *guideReader) scenes() map[string]func() {
 // addNAS does what the quick start has the reader do in Proxmox.
 func (g *guideReader) addNAS() {
 	g.l.addExportedNAS()
-	for _, host := range g.l.hostNames() { // the lab's default is too small for the retention
+	g.enlargeNAS(g.l.hostNames()...)
+	g.must("hlctl volumes") // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
+}
+
+// enlargeNAS lets the hosts see room for the retention, which the lab's default lacks.
+func (g *guideReader) enlargeNAS(hosts ...string) {
+	for _, host := range hosts {
 		h, err := pve.Open(g.l.path("hosts", host))
 		expect.NoError(g.l.t, "Open", err)
 		expect.NoError(g.l.t, "Update", h.Update(func(c *node.Config) {
 			c.Storages = append(c.Storages, node.StorageConfig{Name: "nas", Type: "nfs", TotalBytes: 1 << 40})
 		}))
 	}
-	g.must("hlctl volumes") // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
 }
 
 func (g *guideReader) changeAndApply(change string) {
