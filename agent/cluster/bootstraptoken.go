@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net/http"
 	"slices"
@@ -40,7 +41,7 @@ func provideBootstrapToken(ctx context.Context, sh *guest.Shell) (*agentv1.Crede
 
 	if token.IsZero() {
 		var manifest k3s.Secret
-		token, manifest = k3s.NewWorkerToken()
+		token, manifest = k3s.NewWorkerToken(rand.Text())
 		res, err := sh.Run(ctx, k3s.CreateWorkerTokenScript, strings.NewReader(manifest.Reveal()))
 		if err != nil {
 			return nil, err

@@ -1,7 +1,6 @@
 package k3s
 
 import (
-	"crypto/rand"
 	"fmt"
 	"regexp"
 	"strings"
@@ -60,10 +59,10 @@ stringData:
   auth-extra-groups: system:bootstrappers:k3s:default-node-token
 `
 
-// NewWorkerToken returns a random bootstrap token, and the manifest of its Secret.
-func NewWorkerToken() (token, manifest Secret) {
-	id := strings.ToLower(rand.Text()[:bootstrapIDLength])
-	secret := strings.ToLower(rand.Text()[:bootstrapSecretLength])
+// NewWorkerToken returns a bootstrap token, and the manifest of its Secret. random is a result of crypto/rand.Text.
+func NewWorkerToken(random string) (token, manifest Secret) {
+	id := strings.ToLower(random[:bootstrapIDLength])
+	secret := strings.ToLower(random[bootstrapIDLength:][:bootstrapSecretLength])
 	return NewSecret(id + "." + secret), NewSecret(fmt.Sprintf(workerTokenManifest, id, secret))
 }
 

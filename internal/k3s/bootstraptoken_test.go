@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"crypto/rand"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,7 +13,7 @@ import (
 
 func TestProbeShowsOnlyTheIDOfABootstrapToken(t *testing.T) {
 	full := "K10" + strings.Repeat("a", 64) + "::"
-	made, _ := NewWorkerToken()
+	made, _ := NewWorkerToken(rand.Text())
 	file := filepath.Join(t.TempDir(), "token")
 	for token, want := range map[string]string{
 		full + "abcdef.0123456789abcdef":        "abcdef",

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -64,7 +65,7 @@ func kubectlCalls() []kubectlCall {
 	gone := k3s.ObjectRef{Namespace: "db", Name: "gone", UID: "uid"}
 	rename := k3s.MetadataPatch{Labels: k3s.Patch{"app": nil, "was": new("web")}}
 	testPod, createPod := k3s.CreateTestPod("one", "k3s-2", "busybox")
-	_, tokenSecret := k3s.NewWorkerToken()
+	_, tokenSecret := k3s.NewWorkerToken(rand.Text())
 	hasWorkerToken := func(r result) string {
 		token, err := k3s.ParseWorkerToken([]byte(r.stdout))
 		return fmt.Sprint(!token.IsZero(), err)
