@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/k3s/workload"
@@ -72,4 +73,26 @@ func TestApplyShowsARejectedManifestAndSucceeds(t *testing.T) {
 
 	result.mustBeComplete(t)
 	expect.Contains(t, fmt.Sprint(result.events), `keeps trying\nthe name is invalid`)
+}
+
+func TestViewersPlanConfirmsNoGuessAtASecret(t *testing.T) {
+	t.Parallel()
+	withSecret := func(name, password string) []byte {
+		manifest := fmt.Sprintf(`{apiVersion: v1, kind: Secret, metadata: {name: %s}, stringData: {password: %s}}`, name, password)
+		return bytes.Replace(specWithDataDisk(), []byte("+k3s1}"), fmt.Appendf(nil, "+k3s1, manifests: [{db: %q}]}", manifest), 1)
+	}
+	c := newFleet(t, hostNames(3)...).startController()
+	c.apply(t.Context(), withSecret("db", "hunter2"), "", true).mustBeComplete(t)
+	planAsViewer := func(text []byte) *homelabv1.Plan {
+		return must(c.viewer.Plan(t.Context(), &controllerv1.PlanRequest{Spec: text})).GetPlan()
+	}
+
+	for _, guess := range []string{"hunter2", "hunter3"} {
+		p := planAsViewer(withSecret("db", guess))
+		expect.None(t, "steps for "+guess, p.GetSteps())
+		expect.Equal(t, "the Spec's change for "+guess, p.GetSpecChange(), nil)
+		expect.Equal(t, "the digest for "+guess, p.GetDigest(), "")
+		expect.Contains(t, fmt.Sprint(p.GetNotes()), "may hold secrets: k3s.manifests.db")
+	}
+	expect.Contains(t, fmt.Sprint(planAsViewer(withSecret("other", "hunter2"))), "update/", "gains these objects: secret/other", "loses these objects: secret/db")
 }

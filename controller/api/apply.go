@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/status"
@@ -37,6 +39,10 @@ func (s *Service) Plan(ctx context.Context, in *controllerv1.PlanRequest) (_ *co
 	}
 	if err != nil {
 		return nil, err
+	}
+	if len(req.Notes) > 0 {
+		p = proto.CloneOf(p) // the Planner may have cached it
+		p.Notes = append(p.Notes, req.Notes...)
 	}
 	if in.GetToConfirm() {
 		s.Go(func(life context.Context) { s.prepareHosts(life, p, w.Hosts) })

@@ -130,7 +130,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 	}
 
 	if len(req.Text) > 0 {
-		req.Spec, err = s.parseRequestSpec(ctx, req)
+		if req.Spec, err = s.parseRequestSpec(ctx, req); err == nil {
+			err = s.hideSecretChanges(ctx, &req)
+		}
 		req.Written = req.Spec
 	} else {
 		req.Spec, err = s.storedSpec(ctx, in, op)

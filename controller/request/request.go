@@ -35,6 +35,8 @@ type Request struct {
 	// File and Text are the name and the content of the Spec's file. Text is empty for a stored Spec.
 	File string
 	Text []byte
+	// Notes say which values of Text a viewer's plan does not compare.
+	Notes []*homelabv1.Note
 	// Options hold the operation, if there is one, and the names whose destruction is confirmed.
 	Options fleet.PlanOptions
 	// KeepsDefault is true if the caller has named the Spec. Otherwise a Spec whose file is applied becomes the default.

@@ -92,6 +92,8 @@ func DiffGuestSettings(want, got map[string]string) []*homelabv1.Change {
 		switch {
 		case setting.ParseName(name).IsIP() && to == "": // its interface was removed
 		case setting.ParseName(name).Is(setting.K3sLabels): // compared with the Node instead
+		case setting.ParseName(name).Is(setting.CloudInit): // viewers see changes, and could test guesses against a digest
+			l.add(name, "old", "new", homelabv1.ChangeCost_CHANGE_COST_RECREATE)
 		case name == SSHKeys:
 			l.compareSSHKeys(splitLines(from), splitLines(to))
 		case name == Gateway, setting.ParseName(name).IsAddress() && got[AddressSetting(0)] != "": // from is empty for a new interface

@@ -21,7 +21,7 @@ import (
 func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterceptor) {
 	unary := func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 		reply, err := next(ctx, req)
-		if !isViewer(ctx) {
+		if !IsViewer(ctx) {
 			return reply, err
 		}
 		if m, ok := reply.(proto.Message); ok && err == nil {
@@ -31,7 +31,7 @@ func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterce
 	}
 
 	stream := func(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-		if !isViewer(ss.Context()) {
+		if !IsViewer(ss.Context()) {
 			return next(srv, ss)
 		}
 		return errorForViewer(next(srv, viewerStream{ss}))
@@ -39,7 +39,8 @@ func viewerInterceptors() (grpc.UnaryServerInterceptor, grpc.StreamServerInterce
 	return unary, stream
 }
 
-func isViewer(ctx context.Context) bool {
+// IsViewer reports whether the caller must get no secrets.
+func IsViewer(ctx context.Context) bool {
 	id, err := PeerIdentity(ctx)
 	return err != nil || id.Role == pki.RoleViewer
 }
@@ -60,6 +61,9 @@ func messageForViewer(m proto.Message) proto.Message {
 	}
 
 	m = proto.Clone(m)
+	if planned, ok := m.(*controllerv1.PlanResponse); ok && planned.GetPlan() != nil {
+		planned.Plan.Digest = "" // it covers the whole Spec, and so would confirm a guess at a secret
+	}
 	rewriteTexts(m.ProtoReflect(), func(s string) bool { return viewerLine(s) == s }, viewerLine)
 	return m
 }
