@@ -22,6 +22,7 @@ import (
 	"github.com/homeiac/homelab/cli/trust"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // newFirstControllerRig returns a fleet that init has created, whose controller is not set up yet. The controller answers as soon as
@@ -44,13 +45,20 @@ func newFirstControllerRig(t *testing.T) (*addRig, *onhosttest.Host) {
 
 func TestFirstHostGetsTheControllerToo(t *testing.T) {
 	a, h := newFirstControllerRig(t)
-	got := a.add(h)
-	clitest.Succeeds(t, got, "pve1  controller   0.0 s  c1, listening on 127.0.0.1:8401",
-		"! pve1: the controller's keys are now on the host: delete DIR/controller-c1", "pve1 is online.")
+	folder := filepath.Join(a.Dir, "controller-c1")
+	saved := t.TempDir()
+	expect.NoError(t, "CopyFS", os.CopyFS(saved, os.DirFS(folder)))
+	hasFolder := func() bool {
+		_, err := os.Stat(folder)
+		return err == nil
+	}
+
+	clitest.Succeeds(t, a.add(h), "pve1  controller   0.0 s  c1, listening on 127.0.0.1:8401", "pve1 is online.")
+	expect.Equal(t, "the folder exists after the installation", hasFolder(), false)
 
 	for _, name := range controllerFiles {
 		file := "/var/lib/hl-controller/" + name
-		local := clitest.ReadFile(t, filepath.Join(a.Dir, "controller-c1", name))
+		local := clitest.ReadFile(t, filepath.Join(saved, name))
 		if h.Files[file] != local {
 			t.Errorf("%s = %q, want %q", file, h.Files[file], local)
 		}
@@ -70,6 +78,14 @@ func TestFirstHostGetsTheControllerToo(t *testing.T) {
 	h.TakeMutatingCalls()
 	clitest.Succeeds(t, a.add(h), "nothing to do")
 	wantUnchanged(t, h, before)
+
+	// A folder that was left behind is deleted only if the host has its key.
+	expect.NoError(t, "CopyFS", os.CopyFS(folder, os.DirFS(saved)))
+	for _, key := range []string{"another", before[onhost.ControllerState+"/"+onhost.IssuingKey]} {
+		a.Write("controller-c1/"+onhost.IssuingKey, key)
+		clitest.Succeeds(t, a.add(h))
+		expect.Equal(t, "the folder exists", hasFolder(), key == "another")
+	}
 }
 
 func TestFirstControllerSetupResumesAndKeepsItsFiles(t *testing.T) {

@@ -116,6 +116,12 @@ func (h *addedHost) firstControllerFolder() (*controllerFolder, error) {
 // setUpController sets up a controller on the host: the first controller if none answers, or a further one with
 // --controller.
 func (h *addedHost) setUpController(ctx context.Context) (string, bool, error) {
+	if h.folder == nil && h.conn != nil && h.seen.Controller.Active {
+		if err := h.removeInstalledFolder(ctx); err != nil {
+			return "", false, err
+		}
+	}
+
 	is := h.seen.ControllerName
 	switch {
 	case h.folder != nil:
@@ -132,7 +138,7 @@ func (h *addedHost) setUpController(ctx context.Context) (string, bool, error) {
 	return h.setUpExtraController(ctx)
 }
 
-// setUpFirstController uploads the files that init created, starts the controller, and waits until it answers. It keeps
+// setUpFirstController uploads the files that init created, starts the controller, and deletes their folder once it answers. It keeps
 // the files that the host has already, because the controller renews its certificate and keys.
 func (h *addedHost) setUpFirstController(ctx context.Context) (string, bool, error) {
 	f := h.folder
@@ -162,10 +168,25 @@ func (h *addedHost) setUpFirstController(ctx context.Context) (string, bool, err
 		return "", false, err
 	}
 
-	if !h.replacesController {
-		h.warn("the controller's keys are now on the host: delete %s, or keep it with your backup", f.dir)
+	return fmt.Sprintf("%s, listening on %s", f.name, netip.AddrPortFrom(f.address, client.ControllerPort)), true, os.RemoveAll(f.dir)
+}
+
+// removeInstalledFolder deletes the folder of the controller that runs on this host, which an interrupted command or an earlier
+// release has left. Its issuing key has no passphrase, and signs admins like the root key.
+func (h *addedHost) removeInstalledFolder(ctx context.Context) error {
+	dir := filepath.Join(filepath.Dir(h.context.Cert), "controller-"+h.seen.ControllerName)
+	key, err := textfile.ReadRaw(filepath.Join(dir, onhost.IssuingKey))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
 	}
-	return fmt.Sprintf("%s, listening on %s", f.name, netip.AddrPortFrom(f.address, client.ControllerPort)), true, nil
+	if err != nil {
+		return err
+	}
+
+	if installed, err := h.on.HasControllerFile(ctx, onhost.IssuingKey, key); err != nil || !installed {
+		return err
+	}
+	return os.RemoveAll(dir)
 }
 
 // configureController uploads the folder's configuration. A host that has one keeps its other settings.

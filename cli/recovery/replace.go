@@ -80,9 +80,6 @@ func (r *recovery) replaceController(ctx context.Context, live []string) error {
 		}
 		doc.Result = replaced
 		doc.Folder = ""
-		if err := os.RemoveAll(dir); err != nil {
-			return err
-		}
 	}
 	return r.env.Print(doc, func() { r.showResult(doc, next, live) })
 }

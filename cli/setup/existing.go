@@ -78,10 +78,13 @@ func (e ExistingFleet) repairContext(c client.Context, admin string) error {
 }
 
 // CreateControllerFolder creates the folder of a controller beside the user's certificate, with the given files in it. It returns
-// the folder, and the controller's issuing CA. It moves an earlier folder of that name aside.
+// the folder, and the controller's issuing CA. It moves an earlier folder of that name aside, without its issuing key.
 func (e ExistingFleet) CreateControllerFolder(c client.Context, name string, address netip.Addr, seeds []string, files map[string][]byte) (string, *pki.CA, error) {
 	f := &fleetSetup{fleet: e.Root.Fleet(), dir: filepath.Dir(c.Cert), controller: name, address: address, seeds: seeds}
 	now := time.Now()
+	if err := os.RemoveAll(filepath.Join(f.controllerFolder(), onhost.IssuingKey)); err != nil {
+		return "", nil, err
+	}
 	if err := os.Rename(f.controllerFolder(), f.path("replaced-"+now.UTC().Format("20060102-150405.000-")+name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", nil, err
 	}
