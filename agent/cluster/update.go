@@ -120,6 +120,12 @@ func (u *k3sUpdate) installOrRollBack(ctx context.Context, req *agentv1.RunReque
 	if u.health.hadCNI, err = u.runsOwnCNI(ctx); err != nil {
 		return nil, err
 	}
+	if p.Datastore == homelabv1.Datastore_DATASTORE_SQLITE && u.installedVersion != u.k3s.GetVersion() {
+		u.progress("copying the SQLite database")
+		if err := u.run(ctx, "keep", k3s.CopySQLiteScript(u.installedVersion)); err != nil {
+			return nil, fmt.Errorf("k3s was not upgraded, because its SQLite database could not be copied: %w", err)
+		}
+	}
 	if !u.begun {
 		if err := u.run(ctx, "keep", k3s.SaveRollbackScript(u.role)); err != nil {
 			return nil, err

@@ -1,9 +1,11 @@
 package k3s
 
 import (
+	_ "embed"
 	"errors"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
 // SQLiteMember is the id of the etcd member that stands for an SQLite database, and the end of its name.
@@ -37,21 +39,32 @@ func readDatastore(found map[string]Reading[bool], in *Installation) homelabv1.D
 	return homelabv1.Datastore_DATASTORE_UNSPECIFIED
 }
 
-// CopySQLiteCommand returns a line for sh -e that stops k3s and copies the database with its -wal file. On a server without
+// SQLiteCopyPath returns the folder that has the database as it was before the upgrade from a version.
+func SQLiteCopyPath(version string) string { return serverDir + "db-" + version }
+
+// CopySQLiteScript copies the database of a server that runs this version. It stops k3s, and starts it again even if the copy fails.
+func CopySQLiteScript(version string) string {
+	return scriptEnv + sh.WithArgs(copySQLiteSh, Server.Unit(), SQLiteCopyPath(version))
+}
+
+//go:embed scripts/copy-sqlite.sh
+var copySQLiteSh string
+
+// copySQLiteCommand returns a line for sh -e that stops k3s and copies the database with its -wal file. On a server without
 // that database, as after a conversion, the line fails before it changes anything.
-func CopySQLiteCommand(unit string) string {
+func copySQLiteCommand(unit string) string {
 	return "cd /var/lib/rancher/k3s/server; ls db/state.db; systemctl stop " + unit + "; cp -a db db-$(date +%s)"
 }
 
-// PrepareConversionCommand is like CopySQLiteCommand, and also makes the next start convert the database. k3s would prefer the etcd
+// PrepareConversionCommand is like copySQLiteCommand, and also makes the next start convert the database. k3s would prefer the etcd
 // data of an earlier attempt, so only the copy keeps that data.
 func PrepareConversionCommand(unit string) string {
-	return CopySQLiteCommand(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
+	return copySQLiteCommand(unit) + "; rm -rf db/etcd; mkdir -p " + ConfigPath + ".d; echo cluster-init: true >" + conversionDropIn
 }
 
-// UndoConversionCommand is like CopySQLiteCommand, and also makes the next start use the database again.
+// UndoConversionCommand is like copySQLiteCommand, and also makes the next start use the database again.
 func UndoConversionCommand(unit string) string {
-	return CopySQLiteCommand(unit) + "; rm -rf db/etcd " + conversionDropIn
+	return copySQLiteCommand(unit) + "; rm -rf db/etcd " + conversionDropIn
 }
 
 const conversionDropIn = ConfigPath + ".d/zz-etcd.yaml"

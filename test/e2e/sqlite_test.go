@@ -45,6 +45,10 @@ func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	r.wantStdout(t, "1 server (SQLite)")
 	expect.Absent(t, r.stdout, "snapshot")
 
+	spec = l.writeEditedSpec(spec, func(d doc) { d["k3s"] = doc{"version": nextK3sPatch} })
+	l.mustApply(spec, 0)
+	l.inGuest("main", "cd /var/lib/rancher/k3s/server && ls db-v1.*/state.db-wal && rm -r db-v1.*")
+
 	two := l.writeEditedSpec(spec, func(d doc) { at(d, "guests")["second"] = doc{"k3s": doc{"role": "server"}} })
 	r = l.hlctl("apply", "-f", two, "--yes")
 	r.wantStdout(t, "SQLite")

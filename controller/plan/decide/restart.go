@@ -104,7 +104,7 @@ func addRestart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 		d.Deletes = objectsDeletedByUpdate(p, g)
 	}
 	if action.Upgrades(k3s.changes) && g.Want.IsServer() {
-		r.SnapshotVia = snapshotBeforeUpgrade(p)
+		r.SnapshotVia = snapshotBeforeUpgrade(p, g)
 	}
 	if vm.reason != "" {
 		d.Offline = offlineChanges(p, g, vm.offline)
