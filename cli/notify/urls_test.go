@@ -68,6 +68,6 @@ func TestHeartbeatIsNeverSentAsANotificationURL(t *testing.T) {
 	r.Configure(r.Serve("controller", c))
 	const url = "http://127.0.0.1/hunter2"
 
-	clitest.Succeeds(t, r.Run("notify", "add", "--heartbeat", url), "first heartbeat")
+	clitest.Succeeds(t, r.Run("notify", "add", "--heartbeat", url), "first heartbeat", "a period of 1 minute", "Uptime Kuma")
 	expect.Equal(t, "the request", <-c.added, "|"+url)
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
+
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 const (
@@ -27,6 +29,23 @@ var priorities = map[string]struct{ usual, critical string }{
 	"generic":  {critical: "@X-Priority=high"}, // a header, for a self-hosted ntfy
 	"pushover": {critical: "priority=1"},
 	"opsgenie": {critical: "priority=P1"},
+}
+
+// maxBytes has the length of the longest message for each service that refuses a longer one. The values leave room for a title.
+var maxBytes = map[string]int{
+	"pushover": 1024, "discord": 2000, "signal": 2000, "bark": 3000,
+	"ntfy": 4000, "telegram": 4000, "slack": 4000, "googlechat": 4000, "lark": 4000, "wecom": 4000, "mattermost": 4000, "rocketchat": 4000, "zulip": 4000,
+	"generic": 4000, // it may be a self-hosted ntfy
+}
+
+// shorten cuts a text to the service's limit. A refused message would be retried for a week, and never arrive.
+func (s service) shorten(text string) string {
+	limit, hasLimit := maxBytes[s.kind]
+	if !hasLimit || len(text) <= limit {
+		return text
+	}
+	end := "…\n" + remediation.Status.To("for the details").String()
+	return strings.ToValidUTF8(text[:limit-len(end)], "") + end
 }
 
 // The library sends webhooks with the default client, and accepts no other.
@@ -54,6 +73,7 @@ func (s service) send(text string, critical bool) error {
 		own.GetHTTPClient().CheckRedirect = checkRedirect
 	}
 
+	text = s.shorten(text)
 	switch to := sender.(type) {
 	case *gotify.Service:
 		err = sendToGotify(to, text)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/test/expect"
@@ -92,4 +93,23 @@ func TestRefusedMessageBlocksNoOther(t *testing.T) {
 
 	mustHaveReceived(t, r, "home: Guest k3s-2 is healthy again, after 10 s")
 	expect.Equal(t, "queued notices", len(n.st.notices.Queue), 0)
+}
+
+func TestLongMessageIsShortenedToTheServicesLimit(t *testing.T) {
+	const ntfyLimit = 4096
+	bodies := make(chan []byte, 1)
+	s := serviceAt(t, "ntfy://HOST/topic?scheme=http", func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		bodies <- body
+		fmt.Fprint(w, "{}")
+	})
+
+	for _, start := range []string{"a", "ab"} { // one of them is cut inside a letter
+		expect.NoError(t, "send", s.send(start+strings.Repeat("ü", ntfyLimit), false))
+		body := <-bodies
+		if len(body) > ntfyLimit || !utf8.Valid(body) {
+			t.Errorf("the message has %d bytes, want valid UTF-8 of at most %d", len(body), ntfyLimit)
+		}
+		expect.Contains(t, string(body), start+"ü", "hlctl status")
+	}
 }
