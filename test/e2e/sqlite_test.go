@@ -18,20 +18,7 @@ func printedCommands(r result) string {
 func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 1})
-	l.k3sByHand("main", 1, "INSTALL_K3S_NAME=main sh -s - server")
-	spec := l.writeEditedSpec(l.spec, func(d doc) {
-		clear(d)
-		d["apiVersion"] = "homelab/v1"
-		d["name"] = "homelab"
-		d["networks"] = doc{"lan": doc{"range": l.net + ".60-" + l.net + ".69"}}
-		d["defaults"] = doc{"memory": "2G", "disk": "8G", "timeouts": doc{"join": "1m", "soak": "1s"}}
-		d["guests"] = doc{
-			"main":   doc{"host": "pve1", "vmid": 201, "networks": []any{doc{"network": "lan", "ip": l.net + ".31/24"}}, "k3s": doc{"role": "server"}},
-			"worker": doc{"k3s": doc{"role": "agent"}},
-		}
-	})
-
-	l.mustDo(0, "guests", "adopt", "main", "-f", spec)
+	spec := l.adoptSQLiteServer()
 	l.mustApply(spec, 0)
 	l.inGuest("main", "k3s kubectl create configmap precious")
 
@@ -44,10 +31,6 @@ func TestSQLiteServerIsMaintainedAndConverted(t *testing.T) {
 	r.wantExit(t, 0)
 	r.wantStdout(t, "1 server (SQLite)")
 	expect.Absent(t, r.stdout, "snapshot")
-
-	spec = l.writeEditedSpec(spec, func(d doc) { d["k3s"] = doc{"version": nextK3sPatch} })
-	l.mustApply(spec, 0)
-	l.inGuest("main", "cd /var/lib/rancher/k3s/server && ls db-v1.*/state.db-wal && rm -r db-v1.*")
 
 	two := l.writeEditedSpec(spec, func(d doc) { at(d, "guests")["second"] = doc{"k3s": doc{"role": "server"}} })
 	r = l.hlctl("apply", "-f", two, "--yes")
@@ -79,4 +62,36 @@ func (l *lab) undoFailedConversion(spec string) {
 	l.inGuest("main", printedCommands(l.hlctl("plan", "-f", spec)))
 	l.inGuest("main", "k3s kubectl get configmaps -o name | grep precious")
 	l.converge(spec)
+}
+
+// adoptSQLiteServer builds a server by hand, and adopts it as main. It returns a Spec that also has a worker.
+func (l *lab) adoptSQLiteServer() string {
+	l.t.Helper()
+	l.k3sByHand("main", 1, "INSTALL_K3S_NAME=main sh -s - server")
+	spec := l.writeEditedSpec(l.spec, func(d doc) {
+		clear(d)
+		d["apiVersion"] = "homelab/v1"
+		d["name"] = "homelab"
+		d["networks"] = doc{"lan": doc{"range": l.net + ".60-" + l.net + ".69"}}
+		d["defaults"] = doc{"memory": "2G", "disk": "8G", "timeouts": doc{"join": "1m", "soak": "1s"}}
+		d["guests"] = doc{
+			"main":   doc{"host": "pve1", "vmid": 201, "networks": []any{doc{"network": "lan", "ip": l.net + ".31/24"}}, "k3s": doc{"role": "server"}},
+			"worker": doc{"k3s": doc{"role": "agent"}},
+		}
+	})
+
+	l.mustDo(0, "guests", "adopt", "main", "-f", spec)
+	return spec
+}
+
+func TestSQLiteServerIsCopiedBeforeAnUpgrade(t *testing.T) {
+	runInParallel(t)
+	l := newSteadyLab(t, options{hosts: 1})
+	spec := l.writeEditedSpec(l.adoptSQLiteServer(), func(d doc) {
+		delete(at(d, "guests"), "worker")
+		d["k3s"] = doc{"version": nextK3sPatch}
+	})
+
+	l.mustDo(0, "apply", "-f", spec, "--take-over", "homelab")
+	l.inGuest("main", "k3s --version | grep -F "+nextK3sPatch+" && ls /var/lib/rancher/k3s/server/db-v1.*/state.db-wal")
 }
