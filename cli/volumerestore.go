@@ -62,7 +62,8 @@ application with its claim, install it again first.` + operationExits,
 	}
 
 	addApplyFlags(cmd, &o)
-	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is yesterday, 2026-11-20, '2026-11-20 14:00', 14:00, a name or a path")
+	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is yesterday, "+
+		"2026-11-20, '2026-11-20 14:00', 14:00, a name or a path")
 	cmd.Flags().BoolVar(&files.Undo, "undo", false, "bring back what the last restore of each target has replaced")
 	return cmd
 }

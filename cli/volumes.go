@@ -186,7 +186,8 @@ func showDeletedClaims(env *command.Env, resp *controllerv1.StatusResponse) {
 
 func volumeRow(s *controllerv1.StatusResponse, v *homelabv1.VolumeStatus, now time.Time) (row []terminal.Cell) {
 	name := human.Join(": ", problem.NameAmongSeveral(s), words.VolumeName(v))
-	for _, text := range []string{name, v.GetNode(), v.GetHost(), v.GetSlot(), words.UsedPercent(v.GetUsage()), words.Backup(v, now), words.LastTest(words.TestOf(s, v), v, now)} {
+	for _, text := range []string{name, v.GetNode(), v.GetHost(), v.GetSlot(), words.UsedPercent(v.GetUsage()), words.Backup(v, now),
+		words.LastTest(words.TestOf(s, v), v, now)} {
 		row = append(row, terminal.Plain(cmp.Or(text, "-")))
 	}
 	return append(row, terminal.Plain(words.VolumeRemarks(v, now)))
@@ -214,7 +215,8 @@ func volumesText(resp *controllerv1.StatusResponse, now time.Time) string {
 		parts = append(parts, terminal.Plural(len(saved), "volume is", "volumes are")+" in a Proxmox backup", words.GreatestBackupAge(saved, now))
 	}
 	if len(passes) > 0 {
-		parts = append(parts, fmt.Sprintf("%d passed a test in a backup of at most %s ago", len(passes), human.Span(now.Sub(slices.MinFunc(passes, time.Time.Compare)))))
+		parts = append(parts, fmt.Sprintf("%d passed a test in a backup of at most %s ago", len(passes),
+			human.Span(now.Sub(slices.MinFunc(passes, time.Time.Compare)))))
 	}
 	if len(waiting) > 0 {
 		parts = append(parts, terminal.Plural(len(waiting), "new volume waits", "new volumes wait")+" for a backup job")

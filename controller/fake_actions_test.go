@@ -24,7 +24,8 @@ import (
 func (vm *fakeVM) volumes() []*homelabv1.Volume {
 	var list []*homelabv1.Volume
 	for _, slot := range slices.Sorted(maps.Keys(vm.disks)) {
-		list = append(list, &homelabv1.Volume{Volid: fmt.Sprintf("local:vm-%d-disk-%s", vm.id.GetVmid(), strings.TrimPrefix(slot, "scsi")), Slot: slot, SizeBytes: 1 << 30})
+		list = append(list, &homelabv1.Volume{Volid: fmt.Sprintf("local:vm-%d-disk-%s", vm.id.GetVmid(), strings.TrimPrefix(slot, "scsi")), Slot: slot,
+			SizeBytes: 1 << 30})
 	}
 	return list
 }

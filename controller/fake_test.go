@@ -240,9 +240,11 @@ func (a *fakeAgent) Observe(_ context.Context, req *agentv1.ObserveRequest) (*ag
 		Host: a.Name, NodeName: a.Name, At: timestamppb.New(f.clock.now()), PveVersion: "9.2.11", AgentVersion: version.String(), BootId: a.system.bootID(),
 		PveCluster: yesFact(), PveClusterName: "lab", Quorate: yesFact(), Driver: yesFact(), VmsKnown: yesFact(), ClusterVmidsKnown: yesFact(),
 		BridgesKnown: yesFact(), StoragesKnown: yesFact(), ShuttingDown: noFact(), UptimeSeconds: 86400, AllowsContent: true,
-		PoolsKnown: yesFact(), Uptimes: &homelabv1.Uptimes{}, MemoryUse: &homelabv1.MemoryUse{}, K3SCache: &homelabv1.K3SCache{Arch: "amd64"}, FileRoots: []string{"/"}, DnsServers: []string{"10.0.0.1"},
+		PoolsKnown: yesFact(), Uptimes: &homelabv1.Uptimes{}, MemoryUse: &homelabv1.MemoryUse{}, K3SCache: &homelabv1.K3SCache{Arch: "amd64"},
+		FileRoots: []string{"/"}, DnsServers: []string{"10.0.0.1"},
 		MemoryBytes: 64 * gib, Cpus: 16, CpuLoad: 0.1, RootUsedPercent: 20, Fence: a.fence, Images: a.images,
-		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Up: yesFact(), Carrier: yesFact(), VlanAware: yesFact(), Mtu: 1500}},
+		Bridges: []*homelabv1.Bridge{{Name: "vmbr0", Kind: homelabv1.BridgeKind_BRIDGE_KIND_LINUX, Ports: []string{"eno1"}, Up: yesFact(), Carrier: yesFact(),
+			VlanAware: yesFact(), Mtu: 1500}},
 		Storages: []*homelabv1.Storage{{
 			Name: "local", Type: cmp.Or(a.storageType, "dir"), Content: []string{"images", "iso"}, Active: yesFact(), SpaceKnown: yesFact(),
 			TotalBytes: 1000 * gib, FreeBytes: 900 * gib, Path: "/var/lib/vz",

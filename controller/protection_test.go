@@ -123,7 +123,8 @@ func TestRestoredArchiveStaysProtectedUntilItsVMHasANewBackup(t *testing.T) {
 	f.mustProtect("1.vma")
 
 	f.clock.advance(time.Minute)
-	expect.NoError(t, "ChangeProtection", f.c.Fleet.ChangeProtection(t.Context(), archive.GetVolid(), func(p *records.ProtectedArchive) { p.Restored = f.c.Now() }))
+	expect.NoError(t, "ChangeProtection", f.c.Fleet.ChangeProtection(t.Context(), archive.GetVolid(),
+		func(p *records.ProtectedArchive) { p.Restored = f.c.Now() }))
 	f.mustRun("volumes")
 	f.mustProtect("1.vma")
 

@@ -31,7 +31,8 @@ func TestDeletingSnapshotsNamesTheHostThatIsOffAndCorrectsTheStatus(t *testing.T
 	c.apply(t.Context(), fleettest.Spec(3), "", true).mustBeComplete(t)
 	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_SNAPSHOT, "").mustBeComplete(t)
 
-	req := &controllerv1.DeleteSnapshotsRequest{Snapshots: []*homelabv1.Snapshot{{Name: "snapshot-1", Sha256: snapshotDigest}, {Name: "snapshot-0", Sha256: "another"}}}
+	req := &controllerv1.DeleteSnapshotsRequest{Snapshots: []*homelabv1.Snapshot{{Name: "snapshot-1", Sha256: snapshotDigest},
+		{Name: "snapshot-0", Sha256: "another"}}}
 	must(c.client.Pause(t.Context(), &controllerv1.PauseRequest{}))
 	if _, err := c.client.DeleteSnapshots(t.Context(), req); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("during a pause: %v", err)

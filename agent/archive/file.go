@@ -80,7 +80,8 @@ func (s *Store) checkRoom(folder string, bytes int64) error {
 	}
 
 	if free-bytes < reserve {
-		return errdefs.Errorf(errdefs.ErrRefused, "%s has only %s free, and needs at least %s", folder, human.SizeBelow(free, bytes+reserve), human.Size(bytes+reserve))
+		return errdefs.Errorf(errdefs.ErrRefused, "%s has only %s free, and needs at least %s", folder, human.SizeBelow(free, bytes+reserve),
+			human.Size(bytes+reserve))
 	}
 	return nil
 }

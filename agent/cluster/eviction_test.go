@@ -256,11 +256,14 @@ func TestDrainWaitsOnlyForWhatIsUnderWay(t *testing.T) {
 		"a pod needs 90 s to end":                 {fakeDeployment: fakeDeployment{here: 1, end: 90 * s, grace: 2 * minute}, takes: 90 * s},
 		"a pod outlasts its grace period":         {fakeDeployment: fakeDeployment{here: 1, end: time.Hour, grace: 10 * s}, takes: minute, says: "still terminating: home/shop-0"},
 		"a dead kubelet ends no pod":              {fakeDeployment: fakeDeployment{here: 1, end: time.Hour, grace: time.Hour, a: wt.NotReady}, takes: minute, says: "still terminating"},
-		"a request without extra time":            {fakeDeployment: fakeDeployment{here: 1, end: 90 * s, grace: 2 * minute}, request: noExtraTime, takes: minute, says: "still terminating"},
-		"a webhook denies it":                     {fakeDeployment: fakeDeployment{here: 1, webhook: true}, takes: minute, keeps: 1, says: "not evicted: home/shop-0 (admission webhook denied"},
-		"the API is silent for 20 s":              {fakeDeployment: fakeDeployment{here: 1, unreachableFor: 20 * s}, request: noExtraTime, takes: 20 * s},
-		"the API stays silent":                    {fakeDeployment: fakeDeployment{here: 1, unreachableFor: time.Hour}, request: noExtraTime, takes: minute, keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
-		"the only server awaits the successor":    {fakeDeployment: fakeDeployment{here: 1, start: minute}, request: itself, takes: minute},
+		"a request without extra time": {fakeDeployment: fakeDeployment{here: 1, end: 90 * s, grace: 2 * minute}, request: noExtraTime, takes: minute,
+			says: "still terminating"},
+		"a webhook denies it": {fakeDeployment: fakeDeployment{here: 1, webhook: true}, takes: minute, keeps: 1,
+			says: "not evicted: home/shop-0 (admission webhook denied"},
+		"the API is silent for 20 s": {fakeDeployment: fakeDeployment{here: 1, unreachableFor: 20 * s}, request: noExtraTime, takes: 20 * s},
+		"the API stays silent": {fakeDeployment: fakeDeployment{here: 1, unreachableFor: time.Hour}, request: noExtraTime, takes: minute,
+			keeps: 1, says: "refused", fails: errdefs.ErrUnavailable},
+		"the only server awaits the successor": {fakeDeployment: fakeDeployment{here: 1, start: minute}, request: itself, takes: minute},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

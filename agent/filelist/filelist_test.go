@@ -118,7 +118,8 @@ func TestFolderShowsDeletedEntriesWithTheirLastBackup(t *testing.T) {
 		entries = append(entries, fmt.Sprintf("%s live=%t saved=%t backup=%d", e.GetName(), e.GetLive().GetExists() != no, e.GetSaved() != nil, e.GetBackup()))
 	}
 	expect.DeepEqual(t, "entries", entries, []string{
-		odd + " live=true saved=true backup=0", "beach.jpg live=false saved=true backup=1", "may live=true saved=true backup=0", "new.jpg live=true saved=false backup=0",
+		odd + " live=true saved=true backup=0", "beach.jpg live=false saved=true backup=1", "may live=true saved=true backup=0",
+		"new.jpg live=true saved=false backup=0",
 	})
 	expect.Equal(t, "bytes of the folder", history.GetBackups()[1].GetBytes(), 15)
 

@@ -64,7 +64,8 @@ func (h *Host) MountedBackupStorage(name string) (string, error) {
 	case s.Path == "":
 		return "", errNoBackupFolder(name)
 	case !h.readMountPoints().isMounted(s):
-		return "", errdefs.Errorf(errdefs.ErrRefused, "storage %s is not mounted; connect its server or mount its disk, then check it: pvesm status --storage %[1]s", name)
+		return "", errdefs.Errorf(errdefs.ErrRefused,
+			"storage %s is not mounted; connect its server or mount its disk, then check it: pvesm status --storage %[1]s", name)
 	}
 	return h.Path(s.Path), nil
 }

@@ -150,7 +150,8 @@ func (l *library) measureAll() time.Duration {
 	megabytes := plantest.PeakMegabytes(t, func() { read, took = l.measureCopy("") })
 	byHand := l.copyByHand("")
 	plantest.Figure(t, times(read) <= 1.2, "the whole claim from %s reads it %.2f times (bound 1.2)", size, times(read))
-	plantest.Figure(t, took <= max(byHand*13/10, byHand+30*time.Second), "that takes %.1f s, against %.1f s by hand (bound 1.3 times, or 30 s more)", took.Seconds(), byHand.Seconds())
+	plantest.Figure(t, took <= max(byHand*13/10, byHand+30*time.Second), "that takes %.1f s, against %.1f s by hand (bound 1.3 times, or 30 s more)",
+		took.Seconds(), byHand.Seconds())
 	plantest.Figure(t, megabytes <= 200, "that takes %d MB of memory (bound 200)", megabytes)
 	return took
 }

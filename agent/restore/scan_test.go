@@ -183,7 +183,8 @@ func (g *realGuest) scanImagesTakenUnderWrites() {
 
 // replacePython runs Python's code before the script, which is in $4.
 func (g *realGuest) replacePython(code string) {
-	g.replaceTool("python3", `case $4 in *integrity_check*) ;; *) exec /usr/bin/python3 "$@" ;; esac; exec /usr/bin/python3 -I -c `+sh.Quote(code+"\n")+`"$4" 0.05`)
+	g.replaceTool("python3", `case $4 in *integrity_check*) ;; *) exec /usr/bin/python3 "$@" ;; esac; exec /usr/bin/python3 -I -c `+
+		sh.Quote(code+"\n")+`"$4" 0.05`)
 }
 
 func (g *realGuest) scanTooSlowly() {

@@ -152,7 +152,8 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 	case "room":
 		needed, _ := strconv.ParseInt(details[0], 10, 64)
 		free, _ := strconv.ParseInt(details[1], 10, 64)
-		return remediation.Textf("the copy needs %s beside the present files, but the disk has only %s free\n%v", human.Size(needed<<10), human.Size(free<<10), t.largerDiskFix())
+		return remediation.Textf("the copy needs %s beside the present files, but the disk has only %s free\n%v", human.Size(needed<<10), human.Size(free<<10),
+			t.largerDiskFix())
 	case "inodes":
 		return remediation.Textf("the copy needs %s inodes beside the present files, but the disk has only %s free\n%v", details[0], details[1], t.largerDiskFix())
 	case "set-aside-gone":

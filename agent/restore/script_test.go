@@ -144,8 +144,9 @@ var refusals = map[string]refusal{
 	"SQLite beside an old log": {volume: claim, path: "db", before: `touch "$claim/db"`, after: `mv "$claim/db" "$claim/db-wal"`, says: "part of a database"},
 	"a file of PostgreSQL":     {volume: claim, path: "2026/empty", before: `touch "$claim/2026/PG_VERSION"`, says: "part of a database"},
 	"a full disk":              {volume: claim, before: `head -c 15M /dev/zero >"$claim/large"`, says: "the disk has only"},
-	"a disk without inodes":    {volume: claim, before: `cd "$claim"; seq $(($(df -Pi . | awk 'END { print $4 }') * 3 / 5)) | xargs touch`, says: "inodes beside the present files"},
-	"a wrong copy":             {volume: claim, cp: corruptingCopy, says: "differs"},
+	"a disk without inodes": {volume: claim, before: `cd "$claim"; seq $(($(df -Pi . | awk 'END { print $4 }') * 3 / 5)) | xargs touch`,
+		says: "inodes beside the present files"},
+	"a wrong copy": {volume: claim, cp: corruptingCopy, says: "differs"},
 }
 
 // corruptingCopy changes the owner of one file.

@@ -29,7 +29,8 @@ func (r *Restorer) watchSpace(ctx context.Context, names []string, abort context
 				first[s.GetName()] = s.GetFreeBytes()
 			}
 			if s.GetFreeBytes() < min(first[s.GetName()], space.RestoreReserve(s)) {
-				abort(errdefs.Errorf(errdefs.ErrRefused, "the restore was stopped, because storage %s has only %s free\nfree some space on that storage", s.GetName(), human.Size(s.GetFreeBytes())))
+				abort(errdefs.Errorf(errdefs.ErrRefused, "the restore was stopped, because storage %s has only %s free\nfree some space on that storage", s.GetName(),
+					human.Size(s.GetFreeBytes())))
 				return
 			}
 		}

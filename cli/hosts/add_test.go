@@ -240,7 +240,8 @@ func TestTokenIsNeverInArgumentsOrErrors(t *testing.T) {
 // Wherever the command is interrupted, a second run finishes it, and does nothing twice.
 func TestAddResumesAfterAnInterruption(t *testing.T) {
 	for _, at := range []string{
-		"hostname", "put /var/cache/homelab/homelab_1.3.0_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent", onhosttest.PowerFails,
+		"hostname", "put /var/cache/homelab/homelab_1.3.0_amd64.deb", "dpkg --install", "/usr/sbin/hl-agent enrol", "systemctl enable --now hl-agent",
+		onhosttest.PowerFails,
 	} {
 		t.Run(strings.SplitN(at, "\n", 2)[0], func(t *testing.T) {
 			a, h := newAddRigWithHost(t)

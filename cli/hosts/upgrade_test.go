@@ -113,7 +113,8 @@ func TestUpgradeRollsBackAnUnreadyHostAndTouchesNoOther(t *testing.T) {
 func TestUpgradeRollsBackAControllerThatDoesNotComeBack(t *testing.T) {
 	r, hosts := newUpgradeRig(t)
 	r.makeUnhealthyAfterUpgrade(hosts[0])
-	clitest.Fails(t, r.upgrade(t.Context(), hosts, "pve1"), "controller controller-1 has version v1.2.0, not devel", "rolled back to 1.2.0, and the host is online")
+	clitest.Fails(t, r.upgrade(t.Context(), hosts, "pve1"), "controller controller-1 has version v1.2.0, not devel",
+		"rolled back to 1.2.0, and the host is online")
 }
 
 func TestPackageThatDpkgRefusesChangesNothing(t *testing.T) {

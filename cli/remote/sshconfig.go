@@ -102,7 +102,8 @@ func checkNoConfigIsIgnored(file, home string) error {
 			return nil
 		}
 	}
-	return errdefs.Errorf(errdefs.ErrUnsupported, "ssh is not installed here, so %s cannot be read\n  install ssh (openssh-client), or ignore the file with --ssh-config %s", file, NoConfig)
+	return errdefs.Errorf(errdefs.ErrUnsupported,
+		"ssh is not installed here, so %s cannot be read\n  install ssh (openssh-client), or ignore the file with --ssh-config %s", file, NoConfig)
 }
 
 // configFile returns the configuration file to pass to ssh, or "" for ssh's default. read is false if no

@@ -28,7 +28,8 @@ func TestBundleOmitsWhatAKubeletQuotesOfAPod(t *testing.T) {
 }
 
 func TestBundleOmitsTheFileNamesOfABackup(t *testing.T) {
-	event := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Step: "copy_files/pve1/worker", Text: "the backup does not have that path; it has:\n  Planted.jpg"}
+	event := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Step: "copy_files/pve1/worker",
+		Text: "the backup does not have that path; it has:\n  Planted.jpg"}
 	expect.Absent(t, describeEvent(event), "Planted")
 	expect.Contains(t, describeEvent(event), "does not have that path")
 }

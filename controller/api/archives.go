@@ -53,9 +53,11 @@ func (s *Service) translateArchiveOperation(ctx context.Context, in *controllerv
 	unknown := xslices.Without(in.GetNames(), func(name string) bool { return slices.Contains(known, name) })
 	switch {
 	case len(unknown) > 0 && op.Is(assess.OpTest):
-		return req, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest or volume %s; %v", unknown[0], remediation.ListBackups.To("to see the volumes and their guests"))
+		return req, errdefs.Errorf(errdefs.ErrNotFound, "there is no guest or volume %s; %v", unknown[0],
+			remediation.ListBackups.To("to see the volumes and their guests"))
 	case len(unknown) > 0:
-		return req, errdefs.Errorf(errdefs.ErrNotFound, "no guest was backed up, because %s is not a guest that backups.storage covers; %v", unknown[0], remediation.Guests.See())
+		return req, errdefs.Errorf(errdefs.ErrNotFound, "no guest was backed up, because %s is not a guest that backups.storage covers; %v", unknown[0],
+			remediation.Guests.See())
 	case len(selected) == 0:
 		return req, specs.ErrNone
 	}

@@ -50,7 +50,7 @@ func (s *Service) describeHistory(ctx context.Context, sp *spec.Spec, t *assess.
 	}
 
 	resp := &controllerv1.ListFilesResponse{History: history, Doubt: t.Doubt}
-	for _, b := range t.Backups {
+	for _, b := range t.Archives {
 		resp.Backups = append(resp.Backups, &homelabv1.ArchiveTime{Volid: b.Volid(), At: b.GetArchive().GetAt()})
 	}
 	return resp, nil

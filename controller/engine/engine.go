@@ -4,8 +4,8 @@
 // A stageRun calls its components in order: stagePlanner makes the plan, run sends its steps, and recorder writes the run's record.
 // Around the steps, maintenanceRecords, workloadGuard and rollback have one subject each. All report to one progress.
 //
-// Long steps run without the fleet's lock; see unlocked.go. Package reconcile holds that lock, and decides what runs next. Package plan makes all decisions about guests, and package
-// dispatch completes each step for its agent.
+// Long steps run without the fleet's lock; see unlocked.go. Package reconcile holds that lock, and decides what runs next. Package plan
+// makes all decisions about guests, and package dispatch completes each step for its agent.
 package engine
 
 import (

@@ -59,7 +59,7 @@ type stageRun struct {
 	rollback    *rollback
 	run         *run
 
-	down   []outage // what restoreService could not bring back
+	down   []outage // what restartStopped could not bring back
 	copies *fileCopies
 }
 
@@ -255,7 +255,7 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	if !MayRollBack(ctx) {
 		return
 	}
-	sr.restoreService(w, p)
+	sr.restartStopped(w, p)
 	if !sr.progress.hasDoneAll(p) {
 		sr.rollback.undoDrains(w, p)
 	}

@@ -20,7 +20,7 @@ const searchTimeout = time.Minute
 // SearchFileLists asks the host of a target's guest which backups have the target. With want, it also asks that guest.
 func (f *Fleet) SearchFileLists(ctx context.Context, t *assess.FileTarget, want *homelabv1.GuestWant) (*homelabv1.FileHistory, error) {
 	req := &agentv1.SearchFileListsRequest{Want: want, Path: t.FullPath()}
-	for _, b := range t.Backups {
+	for _, b := range t.Archives {
 		req.Saved = append(req.Saved, &agentv1.SavedPath{Backup: startOf(b.GetArchive()), Path: b.Saved.Path})
 	}
 
@@ -33,7 +33,7 @@ func (f *Fleet) SearchFileLists(ctx context.Context, t *assess.FileTarget, want 
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	resp, err := client.SearchFileLists(ctx, req)
-	if err == nil && len(resp.GetHistory().GetBackups()) != len(t.Backups) {
+	if err == nil && len(resp.GetHistory().GetBackups()) != len(t.Archives) {
 		return nil, errors.New("the host agent has answered for other backups")
 	}
 	return resp.GetHistory(), err
@@ -53,7 +53,7 @@ func (f *Fleet) pruneFileLists(ctx context.Context, asked time.Time) {
 
 	hosts := f.Observer.All()
 	f.QueryHosts(ctx, hosts, func(ctx context.Context, host string, client agentv1.AgentServiceClient) error {
-		req, ok := describeBackups(lists, records.BackupStorages(host, hosts[host].Observation), asked, f.Now())
+		req, ok := describeArchives(lists, records.BackupStorages(host, hosts[host].Observation), asked, f.Now())
 		if !ok {
 			return nil
 		}
@@ -62,8 +62,10 @@ func (f *Fleet) pruneFileLists(ctx context.Context, asked time.Time) {
 	})
 }
 
-// describeBackups returns the known backups for a host with those storages. ok is false unless each storage has been listed.
-func describeBackups(lists map[string]records.ArchiveList, storages map[string]*homelabv1.Storage, asked, now time.Time) (_ *agentv1.PruneFileListsRequest, ok bool) {
+// describeArchives returns the known backups for a host with those storages. ok is false unless each storage has been listed.
+func describeArchives(
+	lists map[string]records.ArchiveList, storages map[string]*homelabv1.Storage, asked, now time.Time,
+) (_ *agentv1.PruneFileListsRequest, ok bool) {
 	req := &agentv1.PruneFileListsRequest{}
 	oldest := asked
 	for key := range storages {

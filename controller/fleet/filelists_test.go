@@ -17,11 +17,11 @@ func TestFileListsArePrunedOnlyByWhatAllStoragesHaveListed(t *testing.T) {
 		"nas": {NamesAll: true, Listed: now, VMIDs: []int32{201}, Archived: []int32{201, 300}, Archives: []*homelabv1.Archive{{Vmid: 201}}},
 		"usb": {Failure: "the storage does not respond"},
 	}
-	_, ok := describeBackups(lists, storages, now, now)
+	_, ok := describeArchives(lists, storages, now, now)
 	expect.Equal(t, "a storage was never listed", ok, false)
 
 	lists["usb"] = records.ArchiveList{NamesAll: true, Listed: now.Add(-time.Hour), Archives: []*homelabv1.Archive{{Vmid: 202, Unreadable: "timeout"}}}
-	req, ok := describeBackups(lists, storages, now, now)
+	req, ok := describeArchives(lists, storages, now, now)
 	expect.Equal(t, "all were listed", ok, true)
 	expect.Equal(t, "age", req.GetAge().AsDuration(), time.Hour)
 	expect.Equal(t, "backups", len(req.GetBackups()), 2)

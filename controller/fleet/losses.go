@@ -32,7 +32,7 @@ func (t *lossTracker) update(stored Stored, st *assess.State) {
 		for _, v := range st.Losses(g) {
 			present[loss{g.Name, v.GetName()}] = true
 		}
-		if st.MayNeedBackup(g) {
+		if st.MayNeedArchive(g) {
 			present[loss{guest: g.Name}] = true
 		}
 	}

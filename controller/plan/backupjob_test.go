@@ -206,7 +206,8 @@ func TestJobListsExactlyTheVMsOfItsGuests(t *testing.T) {
 func TestFleecingIsTurnedOnOnceAndOffWhenUnfit(t *testing.T) {
 	w := newJobWorld(t)
 	w.setKey()
-	pool := &homelabv1.Storage{Name: "a-pool", Type: "lvmthin", Content: []string{"images"}, TotalBytes: 100, FreeBytes: 20, SpaceKnown: plantest.Yes(), Active: plantest.Yes()}
+	pool := &homelabv1.Storage{Name: "a-pool", Type: "lvmthin", Content: []string{"images"}, TotalBytes: 100, FreeBytes: 20, SpaceKnown: plantest.Yes(),
+		Active: plantest.Yes()}
 	w.host.Storages = slices.Insert(w.host.Storages, 0, pool)
 
 	expect.Contains(t, w.apply(t), "fleecing on a-pool")

@@ -132,7 +132,7 @@ func TestArchiveOfARetiredVMCountsForNothing(t *testing.T) {
 	retired.Disks = live.GetDisks()
 
 	st := assess.Of(w.Desired(), w.Observed(), w.Now)
-	newest, _ := st.NewestBackupOf(st.Guest("worker-1"))
+	newest, _ := st.NewestArchiveOf(st.Guest("worker-1"))
 	expect.Equal(t, "newest backup", newest.GetArchive().GetVolid(), live.GetVolid())
 }
 

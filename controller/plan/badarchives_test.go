@@ -40,7 +40,7 @@ func TestRestoreOfAVMNamesTheGoodArchiveOfAFailedVolume(t *testing.T) {
 	s := afterLossOf("db")(t)
 	good := s.addEarlierArchive()
 	s.editRecord("db", func(r *records.Guest) {
-		r.BackupTest.Volumes = []*homelabv1.VolumeTest{{
+		r.Tests.Volumes = []*homelabv1.VolumeTest{{
 			Name: "db:/srv", Guest: "db", Outcome: homelabv1.TestOutcome_TEST_OUTCOME_FAILED, Reason: "a.db is damaged",
 			Good: &homelabv1.ArchiveTime{Volid: good.GetVolid(), At: good.GetAt()},
 		}}

@@ -203,7 +203,7 @@ func TestRestoreOverAVMIsNotAdvisedAtAnyRisk(t *testing.T) {
 			change(s)
 
 			st := assess.Of(s.want, s.seen, s.now)
-			expect.Contains(t, st.RestoreBackupFix(st.Guest("worker")).String(), "hlctl volumes restore apps/photos")
+			expect.Contains(t, st.RestoreArchiveFix(st.Guest("worker")).String(), "hlctl volumes restore apps/photos")
 		})
 	}
 }

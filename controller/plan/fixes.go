@@ -27,7 +27,7 @@ func (a *Adviser) FixesFor(p problem.Problem) []remediation.Fix {
 		switch {
 		case g == nil || g.Host == nil || g.Host.Obs == nil:
 			return nil
-		case p.Kind == problem.GuestConflict && g.IsCopyOlderThanBackup(): // the command that works at once would lose the newer data
+		case p.Kind == problem.GuestConflict && g.IsCopyOlderThanArchive(): // the command that works at once would lose the newer data
 			return g.Blocked.Fixes()
 		}
 		return a.fixesWithPrerequisites(g, a.bestFixes(g, a.fixesForGuest(p.Kind, g)...))

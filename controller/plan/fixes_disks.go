@@ -117,7 +117,7 @@ func (a *Adviser) fixesForServerWithoutDisk() []remediation.Fix {
 		}
 
 		fixes := a.bestFixes(g, remediation.Apply.To("to reattach the disk"))
-		if restore := a.st.RestoreBackupFix(g); restore.Exists() && len(fixes) > 0 {
+		if restore := a.st.RestoreArchiveFix(g); restore.Exists() && len(fixes) > 0 {
 			return []remediation.Fix{restore, fixes[len(fixes)-1]}
 		}
 		return fixes

@@ -165,7 +165,8 @@ func TestPlanKnowsWhatProxmoxCanMigrate(t *testing.T) {
 
 		{"from LVM-thin to a folder", func(m *moveStory) { m.setStorages("lvmthin", "local") }, "live, lvmthin to local"},
 		{"from LVM-thin to LVM, stopped", func(m *moveStory) { m.setStorages("lvmthin", "lvm"); otherCPU(m) }, "stopped, lvmthin to lvm"},
-		{"from LVM-thin to ZFS", withForeignCloudInit("lvmthin", "zfspool"), "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool (zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --sata3 none,media=cdrom"},
+		{"from LVM-thin to ZFS", withForeignCloudInit("lvmthin", "zfspool"), "cannot send the cloud-init drive from lvmthin (lvmthin) to zfspool " +
+			"(zfspool) of pve2\nto migrate without that drive, on pve1: qm set 201 --sata3 none,media=cdrom"},
 		{"the same without a cloud-init drive", func(m *moveStory) { m.setStorages("lvmthin", "zfspool"); m.vm.Drives = m.vm.Drives[:1] }, "live, lvmthin to zfspool"},
 		{"the same, stopped", func(m *moveStory) { m.setStorages("lvmthin", "zfspool"); otherCPU(m) }, "cannot send disk scsi0 (lvmthin:vm-201-disk-0)"},
 		{"from ZFS to a folder", withForeignCloudInit("zfspool", "local"), "cannot send the cloud-init drive"},

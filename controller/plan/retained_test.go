@@ -29,17 +29,20 @@ func TestPlanExplainsWhySystemDiskIsNotRetained(t *testing.T) {
 		{name: "a linked clone", old: disk, now: disk + ", linked_clone: true", why: "kept"},
 		{
 			name: "no room", old: host,
-			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thick, path: /var/lib/vz}]\n",
+			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", " +
+				"free_bytes: 9GiB, provisioning: thick, path: /var/lib/vz}]\n",
 			why: "storage local has no space for both the old and the new disk (9 GiB free",
 		},
 		{
 			name: "thin, and room for the image", old: host,
-			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 9GiB, provisioning: thin, path: /var/lib/vz}]\n",
+			now: host + "observation:\n  storages: [{name: local, type: dir, content: [images, snippets], active: \"yes\", space_known: \"yes\", " +
+				"free_bytes: 9GiB, provisioning: thin, path: /var/lib/vz}]\n",
 			why: "kept",
 		},
 		{
 			name: "a storage that cannot rename", old: host,
-			now: host + "observation:\n  storages: [{name: local, type: zfs, content: [images, snippets], active: \"yes\", space_known: \"yes\", free_bytes: 90GiB, path: /x}]\n",
+			now: host + "observation:\n  storages: [{name: local, type: zfs, content: [images, snippets], active: \"yes\", space_known: \"yes\", " +
+				"free_bytes: 90GiB, path: /x}]\n",
 			why: "storage local (zfs) cannot reassign a disk to another VM",
 		},
 		{name: "snapshots", old: disk, now: disk + ", snapshots: [before]", why: "the VM has snapshots"},

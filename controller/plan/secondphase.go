@@ -84,8 +84,8 @@ func findPhaseObstacles(st *assess.State, seen assess.Observed, first *homelabv1
 		}
 	}
 	causes := slices.DeleteFunc(sortNotes(second.Notes), func(n *homelabv1.Note) bool {
-		offersBackup := n.GetCause() == homelabv1.Cause_CAUSE_HAS_BACKUP && !want.OutageAssumed // a rehearsal has lost nothing
-		explains := blocker.IsObstacle(n.GetKind()) || offersBackup
+		offersArchive := n.GetCause() == homelabv1.Cause_CAUSE_HAS_BACKUP && !want.OutageAssumed // a rehearsal has lost nothing
+		explains := blocker.IsObstacle(n.GetKind()) || offersArchive
 		return !explains || !keptOut[n.GetGuest()]
 	})
 

@@ -159,7 +159,8 @@ func TestStagesOfTwoSpecs(t *testing.T) {
 
 // The first Spec's stage finishes the installation, so the preview of the second, which still sees it, must not refuse the reboot.
 func TestUnfinishedInstallationBlocksNeitherSpec(t *testing.T) {
-	unfinished := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Unfinished: true, RebootNeeded: "a new kernel", RunningKernel: "6.14.8-1-pve", NextKernel: "6.14.8-2-pve"}
+	unfinished := &homelabv1.Packages{Known: &homelabv1.Fact{Truth: homelabv1.Truth_TRUTH_YES}, Unfinished: true, RebootNeeded: "a new kernel",
+		RunningKernel: "6.14.8-1-pve", NextKernel: "6.14.8-2-pve"}
 	states := twoSpecs(t, nil, map[string]*homelabv1.Packages{"pve1": unfinished})
 	s := loadGoldenStory(t, "upkeep-fleet")
 	want := states[1].Desired

@@ -48,7 +48,8 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	defer lock.Release()
 	if !req.Options.Op.BeginsUnlocked() {
 		announce := func() {
-			waiting := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(r.fleet.Now()), Text: "a run of the controller itself is in progress"}
+			waiting := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Time: timestamppb.New(r.fleet.Now()),
+				Text: "a run of the controller itself is in progress"}
 			responses.Put(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: waiting}})
 		}
 		if err := lock.acquire(ctx, announce); err != nil {

@@ -56,7 +56,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)
 	r.PruneArchives(ctx, sp, w)
-	r.testBackupIfDue(ctx, sp, w)
+	r.testArchiveIfDue(ctx, sp, w)
 	if w.Specs.Own.DiscardedFor == "" {
 		r.SnapshotIfDue(ctx, sp, w)
 	}

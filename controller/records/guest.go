@@ -174,8 +174,8 @@ type AcrossVMs struct {
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// OldNode holds what others had set on its Node, from before that is deleted until the next Node has it.
 	OldNode *NodeSettings `json:"oldNode,omitempty"`
-	// BackupTest is what the tests of its backups have found.
-	BackupTest BackupTest `json:"backupTest,omitzero"`
+	// Tests is what the tests of its archives have found.
+	Tests TestHistory `json:"backupTest,omitzero"`
 }
 
 // AsCreated returns g with the recorded values of all settings that only a recreation changes. Until the guest
@@ -264,7 +264,7 @@ func (r Guest) IsBeforeFirstBoot() bool {
 // WithName returns the record under another name.
 func (r Guest) WithName(name string) Guest {
 	r.Name = name
-	r.BackupTest = r.BackupTest.withGuest(name)
+	r.Tests = r.Tests.withGuest(name)
 	if k, ok := mark.ParseRetainedDisk(r.RollbackDiskVM.Name); ok {
 		k.Guest = name
 		r.RollbackDiskVM.Name = k.Name()

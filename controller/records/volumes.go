@@ -43,12 +43,12 @@ type Volume struct {
 	// Snapshot is set if the volume went with its whole cluster. It names the last etcd snapshot of that cluster.
 	Snapshot string `json:"snapshot,omitempty"`
 	// Backups are those that were ever seen of Disk, by the key of their ArchiveList.
-	Backups map[string]BackupSeries `json:"backups,omitempty"`
+	Backups map[string]ArchiveSeries `json:"backups,omitempty"`
 }
 
-// BackupSeries has the last backups of a volume on one storage. It outlives their archives, so it shows the interval of a job
+// ArchiveSeries has the last backups of a volume on one storage. It outlives their archives, so it shows the interval of a job
 // that keeps only one.
-type BackupSeries struct {
+type ArchiveSeries struct {
 	Storage  string      `json:"storage"`
 	SameHost bool        `json:"sameHost,omitempty"`
 	Times    []time.Time `json:"times"` // newest first, at most three
@@ -56,7 +56,7 @@ type BackupSeries struct {
 
 // Add returns the series with one more backup. After a guest has moved, the backups on its former host are elsewhere, but no job
 // has made them for that purpose. So only a new backup can clear SameHost.
-func (s BackupSeries) Add(at time.Time, sameHost bool) BackupSeries {
+func (s ArchiveSeries) Add(at time.Time, sameHost bool) ArchiveSeries {
 	isNew := len(s.Times) == 0 || at.After(s.Times[0])
 	s.SameHost = sameHost || (s.SameHost && !isNew)
 

@@ -37,7 +37,7 @@ func (pl *Planner) SearchFileLists(ctx context.Context, req Request, w fleet.Sta
 		history, _ := pl.fleet.SearchFileLists(ctx, t, nil) // a restore needs no list
 		files.Indexed = append(files.Indexed, history.GetIndexed()...)
 		for i, listed := range history.GetBackups() {
-			files.Listed[t.Backups[i].Saved] = listed
+			files.Listed[t.Archives[i].Saved] = listed
 		}
 	}
 }

@@ -92,7 +92,8 @@ func TestChoicesForANewFleet(t *testing.T) {
 			name: "mappings and a hook script",
 			text: lan + "guests:\n  ai: {pci: [mapping=gpu], usb: [mapping=zigbee], options: {virtiofs0: media}, hookscript: 'nas:snippets/a.sh', hosts: [pve1]}\n",
 			said: "REFUSED ai: the guest does not fit on any host\n  pve1: hook script nas:snippets/a.sh is missing or not executable; PCI mapping gpu has no entry; " +
-				"USB mapping zigbee has no entry; directory mapping media has no entry\nchange guests.ai in homelab.yaml:6, free up resources, or add a host, then: hlctl plan",
+				"USB mapping zigbee has no entry; directory mapping media has no entry\nchange guests.ai in homelab.yaml:6, free up resources, or add a " +
+				"host, then: hlctl plan",
 		},
 		{
 			name: "a data disk needs its storage", text: lan + "guests:\n  nas: {dataDisks: [{size: 1G, storage: tank}]}\n",

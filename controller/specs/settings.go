@@ -35,7 +35,7 @@ func settingChanges(last, next *spec.Spec) []*homelabv1.SettingChange {
 		s.add("updates.window", true, "%s: guests are updated and restarted without confirmation", is)
 	}
 
-	s.compareBackups(cmp.Or(last.Backups, &spec.Backups{}), cmp.Or(next.Backups, &spec.Backups{}))
+	s.compareArchives(cmp.Or(last.Backups, &spec.Backups{}), cmp.Or(next.Backups, &spec.Backups{}))
 	if last.K3s != nil && next.K3s != nil {
 		s.compareSnapshots(last.K3s.Snapshots, next.K3s.Snapshots)
 	}
@@ -44,7 +44,7 @@ func settingChanges(last, next *spec.Spec) []*homelabv1.SettingChange {
 	return s
 }
 
-func (s *settings) compareBackups(last, next *spec.Backups) {
+func (s *settings) compareArchives(last, next *spec.Backups) {
 	s.compareDestination("backups.storage", last.Storage, next.Storage)
 	was := cmp.Or(last.Schedule, spec.DefaultBackupSchedule)
 	is := cmp.Or(next.Schedule, spec.DefaultBackupSchedule)

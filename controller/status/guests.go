@@ -55,14 +55,14 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 		if v := st.CheckStartable(g); v.Blocks() {
 			s.CannotStart = v.Note(g.Name, g.Want.Host)
 		}
-		if fix := st.RestoreBackupFix(g); fix.Exists() {
+		if fix := st.RestoreArchiveFix(g); fix.Exists() {
 			s.ToRestore = remediation.ToProtos([]remediation.Fix{fix})
 		}
 
 		s.Volumes = st.CoverageOf(g.Name)
 		s.SetAside = g.Probe.GetSetAside()
 		s.DataDisks = st.DataDisksOf(g)
-		s.Tests = st.BackupTestsOf(g)
+		s.Tests = st.TestsOf(g)
 		s.FailedBackup = st.FailedBackupOf(g)
 		s.MissingMounts = missingMounts(g)
 		for _, v := range st.UnclaimedFolders(g) {

@@ -20,7 +20,7 @@ type Backups struct {
 	// Retention is the value of prune-backups for the job's archives, or "" to leave that to the storage or the default.
 	Retention string `json:",omitzero"`
 	// Test says how often the controller tests the backups of volumes; "" for the default, which TestSchedule returns.
-	Test BackupTest `json:",omitzero"`
+	Test TestInterval `json:",omitzero"`
 
 	Folder string // absolute path on a host; "" for none
 	// S3URL is a bucket, "" for none. S3Credentials is the absolute path of its credentials file on a host.
@@ -28,31 +28,31 @@ type Backups struct {
 	Keep                 int // how many of the newest backups are retained, and for how many days the last backup of each day
 }
 
-// BackupTest is a value of backups.test.
-type BackupTest string
+// TestInterval is a value of backups.test.
+type TestInterval string
 
 // The values of backups.test.
 const (
-	TestOff     BackupTest = "off"
-	TestWeekly  BackupTest = "weekly"
-	TestMonthly BackupTest = "monthly"
+	TestOff     TestInterval = "off"
+	TestWeekly  TestInterval = "weekly"
+	TestMonthly TestInterval = "monthly"
 )
 
 // TestSchedule returns backups.test, or its default.
-func (b *Backups) TestSchedule() BackupTest {
+func (b *Backups) TestSchedule() TestInterval {
 	if b.Storage == "" {
 		return cmp.Or(b.Test, TestOff)
 	}
 	return cmp.Or(b.Test, TestWeekly)
 }
 
-// BackupTestInterval returns how often the controller tests the backups of the Spec's volumes, or 0 for never.
-func (s *Spec) BackupTestInterval() time.Duration {
+// TimeBetweenTests returns how often the controller tests the backups of the Spec's volumes, or 0 for never.
+func (s *Spec) TimeBetweenTests() time.Duration {
 	const day = 24 * time.Hour
 	if s.Backups == nil {
 		return 0
 	}
-	return map[BackupTest]time.Duration{TestWeekly: 7 * day, TestMonthly: 30 * day}[s.Backups.TestSchedule()]
+	return map[TestInterval]time.Duration{TestWeekly: 7 * day, TestMonthly: 30 * day}[s.Backups.TestSchedule()]
 }
 
 // DefaultBackupsKeep applies if the Spec has no backups.keep.

@@ -542,12 +542,14 @@ var Keys = []Key{
 	},
 	{
 		Path: "backups.retention", Form: textForm("retention", "keep-daily=7,keep-monthly=6", backupjob.RetentionPattern),
-		Description: "which archives of that job [homelab keeps](volumes.md#retention). Defaults to the storage's retention, or else to 3 daily and 2 weekly archives", Change: Live,
+		Description: "which archives of that job [homelab keeps](volumes.md#retention). Defaults to the storage's retention, or else to 3 daily " +
+			"and 2 weekly archives", Change: Live,
 		How: "the plan lists the archives that will be deleted",
 	},
 	{
 		Path: "backups.test", Form: oneOf(TestOff, TestWeekly, TestMonthly),
-		Description: "how often the controller [tests the backups of volumes](volumes.md#test-the-backups). Defaults to `weekly` with `backups.storage`, and otherwise to `off`", Change: Live,
+		Description: "how often the controller [tests the backups of volumes](volumes.md#test-the-backups). Defaults to `weekly` with " +
+			"`backups.storage`, and otherwise to `off`", Change: Live,
 	},
 	{
 		Path: "backups.folder", Form: textForm("path on a host", "/mnt/pve/nas/homelab", hostPathPattern),

@@ -133,7 +133,9 @@ The plan refuses settings that would lock the host agent out or erase a data dis
 
 ## Text files
 
-Save the Spec, the files that it refers to, and configuration files as UTF-8. A byte order mark, Windows line endings, and the UTF-16 that PowerShell writes also work.
+Save the Spec, the files that it refers to, and configuration files as UTF-8.
+A byte order mark, Windows line endings,
+	and the UTF-16 that PowerShell writes also work.
 Any other encoding is an error. No character is replaced, so a no-break space in a value stays, and one in the indentation is an error.
 
 ## Limits

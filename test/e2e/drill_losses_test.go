@@ -18,7 +18,8 @@ var losses = []disaster{
 		damaged := d.addDamagedArchive(210)
 		d.replaceSSD("lvm")
 		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "hlctl apply -f homelab.yaml")
-		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded", "if that is damaged", filepath.Base(damaged)+" is damaged")
+		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded", "if that is damaged",
+			filepath.Base(damaged)+" is damaged")
 		expect.Absent(d.t, strings.Join(d.protectedArchives(), " "), damaged)
 		expect.Equal(d.t, "protected archives", len(d.protectedArchives()), 3)
 

@@ -205,7 +205,8 @@ func (s *site) mustHaveRolledBack() {
 	if got, want := u.results(), "pve1 1.0->1.0 reverted, pve2 1.0.1->1.0.1 untouched, pve3 1.0->1.0 untouched"; got != want {
 		s.t.Errorf("%s, want %s", got, want)
 	}
-	for _, want := range []string{"host pve1 with package 1.2: ", "rolled back to 1.0, and the host is online", "hl-agent: it understands nothing", "not upgraded: pve2, pve3"} {
+	for _, want := range []string{"host pve1 with package 1.2: ", "rolled back to 1.0, and the host is online", "hl-agent: it understands nothing",
+		"not upgraded: pve2, pve3"} {
 		if !strings.Contains(r.stderr, want) {
 			s.t.Errorf("it does not say %q: %s", want, r)
 		}

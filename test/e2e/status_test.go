@@ -289,7 +289,8 @@ func abandonedRebootIsRepaired(l *lab) {
 // A new fault of the lab needs a case above.
 func TestStatusCasesCoverEveryFaultOfTheLab(t *testing.T) {
 	// These faults do not show in status at once, so they have tests of their own.
-	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "backup-job", "no-delete", "qmrestore", "no-return", "new-router"}
+	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "backup-job", "no-delete", "qmrestore", "no-return",
+		"new-router"}
 	cases := slices.Concat(repairableFaults, externalFaults)
 	for _, c := range maintenanceCases {
 		cases = append(cases, c.faultCase)

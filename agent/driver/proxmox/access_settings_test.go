@@ -95,7 +95,8 @@ func TestAccessSettingsThatCannotBeRestoredAreReported(t *testing.T) {
 // The next guest with that VMID must not inherit the access settings.
 func TestDeletedGuestLeavesNothingBehind(t *testing.T) {
 	h := newHostWithAccessSettings(t)
-	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: h.lossOf(201), Purge: true}, ignoreEvents); err != nil {
+	if _, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: h.lossOf(201), Purge: true},
+		ignoreEvents); err != nil {
 		t.Fatal(err)
 	}
 	create(t, h, h.driver())

@@ -212,7 +212,8 @@ func TestMoveIsVerifiedInBothConfigs(t *testing.T) {
 	go func() { moved <- move(d) }()
 	paused()
 	for _, id := range []*homelabv1.Identity{drivertest.Identity(201), drivertest.Holder()} {
-		_, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Loss: h.lossOf(id.GetVmid()), Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
+		_, err := h.driver().Destroy(t.Context(), &driverv1.DestroyRequest{Identity: id, Loss: h.lossOf(id.GetVmid()),
+			Deadline: durationpb.New(300 * time.Millisecond)}, ignoreEvents)
 		expect.ErrorOf(t, fmt.Sprintf("VM %d meanwhile", id.GetVmid()), err, errdefs.ErrBusy, "qm disk move 201")
 	}
 	release()

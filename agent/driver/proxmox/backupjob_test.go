@@ -42,9 +42,11 @@ func TestSetBackupJobChangesOnlyItsOwnSettings(t *testing.T) {
 	former := job.GetId()
 	h.runProgram("pvesm", "set", "local", "--delete", "is_mountpoint")
 	h.qm("destroy", "200")
-	job = &homelabv1.BackupJob{Id: backupjob.ID("renamed", nil), FormerId: former, Vmids: []int32{200}, Storage: "local", Schedule: "02:00", Retention: backupjob.KeepAll}
+	job = &homelabv1.BackupJob{Id: backupjob.ID("renamed", nil), FormerId: former, Vmids: []int32{200}, Storage: "local", Schedule: "02:00",
+		Retention: backupjob.KeepAll}
 	expect.NoError(t, "rename", set())
-	expect.Equal(t, "jobs with the limit and the lost VM", strings.Count(h.read("etc/pve/jobs.cfg"), "bwlimit 1000")+strings.Count(h.read("etc/pve/jobs.cfg"), "\tvmid 200\n"), 4)
+	expect.Equal(t, "jobs with the limit and the lost VM",
+		strings.Count(h.read("etc/pve/jobs.cfg"), "bwlimit 1000")+strings.Count(h.read("etc/pve/jobs.cfg"), "\tvmid 200\n"), 4)
 	h.runProgram("../bin/pvesh", "delete", "/cluster/backup/"+former)
 
 	job.Vmids = nil

@@ -329,7 +329,8 @@ func TestTemplateStaysWhileItsDiskIsReferenced(t *testing.T) {
 			before := h.read(h.configPath(9000))
 			files := h.images()
 			remove := func() error {
-				_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Template(), Template: true, Loss: h.lossOf(drivertest.Template().GetVmid()), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
+				_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Template(), Template: true,
+					Loss: h.lossOf(drivertest.Template().GetVmid()), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 				return err
 			}
 

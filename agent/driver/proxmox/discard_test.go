@@ -65,7 +65,8 @@ func (w *restoreHost) restore(ctx context.Context) error {
 
 // mustAttach leaves what d8e9ef2 leaves when it is killed during a restore of files.
 func (w *restoreHost) mustAttach() {
-	w.qm("create", "900", "--archive", w.volid(), "--storage", "local", "--unique", "1", "--smbios1", "uuid="+w.restored.GetUuid(), "--description", w.restored.GetMark())
+	w.qm("create", "900", "--archive", w.volid(), "--storage", "local", "--unique", "1", "--smbios1", "uuid="+w.restored.GetUuid(), "--description",
+		w.restored.GetMark())
 	w.qm("set", "201", "--scsi20", "local:900/vm-900-disk-0.raw,backup=0", "--scsi21", "local:900/vm-900-disk-1.raw,backup=0")
 }
 

@@ -54,7 +54,8 @@ func create(t *testing.T, h *host, d *proxmox.Driver) {
 }
 
 func destroy(t *testing.T, d *proxmox.Driver) error {
-	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: drivertest.LossOf(t.Context(), d, 201), Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Loss: drivertest.LossOf(t.Context(), d, 201),
+		Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 	return err
 }
 

@@ -315,7 +315,8 @@ func TestVMWithoutPidFileMayBeRunning(t *testing.T) {
 
 func TestNamedLiftsOnlySnapshotsAndPendingChanges(t *testing.T) {
 	named := func(d *proxmox.Driver, keepSlots ...string) error {
-		_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, KeepSlots: keepSlots, Loss: drivertest.LossOf(t.Context(), d, 201),
+		_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, KeepSlots: keepSlots,
+			Loss:     drivertest.LossOf(t.Context(), d, 201),
 			Deadline: durationpb.New(20 * time.Second)}, ignoreEvents)
 		return err
 	}

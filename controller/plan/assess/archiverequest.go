@@ -35,7 +35,7 @@ func (st *State) NamesForTest(g *Guest) []string {
 	for _, v := range st.DataToTest(g) {
 		names = append(names, words.TargetOf(v))
 	}
-	for _, v := range g.Record.BackupTest.Volumes {
+	for _, v := range g.Record.Tests.Volumes {
 		names = append(names, v.GetName())
 	}
 	return names

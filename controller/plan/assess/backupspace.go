@@ -147,7 +147,7 @@ func (st *State) BackupSpace() (all []*homelabv1.BackupSpace) {
 }
 
 // addRetention adds the space that a guest's archives will need. homelab prunes after the job, so one more than the limit must fit.
-func addRetention(space *homelabv1.BackupSpace, own GuestArchives, limit int, each int64) {
+func addRetention(space *homelabv1.BackupSpace, own PrunableArchives, limit int, each int64) {
 	space.FullCopiesBytes += int64(limit) * each
 	space.RetentionBytes += int64(limit+1) * each
 	for _, a := range own.Counted {

@@ -98,7 +98,7 @@ func judgeVolume(st *State, v *records.Volume) *homelabv1.VolumeStatus {
 	found := judgeCoverage(st, *v, s)
 	v.Backups = found.series
 	if !s.GetLost() && !words.IsSetAside(s) {
-		s.Age, s.Stopped = judgeBackupAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
+		s.Age, s.Stopped = judgeArchiveAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
 		judgeSelection(st, g, v.Created, s)
 	}
 
@@ -190,14 +190,14 @@ type archiveSearch struct {
 	mismatch string                    // why a backup of the VM does not count
 
 	// These are by the key of an ArchiveList. newest lacks a storage unless its last list proves which archives are left.
-	series map[string]records.BackupSeries
+	series map[string]records.ArchiveSeries
 	newest map[string]time.Time
 }
 
 // searchArchives finds the backups of a volume. An empty slot stands for the whole VM. For a volume that is lost, the last list of
 // a storage still counts after the storage was removed, because a newly installed host lacks all its storages.
 func searchArchives(st *State, v records.Volume, host string, lost bool) archiveSearch {
-	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID), series: map[string]records.BackupSeries{}, newest: map[string]time.Time{}}
+	found := archiveSearch{doubt: whyUnlisted(st, host, v.Disk.VMID), series: map[string]records.ArchiveSeries{}, newest: map[string]time.Time{}}
 	maps.Copy(found.series, v.Backups)
 
 	record := st.Desired.Guests[v.Guest]
@@ -225,7 +225,7 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 			case !hasDisk && v.Disk.Slot != "":
 				found.mismatch = fmt.Sprintf("the backups of VM %d exclude disk %s", a.GetVmid(), v.Disk.Slot)
 			default:
-				found.add(key, list, describeBackup(st, a, list, host), list.Failure == "" && !removed && !st.Desired.Removed[list.Host])
+				found.add(key, list, describeArchive(st, a, list, host), list.Failure == "" && !removed && !st.Desired.Removed[list.Host])
 				newest = laterOf(newest, at)
 			}
 		}
@@ -234,13 +234,13 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 		}
 	}
 
-	slices.SortStableFunc(found.proven, func(a, b *homelabv1.VolumeBackup) int { return timeOfBackup(b).Compare(timeOfBackup(a)) })
+	slices.SortStableFunc(found.proven, func(a, b *homelabv1.VolumeBackup) int { return timeOfArchive(b).Compare(timeOfArchive(a)) })
 	return found
 }
 
 // add adds a backup that contains the volume. answers is false if its storage can no longer be listed.
 func (found *archiveSearch) add(key string, list records.ArchiveList, b *homelabv1.VolumeBackup, answers bool) {
-	series := found.series[key].Add(timeOfBackup(b), b.GetSameHost())
+	series := found.series[key].Add(timeOfArchive(b), b.GetSameHost())
 	series.Storage = list.Storage
 	found.series[key] = series
 
@@ -249,12 +249,12 @@ func (found *archiveSearch) add(key string, list records.ArchiveList, b *homelab
 		return
 	}
 	found.doubt = cmp.Or(found.doubt, "storage "+list.Storage+" can no longer be listed on "+list.Host)
-	if timeOfBackup(b).After(timeOfBackup(found.lastSeen)) {
+	if timeOfArchive(b).After(timeOfArchive(found.lastSeen)) {
 		found.lastSeen = b
 	}
 }
 
-func timeOfBackup(b *homelabv1.VolumeBackup) time.Time { return b.GetArchive().GetAt().AsTime() }
+func timeOfArchive(b *homelabv1.VolumeBackup) time.Time { return b.GetArchive().GetAt().AsTime() }
 
 // whyUnlisted names a backup storage of a host that has no valid list for a VMID, or returns "".
 func whyUnlisted(st *State, host string, vmid int32) string {
@@ -281,7 +281,7 @@ func isStorageRemoved(st *State, list records.ArchiveList) bool {
 	return h != nil && fact.IsYes(h.Obs.GetStoragesKnown()) && !slices.Contains(h.Storages[list.Storage].GetContent(), "backup")
 }
 
-func describeBackup(st *State, a *homelabv1.Archive, list records.ArchiveList, host string) *homelabv1.VolumeBackup {
+func describeArchive(st *State, a *homelabv1.Archive, list records.ArchiveList, host string) *homelabv1.VolumeBackup {
 	b := &homelabv1.VolumeBackup{Archive: a, Listed: timestamppb.New(list.Listed)}
 	if !list.Shared {
 		b.Host = list.Host

@@ -11,14 +11,14 @@ import (
 type SavedPath struct{ Volid, Path string }
 
 // Has reports whether the backup's file list has the target.
-func (b FileBackup) Has() bool { return b.Listed.GetExists() == homelabv1.Truth_TRUTH_YES }
+func (b VolumeArchive) Has() bool { return b.Listed.GetExists() == homelabv1.Truth_TRUTH_YES }
 
 // Lacks reports whether the backup's file list is complete, and does not have the target.
-func (b FileBackup) Lacks() bool { return b.Listed.GetExists() == homelabv1.Truth_TRUTH_NO }
+func (b VolumeArchive) Lacks() bool { return b.Listed.GetExists() == homelabv1.Truth_TRUTH_NO }
 
-// AddUnprovenBackups adds the guest's other archives that have the target's disk. They may have the volume although no record says
+// AddUnprovenArchives adds the guest's other archives that have the target's disk. They may have the volume although no record says
 // so, for example after the records were lost.
-func (st *State) AddUnprovenBackups(t *FileTarget) {
+func (st *State) AddUnprovenArchives(t *FileTarget) {
 	slot := t.Guest.allMounts().slotOf(t.Volume)
 	folder := folderBelow(t.Mount, t.Volume)
 
@@ -26,11 +26,11 @@ func (st *State) AddUnprovenBackups(t *FileTarget) {
 		list := st.Desired.Archives[key]
 		for _, a := range list.Archives {
 			_, hasDisk := a.GetDisks()[slot]
-			isKnown := slices.ContainsFunc(t.Backups, func(b FileBackup) bool { return b.Volid() == a.GetVolid() })
+			isKnown := slices.ContainsFunc(t.Archives, func(b VolumeArchive) bool { return b.Volid() == a.GetVolid() })
 			if hasDisk && !isKnown && st.kinshipOf(a, st.lineageOf(t.Guest)) != ofStranger {
-				t.Backups = append(t.Backups, FileBackup{VolumeBackup: describeBackup(st, a, list, t.Guest.Want.Host), Slot: slot, Folder: folder, Unproven: true})
+				t.Archives = append(t.Archives, VolumeArchive{VolumeBackup: describeArchive(st, a, list, t.Guest.Want.Host), Slot: slot, Folder: folder, Unproven: true})
 			}
 		}
 	}
-	slices.SortStableFunc(t.Backups, func(a, b FileBackup) int { return b.At().Compare(a.At()) })
+	slices.SortStableFunc(t.Archives, func(a, b VolumeArchive) int { return b.At().Compare(a.At()) })
 }

@@ -64,16 +64,16 @@ type FileTarget struct {
 	// Volume is the folder of the claim or the disk, and Mount the mount point of its disk. Path is below Volume, or empty.
 	Mount, Volume, Path string
 	// Backups are sorted newest first. Doubt says why there may be more.
-	Backups []FileBackup
-	Doubt   string
+	Archives []VolumeArchive
+	Doubt    string
 	// Lacking are the backups that a plan has removed from Backups, because their file lists lack the target.
-	Lacking []FileBackup
+	Lacking []VolumeArchive
 	// Failed are those that it has removed because the target has failed its test in them.
-	Failed []FileBackup
+	Failed []VolumeArchive
 }
 
-// FileBackup is a backup that has a target's volume.
-type FileBackup struct {
+// VolumeArchive is a backup that has a target's volume.
+type VolumeArchive struct {
 	*homelabv1.VolumeBackup
 	// Slot is the disk in the backup, and Folder the volume on that disk, without a leading slash.
 	Slot, Folder string
@@ -88,10 +88,10 @@ type FileBackup struct {
 }
 
 // At returns when the backup began.
-func (b FileBackup) At() time.Time { return timeOfBackup(b.VolumeBackup) }
+func (b VolumeArchive) At() time.Time { return timeOfArchive(b.VolumeBackup) }
 
 // Volid returns the volume id of the backup's archive.
-func (b FileBackup) Volid() string { return b.GetArchive().GetVolid() }
+func (b VolumeArchive) Volid() string { return b.GetArchive().GetVolid() }
 
 // FullPath returns the target's path in its guest.
 func (t *FileTarget) FullPath() string { return path.Join(t.Volume, t.Path) }
@@ -150,9 +150,9 @@ func volumeTarget(st *State, name, below string, v records.Volume, earlier []rec
 
 	mounts := g.allMounts()
 	t := &FileTarget{Name: name, Guest: g, Claim: v.Claim, Volume: path.Clean(v.Path), Path: below, Mount: cmp.Or(mounts[mounts.slotOf(v.Path)], "/")}
-	t.addBackups(st, v, false)
+	t.addArchives(st, v, false)
 	for _, old := range earlier {
-		t.addBackups(st, old, true)
+		t.addArchives(st, old, true)
 	}
 	return t, blocker.Reason{}
 }
@@ -170,7 +170,7 @@ func findGuestTarget(st *State, name, guest, folder string) (*FileTarget, blocke
 		disk.Path = mounts[slot]
 		disk.Mount = mounts[slot]
 		t := &FileTarget{Name: name, Guest: g, Mount: disk.Mount, Volume: disk.Path, Path: below}
-		t.addBackups(st, disk, false)
+		t.addArchives(st, disk, false)
 		return t, blocker.Reason{}
 	}
 
@@ -183,8 +183,8 @@ func findGuestTarget(st *State, name, guest, folder string) (*FileTarget, blocke
 		seeVolumes, remediation.Manual("for other files, see "+words.FilesWithoutHomelab))
 }
 
-// addBackups adds the backups of a volume.
-func (t *FileTarget) addBackups(st *State, v records.Volume, ofDeleted bool) {
+// addArchives adds the backups of a volume.
+func (t *FileTarget) addArchives(st *State, v records.Volume, ofDeleted bool) {
 	if len(v.Periods) == 0 {
 		return
 	}
@@ -198,15 +198,15 @@ func (t *FileTarget) addBackups(st *State, v records.Volume, ofDeleted bool) {
 	t.Doubt = cmp.Or(t.Doubt, found.doubt, found.mismatch)
 	for _, b := range found.proven {
 		// A volume may have been created again for the folder of a deleted one.
-		isSame := func(other FileBackup) bool {
+		isSame := func(other VolumeArchive) bool {
 			return other.Volid() == b.GetArchive().GetVolid() && other.Folder == folder
 		}
-		if !slices.ContainsFunc(t.Backups, isSame) {
+		if !slices.ContainsFunc(t.Archives, isSame) {
 			saved := SavedPath{b.GetArchive().GetVolid(), path.Join(v.Path, t.Path)}
-			t.Backups = append(t.Backups, FileBackup{VolumeBackup: b, Slot: v.Disk.Slot, Folder: folder, OfDeleted: ofDeleted, Saved: saved})
+			t.Archives = append(t.Archives, VolumeArchive{VolumeBackup: b, Slot: v.Disk.Slot, Folder: folder, OfDeleted: ofDeleted, Saved: saved})
 		}
 	}
-	slices.SortStableFunc(t.Backups, func(a, b FileBackup) int { return b.At().Compare(a.At()) })
+	slices.SortStableFunc(t.Archives, func(a, b VolumeArchive) int { return b.At().Compare(a.At()) })
 }
 
 // folderBelow returns a folder's path from the mount point of its disk, without a leading slash.

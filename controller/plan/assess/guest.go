@@ -38,7 +38,7 @@ type Guest struct {
 	Lost      *LostVM              // its last VM, if that is on a removed host where the Spec no longer wants it
 	// Renumbered are its VMs that Proxmox has restored under other VMIDs.
 	Renumbered []inventory.RenumberedVM
-	Backup     *SavedVM // its newest backup, if it has no VM
+	Archive    *GuestArchive // its newest archive, if it has no VM
 	Condition  Condition
 	Uses       UsedAddresses
 	CutOff     bool // its old network is gone; see cutoff.go
@@ -90,8 +90,8 @@ func specGuest(st *State, name string) *Guest {
 	findLost(st, g)
 	findPlaceholder(st, g)
 	classifyGuest(st, g)
-	g.Backup = findBackup(st, g)
-	if g.IsCopyOlderThanBackup() {
+	g.Archive = findArchive(st, g)
+	if g.IsCopyOlderThanArchive() {
 		g.Blocked = explainOldCopy(st, g)
 	}
 	if op := st.Desired.Operation; g.Record.Stale && (op.Deletes() || op.Recreates()) {

@@ -50,8 +50,8 @@ func (st *State) originOf(a *homelabv1.Archive, g *Guest, s jobStorage) origin {
 	return notProven
 }
 
-// GuestArchives are the archives that homelab has made of one guest, on the storage of its job. Each list is sorted newest first.
-type GuestArchives struct {
+// PrunableArchives are the archives that homelab has made of one guest, on the storage of its job. Each list is sorted newest first.
+type PrunableArchives struct {
 	Guest *Guest
 	// Host lists the archives.
 	Host *inventory.Host
@@ -61,7 +61,7 @@ type GuestArchives struct {
 
 // OwnArchives returns the archives of each guest of the job, as the last list has them. held are the volume ids that must stay for
 // other reasons.
-func (j *BackupJob) OwnArchives(st *State, held []string) (all []GuestArchives) {
+func (j *BackupJob) OwnArchives(st *State, held []string) (all []PrunableArchives) {
 	for _, g := range j.Guests {
 		if len(st.Fleet.Ours[g.Name]) > 1 || j.IsTagCopied(st, g) { // the archives of two VMs or two jobs would look alike
 			continue
@@ -71,8 +71,8 @@ func (j *BackupJob) OwnArchives(st *State, held []string) (all []GuestArchives) 
 	return all
 }
 
-func (j *BackupJob) sortArchives(st *State, g *Guest, held []string) GuestArchives {
-	own := GuestArchives{Guest: g, Host: j.hostOf(g)}
+func (j *BackupJob) sortArchives(st *State, g *Guest, held []string) PrunableArchives {
+	own := PrunableArchives{Guest: g, Host: j.hostOf(g)}
 	storage := j.storageOf(st, g)
 	manual := 0
 	for _, a := range storage.archives(g.VMID) {
@@ -95,7 +95,7 @@ func (j *BackupJob) sortArchives(st *State, g *Guest, held []string) GuestArchiv
 }
 
 // Surplus returns the archives that none of the retentions keeps.
-func (own GuestArchives) Surplus(zone *time.Location, retentions ...backupjob.Retention) []*homelabv1.Archive {
+func (own PrunableArchives) Surplus(zone *time.Location, retentions ...backupjob.Retention) []*homelabv1.Archive {
 	surplus := slices.Clone(own.Counted)
 	for _, r := range retentions {
 		unkept := map[*homelabv1.Archive]bool{}

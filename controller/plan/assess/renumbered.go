@@ -23,16 +23,16 @@ func explainRenumbered(g *Guest) blocker.Reason {
 		remediation.Apply.To("to take the VM back"))
 }
 
-// IsCopyOlderThanBackup reports whether a guest awaits the take-back of a VM that is not known to have been restored after the guest's
+// IsCopyOlderThanArchive reports whether a guest awaits the take-back of a VM that is not known to have been restored after the guest's
 // newest backup. Such a VM may be left from a trial.
-func (g *Guest) IsCopyOlderThanBackup() bool {
-	return g.Backup != nil && g.AwaitsTakeBack() && g.Renumbered[0].VM.GetLastRestore().AsTime().Before(g.Backup.GetAt().AsTime())
+func (g *Guest) IsCopyOlderThanArchive() bool {
+	return g.Archive != nil && g.AwaitsTakeBack() && g.Renumbered[0].VM.GetLastRestore().AsTime().Before(g.Archive.GetAt().AsTime())
 }
 
 func explainOldCopy(st *State, g *Guest) blocker.Reason {
 	at := g.Renumbered[0]
 	vmid := at.VM.GetVmid()
-	return blocker.Refused(fmt.Sprintf("VM %d on %s is a restored copy of this guest, and may lack the data in %s", vmid, at.Host, st.DescribeBackup(g))).With(
+	return blocker.Refused(fmt.Sprintf("VM %d on %s is a restored copy of this guest, and may lack the data in %s", vmid, at.Host, st.DescribeArchive(g))).With(
 		remediation.OnHost(at.Host, "to restore that backup, first delete the copy with all its files", "qm destroy %d", vmid).Then(remediation.Apply),
 		remediation.Adopt.To("to use the copy instead", g.Name, "--vmid", fmt.Sprint(vmid)))
 }

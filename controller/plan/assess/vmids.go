@@ -45,9 +45,9 @@ func assignVMIDs(st *State, taken map[int32]bool) {
 // vmidForRestore returns the VMID for the restore of a guest's backup: the one that the guest had, if that is free.
 func vmidForRestore(st *State, g *Guest) int32 {
 	claims := vmidClaimsOf(st)
-	for _, vmid := range []int32{g.Record.VMID, g.Backup.GetVmid()} {
+	for _, vmid := range []int32{g.Record.VMID, g.Archive.GetVmid()} {
 		hadIt := func(other *Guest) bool { // standalone hosts can have the same VMID
-			restoresFirst := other.Name < g.Name && other.Backup != nil && other.Backup.GetVmid() == vmid
+			restoresFirst := other.Name < g.Name && other.Archive != nil && other.Archive.GetVmid() == vmid
 			return restoresFirst || (other.Name != g.Name && other.Record.VMID == vmid)
 		}
 		if vmid != 0 && g.Want.VMID == 0 && !slices.ContainsFunc(st.Guests, hadIt) && !checkVMIDConflict(st, claims, g, vmid).Blocks() {
@@ -93,8 +93,8 @@ func takenVMIDs(st *State) map[int32]bool {
 		if g.Want.VMID != 0 {
 			taken[int32(g.Want.VMID)] = true
 		}
-		if g.Backup != nil {
-			taken[g.Backup.GetVmid()] = true
+		if g.Archive != nil {
+			taken[g.Archive.GetVmid()] = true
 		}
 	}
 	return taken

@@ -42,8 +42,8 @@ func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	return "", blocker.Reason{}
 }
 
-// RestoreBackupFix returns the fix that gets a guest's lost volumes or VM back from the newest backup, or the zero Fix.
-func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
+// RestoreArchiveFix returns the fix that gets a guest's lost volumes or VM back from the newest backup, or the zero Fix.
+func (st *State) RestoreArchiveFix(g *Guest) remediation.Fix {
 	lost := slices.DeleteFunc(st.Losses(g), func(v *homelabv1.VolumeStatus) bool { return v.GetBackup() == nil })
 	if len(lost) == 0 || g.Restored() || (g.Blocked.Blocks() && !g.hasLostVM()) {
 		return remediation.Fix{}
@@ -53,7 +53,7 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 	}
 
 	v := slices.MaxFunc(lost, func(a, b *homelabv1.VolumeStatus) int {
-		return timeOfBackup(a.GetBackup()).Compare(timeOfBackup(b.GetBackup()))
+		return timeOfArchive(a.GetBackup()).Compare(timeOfArchive(b.GetBackup()))
 	})
 	a := v.GetBackup().GetArchive()
 	storage := parse.Storage(a.GetVolid())
@@ -64,15 +64,15 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 		return remediation.Manual("check that the restore on " + at.Host + " has finished").FollowedBy(onHostFix(st, g, at.Host, reclaimFix(st, g, a, at.VM.GetVmid())))
 	}
 
-	h := hostWithBackup(st, g, v)
+	h := hostWithArchive(st, g, v)
 	if h == nil {
 		return remediation.Manual(what + ", " + a.GetVolid() + "; add or enable storage " + storage + " in Proxmox").Then(remediation.Status)
 	}
 	if st.Desired.Removed[v.GetHost()] && h.Storages[a.GetDisks()[v.GetSlot()]].GetShared() {
 		return keepSharedDisksFix(st, g, h)
 	}
-	if g.Backup != nil && st.HasLostData(g) && whyNotTrusted(g) == "" {
-		return onHostFix(st, g, h.Name, remediation.Apply.To("to restore the VM from "+st.DescribeBackup(g)))
+	if g.Archive != nil && st.HasLostData(g) && whyNotTrusted(g) == "" {
+		return onHostFix(st, g, h.Name, remediation.Apply.To("to restore the VM from "+st.DescribeArchive(g)))
 	}
 
 	fix := remediation.Manual(what + "; keep that archive")
@@ -91,8 +91,8 @@ func (st *State) RestoreBackupFix(g *Guest) remediation.Fix {
 	return fix.FollowedBy(restoreFilesFix(g, lost))
 }
 
-// hostWithBackup returns a host that can read a volume's backup, preferably the guest's, or nil.
-func hostWithBackup(st *State, g *Guest, v *homelabv1.VolumeStatus) *inventory.Host {
+// hostWithArchive returns a host that can read a volume's backup, preferably the guest's, or nil.
+func hostWithArchive(st *State, g *Guest, v *homelabv1.VolumeStatus) *inventory.Host {
 	b := v.GetBackup()
 	listed := v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP
 	for _, h := range append([]*inventory.Host{g.Host}, st.Fleet.SortedHosts...) {

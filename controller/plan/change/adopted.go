@@ -14,8 +14,8 @@ func DiffSystemDisk(want *homelabv1.Hardware, have *homelabv1.Disk) []*homelabv1
 	var l changeList
 	d := want.GetSystemDisk()
 	l.compareDisk("disk", &homelabv1.Disk{Slot: have.GetSlot(), SizeBytes: d.GetSizeBytes(), Options: mergeSettings(d.GetOptions(), have.GetOptions(), nil)}, have)
-	if hasBackup(have) {
-		l.addIfDifferent(have.GetSlot()+".backup", "backup", backupText(nil, have), backupText(want, d))
+	if hasArchive(have) {
+		l.addIfDifferent(have.GetSlot()+".backup", "backup", archiveText(nil, have), archiveText(want, d))
 	}
 	return l.changes
 }

@@ -29,40 +29,40 @@ func setBackups(h *homelabv1.Hardware, g *spec.Guest) {
 		return
 	}
 	for i, d := range allDisks(h) {
-		d.Backup = backupOf(g.Excludes(keys[i]))
+		d.Backup = archiveOf(g.Excludes(keys[i]))
 	}
 }
 
 // resetBackups gives the guest's value to the disks that had their own in applied.
 func resetBackups(t, applied *homelabv1.Hardware) {
 	for _, d := range allDisks(t) {
-		if !hasBackup(d) && hasBackup(findDisk(allDisks(applied), d.GetSlot())) {
-			d.Backup = backupOf(t.GetExcludeFromBackup())
+		if !hasArchive(d) && hasArchive(findDisk(allDisks(applied), d.GetSlot())) {
+			d.Backup = archiveOf(t.GetExcludeFromBackup())
 		}
 	}
 }
 
-func hasBackup(d *homelabv1.Disk) bool { return d.GetBackup() != homelabv1.Backup_BACKUP_UNSPECIFIED }
+func hasArchive(d *homelabv1.Disk) bool { return d.GetBackup() != homelabv1.Backup_BACKUP_UNSPECIFIED }
 
-func backupOf(exclude bool) homelabv1.Backup {
+func archiveOf(exclude bool) homelabv1.Backup {
 	if exclude {
 		return homelabv1.Backup_BACKUP_EXCLUDE
 	}
 	return homelabv1.Backup_BACKUP_INCLUDE
 }
 
-// compareBackups compares what backups include. A driver that reports no Backup of a disk cannot set it either.
-func (l *changeList) compareBackups(target, have *homelabv1.Hardware) {
-	if !hasBackup(target.GetSystemDisk()) {
-		l.addIfDifferent("backup", "backup", backupText(have, nil), backupText(target, nil))
+// compareArchives compares what backups include. A driver that reports no Backup of a disk cannot set it either.
+func (l *changeList) compareArchives(target, have *homelabv1.Hardware) {
+	if !hasArchive(target.GetSystemDisk()) {
+		l.addIfDifferent("backup", "backup", archiveText(have, nil), archiveText(target, nil))
 	}
 	for _, d := range allDisks(target) {
 		h := findDisk(allDisks(have), d.GetSlot())
-		from := backupText(have, h)
-		to := backupText(target, d)
+		from := archiveText(have, h)
+		to := archiveText(target, d)
 		switch {
-		case h == nil || !hasBackup(d) || from == to:
-		case hasBackup(h):
+		case h == nil || !hasArchive(d) || from == to:
+		case hasArchive(h):
 			l.addIfDifferent(d.GetSlot()+".backup", "backup", from, to)
 		default:
 			l.add(d.GetSlot()+".backup", from, to, homelabv1.ChangeCost_CHANGE_COST_REFUSED)
@@ -70,8 +70,8 @@ func (l *changeList) compareBackups(target, have *homelabv1.Hardware) {
 	}
 }
 
-func backupText(h *homelabv1.Hardware, d *homelabv1.Disk) string {
-	if inherited := !hasBackup(d) && h.GetExcludeFromBackup(); inherited || d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE {
+func archiveText(h *homelabv1.Hardware, d *homelabv1.Disk) string {
+	if inherited := !hasArchive(d) && h.GetExcludeFromBackup(); inherited || d.GetBackup() == homelabv1.Backup_BACKUP_EXCLUDE {
 		return string(spec.BackupExclude)
 	}
 	return string(spec.BackupInclude)

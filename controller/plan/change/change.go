@@ -43,7 +43,7 @@ func Diff(target, have *homelabv1.Hardware) []*homelabv1.Change {
 	l.addIfDifferent("tags", "tags", joinSortedWords(have.GetTags()), joinSortedWords(target.GetTags()))
 	l.compareOptions("options", "options.", target.GetOptions(), have.GetOptions())
 	l.addIfDifferent("onboot", "onboot", strconv.FormatBool(have.GetOnboot()), strconv.FormatBool(target.GetOnboot()))
-	l.compareBackups(target, have)
+	l.compareArchives(target, have)
 	return l.changes
 }
 

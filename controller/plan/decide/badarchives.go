@@ -10,23 +10,23 @@ import (
 // addEarlierRestore names the archive that takes the place of the newest one, if the unpacking proves that to be damaged.
 func addEarlierRestore(p *planner, g *assess.Guest, d *Decision) {
 	earlier := *g
-	earlier.Backup = p.FindEarlierBackup(g)
-	if earlier.Backup == nil {
+	earlier.Archive = p.FindEarlierArchive(g)
+	if earlier.Archive == nil {
 		return
 	}
 
 	other, reason := newVMRestore(p, &earlier)
 	if !reason.Blocks() && other.Guest.VMID == d.Guest.VMID && other.Guest.UUID == d.Guest.UUID {
 		d.EarlierVMRestore = other.VMRestore
-		d.Reason += "; if that is damaged, from " + p.DescribeBackup(&earlier)
+		d.Reason += "; if that is damaged, from " + p.DescribeArchive(&earlier)
 	}
 }
 
 // warnOfFailedVolumes names the volumes that come back as they have failed their test. The other volumes are better in a newer archive.
 func warnOfFailedVolumes(p *planner, g *assess.Guest) {
-	for _, t := range p.BackupTestsOf(g) {
+	for _, t := range p.TestsOf(g) {
 		hasFailed := t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !t.GetArchiveDamaged()
-		if hasFailed && g.Backup.GetAt().AsTime().After(t.GetGood().GetAt().AsTime()) {
+		if hasFailed && g.Archive.GetAt().AsTime().After(t.GetGood().GetAt().AsTime()) {
 			goBack, _ := words.FailedTestFixes(t, p.Now)
 			p.note(g, blocker.Warning(t.GetName()+" has failed its last test: "+t.GetReason()).With(goBack))
 		}

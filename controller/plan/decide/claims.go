@@ -64,7 +64,7 @@ func fateOfDataDisk(p *planner, d *Decision, slot string) blocker.Reason {
 	switch op := p.Desired.Operation; {
 	case d.Kind == Delete && op != nil && op.DataDisks:
 		claims, _ := claimsOnDisk(p, g, slot)
-		return blocker.Warning("they are destroyed too" + describeBackups(p, claims))
+		return blocker.Warning("they are destroyed too" + describeArchives(p, claims))
 	case d.Kind == Delete && op.Is(assess.OpDestroy):
 		return blocker.Warning(inPlaceholder + ", but a new cluster will not know them").With(remediation.RestoreSnapshot("to get them back later"))
 	case d.Kind == Delete:
@@ -114,6 +114,7 @@ func warnOfDestroyedClaims(p *planner, guest, host string, vmid int32) {
 		claims = append(claims, words.VolumeName(v))
 	}
 	if len(claims) > 0 {
-		p.noteOn(guest, host, blocker.Warning(fmt.Sprintf("VM %d has the files of %s, which afterwards only a backup can bring back%s", vmid, strings.Join(claims, ", "), describeBackups(p, claims))))
+		p.noteOn(guest, host, blocker.Warning(fmt.Sprintf("VM %d has the files of %s, which afterwards only a backup can bring back%s", vmid,
+			strings.Join(claims, ", "), describeArchives(p, claims))))
 	}
 }

@@ -15,9 +15,9 @@
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
 //   - The life of a VM: create, restorevm, room, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
 //     and destruction, which checks every removal of a guest's VM.
-//   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, backups, backupjob, pruning, oldstorages.
-//   - Files from backups: files, filebackups, backuptest.
-//   - k3s: cluster (creating it and discarding it), restore, join, leave, nodes, k3supdate, etcd.
+//   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, oldstorages.
+//   - Archives: archives, backupjob, pruning, writearchive, archivetest, restorevm, and for files: files, volumearchives, filemembers.
+//   - k3s: cluster (creating it and discarding it), restorecluster, join, leave, nodes, k3supdate, etcd.
 //   - Maintenance: update (of packages), hostupdate, drain.
 package decide
 

@@ -283,7 +283,7 @@ func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homela
 	for i, text := range lost {
 		text += "; this data is destroyed too"
 		if i == len(lost)-1 {
-			text += describeBackups(p, l.GetClaims())
+			text += describeArchives(p, l.GetClaims())
 		}
 		warn(text)
 	}

@@ -25,7 +25,7 @@ type restoreSet struct {
 	named []string   // the claims that are targets
 	added []string
 	// nights are the requested backups near which all these claims have one, newest first.
-	nights []assess.FileBackup
+	nights []assess.VolumeArchive
 }
 
 // CheckMembers returns why the targets of a restore of files must not go back without further claims of the members. The warnings
@@ -52,33 +52,33 @@ func CheckMembers(st *assess.State, members []*homelabv1.ClaimUser) (refusal blo
 			human.Enumerate(set.named), human.Enumerate(set.added))
 		return blocker.Refused(text).With(set.commandFix()), warnings
 	}
-	return set.checkOneBackupPerPod(members), warnings
+	return set.checkOneArchivePerPod(members), warnings
 }
 
 func newRestoreSet(p *planner, req *assess.FilesRequest) (*restoreSet, blocker.Reason) {
 	set := &restoreSet{p: p, req: req}
 	targets, reason := findFileTargets(p, req.Targets)
 	if !reason.Blocks() && !req.Undo {
-		set.work, reason = chooseFileBackups(p, req, targets)
+		set.work, reason = chooseVolumeArchives(p, req, targets)
 	}
 
 	for _, t := range targets {
 		if t.Claim != "" && t.Path == "" {
 			set.named = append(set.named, t.Claim)
 		}
-		set.nights = append(set.nights, xslices.Filter(t.Backups, func(b assess.FileBackup) bool { return isRequested(req, b) })...)
+		set.nights = append(set.nights, xslices.Filter(t.Archives, func(b assess.VolumeArchive) bool { return isRequested(req, b) })...)
 	}
 	for _, t := range targets {
-		set.nights = nightsWithBackup(set.nights, t)
+		set.nights = nightsWithArchive(set.nights, t)
 	}
 
-	slices.SortStableFunc(set.nights, func(a, b assess.FileBackup) int { return b.At().Compare(a.At()) })
+	slices.SortStableFunc(set.nights, func(a, b assess.VolumeArchive) int { return b.At().Compare(a.At()) })
 	return set, reason
 }
 
-func nightsWithBackup(nights []assess.FileBackup, t *assess.FileTarget) []assess.FileBackup {
-	return xslices.Filter(nights, func(night assess.FileBackup) bool {
-		return slices.ContainsFunc(t.Backups, func(b assess.FileBackup) bool { return b.At().Sub(night.At()).Abs() <= sameNight })
+func nightsWithArchive(nights []assess.VolumeArchive, t *assess.FileTarget) []assess.VolumeArchive {
+	return xslices.Filter(nights, func(night assess.VolumeArchive) bool {
+		return slices.ContainsFunc(t.Archives, func(b assess.VolumeArchive) bool { return b.At().Sub(night.At()).Abs() <= sameNight })
 	})
 }
 
@@ -140,10 +140,10 @@ func (s *restoreSet) tryAdd(claims []string) bool {
 			continue
 		}
 
-		if !hasFrom(s.req) && selectBackups(s.p, s.req, t).Blocks() { // with --from, it would add unproven backups
+		if !hasFrom(s.req) && selectArchives(s.p, s.req, t).Blocks() { // with --from, it would add unproven backups
 			return false
 		}
-		if nights = nightsWithBackup(nights, t); len(nights) == 0 {
+		if nights = nightsWithArchive(nights, t); len(nights) == 0 {
 			return false
 		}
 	}
@@ -153,11 +153,11 @@ func (s *restoreSet) tryAdd(claims []string) bool {
 	return true
 }
 
-// checkOneBackupPerPod refuses to take the claims of an operator's pod from two backups of its VM, which may be from the same night.
-func (s *restoreSet) checkOneBackupPerPod(members []*homelabv1.ClaimUser) blocker.Reason {
+// checkOneArchivePerPod refuses to take the claims of an operator's pod from two backups of its VM, which may be from the same night.
+func (s *restoreSet) checkOneArchivePerPod(members []*homelabv1.ClaimUser) blocker.Reason {
 	for _, m := range xslices.Filter(members, (*homelabv1.ClaimUser).GetOfOperator) {
 		own := xslices.Filter(s.work, func(w fileWork) bool { return w.Path == "" && slices.Contains(m.GetClaims(), w.Claim) })
-		if archives := groupWork(own, func(w fileWork) string { return w.backup.Volid() }); len(archives) > 1 {
+		if archives := groupWork(own, func(w fileWork) string { return w.archive.Volid() }); len(archives) > 1 {
 			text := "the claims of pod " + m.GetPod() + " are only valid together, but would come from different backups"
 			return blocker.Refused(text).With(remediation.ListBackups.To("choose a backup with --from; to see the backups", own[0].Claim))
 		}

@@ -16,41 +16,41 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// selectBackups leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it,
+// selectArchives leaves a target the backups that its restore may use. Without --from, those are all that are not known to lack it,
 // and in which it has not failed a test.
-func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
-	for i, b := range t.Backups {
-		t.Backups[i].Listed = req.Listed[b.Saved]
-		t.Backups[i].Indexed = slices.Contains(req.Indexed, b.Volid())
+func selectArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget) blocker.Reason {
+	for i, b := range t.Archives {
+		t.Archives[i].Listed = req.Listed[b.Saved]
+		t.Archives[i].Indexed = slices.Contains(req.Indexed, b.Volid())
 	}
 
 	if hasFrom(req) {
-		if !slices.ContainsFunc(t.Backups, func(b assess.FileBackup) bool { return isRequested(req, b) }) {
-			p.AddUnprovenBackups(t)
+		if !slices.ContainsFunc(t.Archives, func(b assess.VolumeArchive) bool { return isRequested(req, b) }) {
+			p.AddUnprovenArchives(t)
 		}
 		return blocker.Reason{}
 	}
 
-	for _, b := range t.Backups {
+	for _, b := range t.Archives {
 		if b.Lacks() {
 			t.Lacking = append(t.Lacking, b)
 		}
 	}
-	t.Backups = slices.DeleteFunc(t.Backups, assess.FileBackup.Lacks)
+	t.Archives = slices.DeleteFunc(t.Archives, assess.VolumeArchive.Lacks)
 
 	tests := p.TestsOfTarget(t)
-	hasFailed := func(b assess.FileBackup) bool {
+	hasFailed := func(b assess.VolumeArchive) bool {
 		return slices.ContainsFunc(tests, func(test *homelabv1.VolumeTest) bool {
 			return words.OutcomeIn(test, b.Volid()) == homelabv1.TestOutcome_TEST_OUTCOME_FAILED
 		})
 	}
-	t.Failed = xslices.Filter(t.Backups, func(b assess.FileBackup) bool { return hasFailed(b) })
-	t.Backups = slices.DeleteFunc(t.Backups, hasFailed)
+	t.Failed = xslices.Filter(t.Archives, func(b assess.VolumeArchive) bool { return hasFailed(b) })
+	t.Archives = slices.DeleteFunc(t.Archives, hasFailed)
 
 	switch {
-	case len(t.Backups) == 0 && len(t.Failed) > 0:
-		return blocker.Refused("each backup that may have " + t.Name + " has failed its test").With(useFailedBackup(t))
-	case len(t.Backups) > 0 || len(t.Lacking) == 0:
+	case len(t.Archives) == 0 && len(t.Failed) > 0:
+		return blocker.Refused("each backup that may have " + t.Name + " has failed its test").With(useFailedArchive(t))
+	case len(t.Archives) > 0 || len(t.Lacking) == 0:
 		return blocker.Reason{}
 	}
 
@@ -59,22 +59,24 @@ func selectBackups(p *planner, req *assess.FilesRequest, t *assess.FileTarget) b
 		remediation.RestoreFiles.To("to search the newest backup anyway", t.Name, "--from", path.Base(t.Lacking[0].Volid())))
 }
 
-func useFailedBackup(t *assess.FileTarget) remediation.Fix {
+func useFailedArchive(t *assess.FileTarget) remediation.Fix {
 	return remediation.RestoreFiles.To("to use a failed backup anyway", t.Name, "--from", path.Base(t.Failed[0].Volid()))
 }
 
 // noteFailedTests names the newer backups that were skipped, and warns of a backup that was made after one that has failed.
 func noteFailedTests(p *planner, w fileWork) {
-	skipped := xslices.Without(w.Failed, func(b assess.FileBackup) bool { return b.At().Before(w.backup.At()) })
+	skipped := xslices.Without(w.Failed, func(b assess.VolumeArchive) bool { return b.At().Before(w.archive.At()) })
 	if len(skipped) > 0 {
-		p.note(w.Guest, blocker.Warning("skipped, because "+w.Name+" has failed its test there: the backup of "+listBackupTimes(p, skipped)).With(useFailedBackup(w.FileTarget)))
+		p.note(w.Guest, blocker.Warning("skipped, because "+w.Name+" has failed its test there: the backup of "+listArchiveTimes(p, skipped)).With(
+			useFailedArchive(w.FileTarget)))
 	}
 
 	for _, test := range p.TestsOfTarget(w.FileTarget) {
 		good := test.GetGood()
 		filesAreFaulty := test.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !test.GetArchiveDamaged()
-		if filesAreFaulty && good != nil && w.backup.At().After(good.GetAt().AsTime()) {
-			text := fmt.Sprintf("the backup of %s may have the same fault as the one in which %s has failed its test: %s", p.FormatTime(w.backup.At()), test.GetName(), test.GetReason())
+		if filesAreFaulty && good != nil && w.archive.At().After(good.GetAt().AsTime()) {
+			text := fmt.Sprintf("the backup of %s may have the same fault as the one in which %s has failed its test: %s", p.FormatTime(w.archive.At()),
+				test.GetName(), test.GetReason())
 			p.note(w.Guest, blocker.Warning(text).With(remediation.RestoreFiles.To("to use the backup that has passed", w.Name, "--from", path.Base(good.GetVolid()))))
 		}
 	}
@@ -88,7 +90,7 @@ func preferIndexed(req *assess.FilesRequest, choices [][]fileWork) []fileWork {
 	}
 
 	isAsGood := func(w, than fileWork) bool {
-		return w.backup.Indexed && hasSameVersion(w.backup, than.backup)
+		return w.archive.Indexed && hasSameVersion(w.archive, than.archive)
 	}
 	for _, choice := range choices {
 		if slices.EqualFunc(choice, newest, isAsGood) {
@@ -100,17 +102,17 @@ func preferIndexed(req *assess.FilesRequest, choices [][]fileWork) []fileWork {
 
 // hasSameVersion reports whether an earlier backup has the target as a later one has it. A list is made after its backup's snapshot,
 // so it proves nothing about a file that has changed in between.
-func hasSameVersion(earlier, later assess.FileBackup) bool {
+func hasSameVersion(earlier, later assess.VolumeArchive) bool {
 	return earlier.Has() && proto.Equal(earlier.Listed, later.Listed) && earlier.Listed.GetChanged().AsTime().Before(earlier.At())
 }
 
 // noteVersion says what the file lists know about the backup that was chosen for a target.
 func noteVersion(p *planner, w fileWork) {
-	b := w.backup
-	newest := w.Backups[0]
+	b := w.archive
+	newest := w.Archives[0]
 	when := p.FormatTime(b.At())
 
-	listed := slices.IndexFunc(w.Backups, assess.FileBackup.Has)
+	listed := slices.IndexFunc(w.Archives, assess.VolumeArchive.Has)
 	switch {
 	case b.Has() && b.Volid() == newest.Volid() && len(w.Failed) == 0:
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("the backup of %s has the newest version of %s (%s)", when, w.Name, human.Size(b.Listed.GetBytes()))))
@@ -119,9 +121,10 @@ func noteVersion(p *planner, w fileWork) {
 			when, w.Name, p.FormatTime(newest.At()))))
 	case !b.Has() && listed >= 0:
 		p.note(w.Guest, blocker.Info(fmt.Sprintf("it is unknown whether the backup of %s has %s", when, w.Name)).With(
-			remediation.RestoreFiles.To("to use the newest backup that is known to have it", w.Name, "--from", path.Base(w.Backups[listed].Volid()))))
-	case len(w.Backups) > 1:
-		p.note(w.Guest, blocker.Info(fmt.Sprintf("%d backups may have %s", len(w.Backups), w.Name)).With(remediation.ListBackups.To("to choose another one for --from", w.Name)))
+			remediation.RestoreFiles.To("to use the newest backup that is known to have it", w.Name, "--from", path.Base(w.Archives[listed].Volid()))))
+	case len(w.Archives) > 1:
+		p.note(w.Guest, blocker.Info(fmt.Sprintf("%d backups may have %s", len(w.Archives), w.Name)).With(
+			remediation.ListBackups.To("to choose another one for --from", w.Name)))
 	}
 
 	if len(w.Lacking) > 0 && w.Lacking[0].At().After(newest.At()) {
@@ -133,9 +136,9 @@ func noteVersion(p *planner, w fileWork) {
 func warnOfMissingTarget(p *planner, w fileWork) {
 	seeOthers := remediation.ListBackups.To("to see which backups have it", w.Name)
 	switch {
-	case w.backup.Lacks():
+	case w.archive.Lacks():
 		p.note(w.Guest, blocker.Warning("the backup's list of files does not have "+w.Name).With(seeOthers))
-	case w.backup.Unproven:
+	case w.archive.Unproven:
 		p.note(w.Guest, blocker.Warning("the backup is not known to have the volume of "+w.Name).With(seeOthers))
 	}
 }

@@ -117,7 +117,7 @@ func warnOfEmptyDisks(p *planner, g *assess.Guest, slots []string) {
 	}
 
 	noteLostVolumes(p, g)
-	p.note(g, blocker.Warning(text+describeBackups(p, claims)))
+	p.note(g, blocker.Warning(text+describeArchives(p, claims)))
 	p.requireConfirmation(g.Name)
 }
 

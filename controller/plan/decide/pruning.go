@@ -45,7 +45,7 @@ func pruneArchives(p *planner, op assess.Operation) {
 }
 
 // addSurplus adds a guest's archives to what a step does.
-func addSurplus(pruning *homelabv1.ArchivePruning, own assess.GuestArchives, surplus []*homelabv1.Archive) {
+func addSurplus(pruning *homelabv1.ArchivePruning, own assess.PrunableArchives, surplus []*homelabv1.Archive) {
 	for _, a := range own.Released {
 		pruning.Releases = append(pruning.Releases, asJudged(a))
 	}
@@ -82,14 +82,16 @@ func noteRetention(p *planner, j *assess.BackupJob) {
 	if j.HasOwnersRetention() {
 		if p.Spec.Backups.Retention != "" {
 			text := fmt.Sprintf("backups.retention has no effect, because the job has its own retention, by which Proxmox keeps %s", j.Retention())
-			p.noteHost(j.Host.Name, blocker.Warning(text).With(remediation.Manual("to let homelab prune, set the job's retention to \"keep all\" in Proxmox, under Datacenter > Backup")))
+			p.noteHost(j.Host.Name, blocker.Warning(text).With(
+				remediation.Manual("to let homelab prune, set the job's retention to \"keep all\" in Proxmox, under Datacenter > Backup")))
 		}
 		return
 	}
 
 	for _, g := range j.Guests {
 		if j.IsTagCopied(p.State, g) {
-			p.note(g, blocker.Warning("its archives are not pruned, because another job has the tag of homelab's job").With(remediation.Manual("remove the tag from that job's notes in Proxmox")))
+			p.note(g, blocker.Warning("its archives are not pruned, because another job has the tag of homelab's job").With(
+				remediation.Manual("remove the tag from that job's notes in Proxmox")))
 		}
 	}
 	if j.Retention() != j.RecordedRetention() || p.Desired.Recovered {

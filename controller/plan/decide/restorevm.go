@@ -27,7 +27,7 @@ func restoreLostVMs(p *planner) bool {
 
 	var blocked []*assess.Guest
 	for _, g := range p.guests {
-		if !wantsBackup(p, g) {
+		if !wantsArchive(p, g) {
 			continue
 		}
 		if d, reason := newVMRestore(p, g); reason.Blocks() {
@@ -60,25 +60,26 @@ func restoresOnlyServerBesideWorker(p *planner) bool {
 	return len(p.servers) == 1 && p.has(p.servers[0], RestoreVM) && slices.ContainsFunc(p.guests, survives)
 }
 
-// wantsBackup reports whether a guest has lost data that a backup has, and no person has given that data up.
-func wantsBackup(p *planner, g *assess.Guest) bool {
-	return g.Situation == assess.Absent && !g.Blocked.Blocks() && g.Backup != nil && p.HasLostData(g) && !p.Desired.Destroy[g.Name]
+// wantsArchive reports whether a guest has lost data that a backup has, and no person has given that data up.
+func wantsArchive(p *planner, g *assess.Guest) bool {
+	return g.Situation == assess.Absent && !g.Blocked.Blocks() && g.Archive != nil && p.HasLostData(g) && !p.Desired.Destroy[g.Name]
 }
 
 // newVMRestore returns the decision that restores a guest's backup, or why that is not possible now.
 func newVMRestore(p *planner, g *assess.Guest) (Decision, blocker.Reason) {
 	next, restore, reason := p.PrepareVMRestore(g)
-	reason = cmp.Or(g.Host.Blocked, checkLostVMIsOff(p, g), checkGoneFromLastHost(p, g), reason, checkNameFree(p, g), checkAddressOfDroppedGuest(p, g), checkAddressesSilent(p, g), g.Lacks)
+	reason = cmp.Or(g.Host.Blocked, checkLostVMIsOff(p, g), checkGoneFromLastHost(p, g), reason, checkNameFree(p, g), checkAddressOfDroppedGuest(p, g),
+		checkAddressesSilent(p, g), g.Lacks)
 	if next.VMID == g.VMID {
 		reason = cmp.Or(reason, g.NoVMID)
 	}
 
-	text := fmt.Sprintf("VM %d on %s, from %s", next.VMID, human.Enumerate(restore.GetStorages()), p.DescribeBackup(g))
+	text := fmt.Sprintf("VM %d on %s, from %s", next.VMID, human.Enumerate(restore.GetStorages()), p.DescribeArchive(g))
 	return Decision{Guest: next, Kind: RestoreVM, Cause: Missing, Reason: text, Details: Details{VMRestore: restore}}, reason
 }
 
 func warnOfVMRestore(p *planner, g *assess.Guest) {
-	if why := p.WhyBackupUnknown(g); why != "" {
+	if why := p.WhyArchiveUnknown(g); why != "" {
 		p.note(g, blocker.Warning("there may be a newer backup, because "+why))
 	}
 	if g.Lost != nil {
@@ -88,7 +89,7 @@ func warnOfVMRestore(p *planner, g *assess.Guest) {
 
 // warnOfUnsavedDisks says what becomes of the disks that the Spec excludes, and that the guest's backup lacks.
 func warnOfUnsavedDisks(p *planner, g *assess.Guest) {
-	for _, slot := range slices.DeleteFunc(g.Disks().Excluded(), g.Backup.HasDisk) {
+	for _, slot := range slices.DeleteFunc(g.Disks().Excluded(), g.Archive.HasDisk) {
 		if slot != diskslot.System {
 			warnOfExcludedDisk(p, g, slot)
 		} else {
@@ -122,13 +123,13 @@ func checkEmptyVM(p *planner, g *assess.Guest) blocker.Reason {
 	giveUp := withDestroyFlags(remediation.Apply.To(""), "to give up its data, and continue with an empty VM", g.Name)
 	addStorage := remediation.Manual("to get the VM back, add the storage with its backup in Proxmox").Then(remediation.Apply)
 	sign := describeEarlierLife(p, g)
-	switch unknown := p.WhyBackupUnknown(g); {
+	switch unknown := p.WhyArchiveUnknown(g); {
 	case checkAddressesSilent(p, g).Blocks(): // an empty VM is refused too
 		return checkAddressesSilent(p, g).WithPrefix("not restored: ")
-	case g.Backup != nil:
+	case g.Archive != nil:
 		_, reason := newVMRestore(p, g)
 		reason = cmp.Or(reason, blocker.Refused("this command restores no VM").With(remediation.Apply.To("to restore it")))
-		return reason.WithPrefix("not restored from " + p.DescribeBackup(g) + ": ").With(giveUp)
+		return reason.WithPrefix("not restored from " + p.DescribeArchive(g) + ": ").With(giveUp)
 	case isAskedForByOtherRule(g):
 		return blocker.Reason{}
 	case unknown != "":
@@ -151,8 +152,8 @@ func isLossConfirmed(p *planner, g *assess.Guest) bool {
 
 // describeEarlierLife returns a sign that a guest without a VM has had data, or "".
 func describeEarlierLife(p *planner, g *assess.Guest) string {
-	if g.Backup != nil {
-		return "it has " + p.DescribeBackup(g)
+	if g.Archive != nil {
+		return "it has " + p.DescribeArchive(g)
 	}
 	if claims, _ := p.ClaimsOfLostVM(g); len(claims) > 0 {
 		return "its node has the files of " + strings.Join(claims, ", ")
@@ -172,7 +173,7 @@ func warnOfEmptyVM(p *planner, g *assess.Guest) {
 	}
 
 	switch sign := describeEarlierLife(p, g); {
-	case g.Backup == nil && isAskedForByOtherRule(g):
+	case g.Archive == nil && isAskedForByOtherRule(g):
 	case sign != "":
 		p.note(g, blocker.Warning("the guest gets an empty VM, although "+sign+" (--destroy "+g.Name+")"))
 		p.requireConfirmation(g.Name)

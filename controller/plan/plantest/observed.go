@@ -240,7 +240,8 @@ func (w *World) probeGuest(vm *VM, quorum bool) *homelabv1.GuestLook {
 	for _, node := range slices.Sorted(maps.Keys(w.Nodes)) {
 		m := w.Nodes[node]
 		if !m.NoNode {
-			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server, Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints})
+			k.Nodes.Nodes = append(k.Nodes.Nodes, &homelabv1.Node{Name: node, Ready: factOf(w.isK3sUp(m.VM), "kubelet silent"), Version: m.Version, Server: m.Server,
+				Cordoned: m.Cordoned, Labels: m.Labels, Taints: m.Taints})
 		}
 		if m.Server {
 			k.Etcd.Members = append(k.Etcd.Members, &homelabv1.EtcdMember{Id: m.ID, Name: fmt.Sprintf("%s-%08s", node, m.ID), Learner: m.Learner, Healthy: factOf(w.isK3sUp(m.VM), "connection refused")})

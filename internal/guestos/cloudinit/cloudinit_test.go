@@ -102,7 +102,8 @@ func TestValidCloudConfigKeepsItsMeaning(t *testing.T) {
 		{"chpasswd: {users: [{name: me, password: b}]}\n", same, ""},
 		{"write_files: [{path: /root/.ssh/config}]\n", same, ""},
 		{sshd("PermitRootLogin no\\nPort 2222\\nPort 22\\nAllowUsers me ubuntu"), same, ""},
-		{sshd("AllowGroups admins"), same, "warning 1 write_files[0]: /etc/ssh/sshd_config.d/a.conf could lock the host agent out: it logs in as ubuntu with an SSH key on port 22\n"},
+		{sshd("AllowGroups admins"), same, "warning 1 write_files[0]: /etc/ssh/sshd_config.d/a.conf could lock the host agent out: it logs in as " +
+			"ubuntu with an SSH key on port 22\n"},
 	} {
 		if c.sent == same {
 			c.sent = c.text

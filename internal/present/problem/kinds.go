@@ -65,7 +65,8 @@ var fleetKinds = []KindInfo{
 	},
 	{
 		Kind: VersionsDiffer, Check: CheckVersions, Topic: TopicHost, Severity: Critical, Delay: shortDelay,
-		Meaning: "A host agent has [another version](install.md#one-version-at-a-time) than the controller, so its host is not managed. A warning if `hlctl` has another version",
+		Meaning: "A host agent has [another version](install.md#one-version-at-a-time) than the controller, so its host is not managed. A warning " +
+			"if `hlctl` has another version",
 	},
 	{
 		Kind: CertificateExpires, Check: CheckCertificates, Topic: TopicCertificate, Severity: Warning,

@@ -25,14 +25,16 @@ func homeOfOneHost() *controllerv1.StatusResponse {
 			Archives: []*homelabv1.ArchiveTime{{Volid: "nas:backup/a", At: at(3 * time.Hour)}, {Volid: "nas:backup/b", At: at(9 * time.Hour)}},
 		}},
 	}
-	status.Guests[0].Tests = []*homelabv1.VolumeTest{{Name: "apps/data", Guest: "k3s-1", Passed: at(time.Hour), Good: status.GetCluster().GetVolumes()[0].GetArchives()[1]}}
+	status.Guests[0].Tests = []*homelabv1.VolumeTest{{Name: "apps/data", Guest: "k3s-1", Passed: at(time.Hour),
+		Good: status.GetCluster().GetVolumes()[0].GetArchives()[1]}}
 	status.Hosts[0].Observation.Packages = &homelabv1.Packages{Updates: 16}
 	return status
 }
 
 func TestOverviewShowsApplicationsBackupsAndUpdates(t *testing.T) {
 	page := getPage(t, pagesOf(t, &fakeController{status: homeOfOneHost()}, true), "/", http.StatusOK)
-	wantTexts(t, page, "1 of 2 running", "0 of 1 ready", "CrashLoopBackOff", "scaled to zero", "3 h ago on nas", "test: passed (backup of 9 h ago)", "16 updates", "/plan?do=update-hosts")
+	wantTexts(t, page, "1 of 2 running", "0 of 1 ready", "CrashLoopBackOff", "scaled to zero", "3 h ago on nas", "test: passed (backup of 9 h ago)",
+		"16 updates", "/plan?do=update-hosts")
 	wantNoTexts(t, page, "1 needed", "Search guests")
 
 	forViewer := getPage(t, pagesOf(t, &fakeController{status: homeOfOneHost()}, false), "/", http.StatusOK)

@@ -97,7 +97,8 @@ func TestTagStaysBesideTheOwnersText(t *testing.T) {
 }
 
 func TestCommentIsReadAsItWasWritten(t *testing.T) {
-	for _, c := range []Comment{{}, {Retention: DefaultRetention}, {Retention: KeepAll, Fleecing: "local-lvm"}, {Fleecing: "a.b"}, {Retention: "keep-last=1", HandedOver: true}} {
+	for _, c := range []Comment{{}, {Retention: DefaultRetention}, {Retention: KeepAll, Fleecing: "local-lvm"}, {Fleecing: "a.b"},
+		{Retention: "keep-last=1", HandedOver: true}} {
 		got, ok := ParseComment(c.String())
 		expect.Equal(t, c.String()+" is read", ok, true)
 		expect.Equal(t, "comment", got, c)

@@ -16,7 +16,8 @@ func TestIsEventAcceptsProxmoxsSyntax(t *testing.T) {
 }
 
 func TestNumberAloneIsAMinute(t *testing.T) {
-	for schedule, want := range map[string]bool{"3": true, "sun 3": true, "*/6": true, "3 UTC": true, "03:00": false, "*:0/30": false, "sun": false, "*-01-01": false, "daily": false} {
+	for schedule, want := range map[string]bool{"3": true, "sun 3": true, "*/6": true, "3 UTC": true, "03:00": false, "*:0/30": false, "sun": false,
+		"*-01-01": false, "daily": false} {
 		expect.Equal(t, schedule, LacksHour(schedule), want)
 	}
 }

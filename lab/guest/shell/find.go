@@ -149,7 +149,8 @@ func find(ctx context.Context, c *Call) int {
 // formatPrintf fills in a format of -printf.
 func (c *Call) formatPrintf(format, name string, fi *tree.Info) string {
 	target, _ := c.FS().Readlink(c.Abs(name)) // empty for anything but a link
-	return strings.NewReplacer(`\n`, "\n", `\0`, "\x00", "%Cs", strconv.FormatInt(fi.ModTime().Unix(), 10), "%p", name, "%y", typeLetter(fi), "%m", octalMode(fi.Mode()), "%U", strconv.Itoa(fi.UID), "%G", strconv.Itoa(fi.GID),
+	return strings.NewReplacer(`\n`, "\n", `\0`, "\x00", "%Cs", strconv.FormatInt(fi.ModTime().Unix(), 10), "%p", name, "%y", typeLetter(fi), "%m",
+		octalMode(fi.Mode()), "%U", strconv.Itoa(fi.UID), "%G", strconv.Itoa(fi.GID),
 		"%s", strconv.FormatInt(fi.Size(), 10), "%Ts", strconv.FormatInt(fi.ModTime().Unix(), 10), "%l", target,
 		"%D", strconv.Itoa(fi.Device()), "%i", strconv.FormatUint(fi.Inode(), 10)).Replace(format)
 }

@@ -17,7 +17,8 @@ var processTools = map[string]Tool{
 	"sync":  func(context.Context, *Call) int { return 0 },
 	"sh":    sh, "bash": sh, "dash": sh, "env": env, "printenv": printenv, "sleep": sleep, "timeout": timeout,
 	"id": withOptions("u g n G r", id), "whoami": whoami, "echo": echo, "printf": asBuiltin("printf"), "test": asBuiltin("test"), "[": asBuiltin("["),
-	"flock": flock, "nohup": runRemainingArgs, "nice": runRemainingArgs, "ionice": runRemainingArgs, "setsid": setsid, "exec": runRemainingArgs, "which": which, "pwd": pwd, "kill": kill,
+	"flock": flock, "nohup": runRemainingArgs, "nice": runRemainingArgs, "ionice": runRemainingArgs, "setsid": setsid, "exec": runRemainingArgs,
+	"which": which, "pwd": pwd, "kill": kill,
 	"logger": func(context.Context, *Call) int { return 0 },
 }
 

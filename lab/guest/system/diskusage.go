@@ -59,7 +59,8 @@ func (o *OS) df(_ context.Context, c *shell.Call) int {
 	}
 	show := func(device string, size, used int64, folder string) {
 		if slices.Contains(c.Argv, "-i") { // mkfs.ext4 makes an inode for each 16 KiB
-			c.Printf("Filesystem Inodes IUsed IFree IUse%% Mounted on\n%s %d %d %d %d%% %s\n", device, size>>14, used>>14, (size-used)>>14, used*100/max(size, 1), folder)
+			c.Printf("Filesystem Inodes IUsed IFree IUse%% Mounted on\n%s %d %d %d %d%% %s\n", device, size>>14, used>>14, (size-used)>>14, used*100/max(size, 1),
+				folder)
 			return
 		}
 		c.Printf("Filesystem     1K-blocks     Used Available Use%% Mounted on\n%s       %9d %8d %9d   %d%% %s\n", device, size>>10, used>>10, (size-used)>>10, used*100/max(size, 1), folder)

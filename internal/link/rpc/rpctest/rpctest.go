@@ -207,7 +207,8 @@ func (s Server) CheckRejectsOtherVersions(t *testing.T) {
 	for _, method := range s.methods(t) {
 		rule := rpc.Rules[method]
 		cert := s.issueCertificate(t, s.CA, s.userIdentity(rule.Roles[0]))
-		creds := credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{cert}, ServerName: s.Role + ".homelab.internal"})
+		creds := credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{cert},
+			ServerName: s.Role + ".homelab.internal"})
 		for _, userAgent := range []string{"homelab/abc1234", ""} {
 			conn := s.dialAs(t, creds, userAgent)
 			end := send(t, conn, method, []byte{0xff, 0xff, 0xff})

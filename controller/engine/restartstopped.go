@@ -18,9 +18,9 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// restoreService restarts what the steps of p have stopped, where that can be rolled back. The planner decides that on a new
+// restartStopped restarts what the steps of p have stopped, where that can be rolled back. The planner decides that on a new
 // observation. These steps do not count in the summary, and Ctrl-C does not stop them. before is the state on which p was planned.
-func (sr *stageRun) restoreService(before fleet.State, p *homelabv1.Plan) {
+func (sr *stageRun) restartStopped(before fleet.State, p *homelabv1.Plan) {
 	if sr.req.Is(assess.OpDestroy) {
 		return
 	}

@@ -13,15 +13,15 @@ import (
 // ByTests is the requester of the runs that test archives by backups.test.
 const ByTests = "tests"
 
-// testBackupIfDue starts the test of one guest's backup in the background, if backups.test asks for that, and no other work is in its way.
-func (r *Reconciler) testBackupIfDue(ctx context.Context, sp *spec.Spec, w fleet.State) {
+// testArchiveIfDue starts the test of one guest's backup in the background, if backups.test asks for that, and no other work is in its way.
+func (r *Reconciler) testArchiveIfDue(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	running := &r.tasksOf(w.SpecID()).testing
 	isBusy := running.Load() || len(w.Claims) > 0 || r.fleet.IsProxmoxBackingUp()
-	if sp.BackupTestInterval() == 0 || w.IsRecovered() || w.Paused != "" || isBusy {
+	if sp.TimeBetweenTests() == 0 || w.IsRecovered() || w.Paused != "" || isBusy {
 		return
 	}
 	st := r.fleet.Assess(sp, w)
-	i := slices.IndexFunc(st.Guests, st.IsBackupTestDue)
+	i := slices.IndexFunc(st.Guests, st.IsTestDue)
 	if i < 0 || !r.recordAttempt(ctx, st.Guests[i].Record) {
 		return
 	}
@@ -39,9 +39,9 @@ func (r *Reconciler) testBackupIfDue(ctx context.Context, sp *spec.Spec, w fleet
 // recordAttempt records an attempt, unless another controller has recorded one since rec was read.
 func (r *Reconciler) recordAttempt(ctx context.Context, rec *records.Guest) (isFirst bool) {
 	_, _, err := r.fleet.Store.Guests.Write(ctx, nil, records.Update(rec.Name, func(stored *records.Guest) {
-		isFirst = stored.BackupTest.Tried.Equal(rec.BackupTest.Tried)
+		isFirst = stored.Tests.Tried.Equal(rec.Tests.Tried)
 		if isFirst {
-			stored.BackupTest.Tried = r.fleet.Now()
+			stored.Tests.Tried = r.fleet.Now()
 		}
 	}))
 	return isFirst && err == nil

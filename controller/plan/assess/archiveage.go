@@ -18,9 +18,9 @@ const (
 	silenceLimit = 7 * 24 * time.Hour
 )
 
-// judgeBackupAge returns the age that counts for a volume, and whether repeated backups have stopped. A storage without a backup
+// judgeArchiveAge returns the age that counts for a volume, and whether repeated backups have stopped. A storage without a backup
 // since dismissed causes no warning.
-func judgeBackupAge(st *State, found archiveSearch, dismissed time.Time) (age *homelabv1.BackupAge, stopped bool) {
+func judgeArchiveAge(st *State, found archiveSearch, dismissed time.Time) (age *homelabv1.BackupAge, stopped bool) {
 	all := slices.Sorted(maps.Keys(found.series))
 	watched := xslices.Filter(all, func(key string) bool { return found.series[key].Times[0].After(dismissed) })
 

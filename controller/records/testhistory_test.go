@@ -9,7 +9,7 @@ import (
 )
 
 // testSeries is the record of a guest with the volumes a and b.
-type testSeries struct{ BackupTest }
+type testSeries struct{ TestHistory }
 
 // try records the test of an archive in which a has the content, and b has a file. A nil content was not tested. It returns the result of a.
 func (s *testSeries) try(archive string, a *homelabv1.VolumeContent) *homelabv1.VolumeTest {
@@ -17,7 +17,7 @@ func (s *testSeries) try(archive string, a *homelabv1.VolumeContent) *homelabv1.
 	from := &homelabv1.ArchiveTime{Volid: archive}
 	found := []*homelabv1.VolumeTest{{Name: "a", Guest: "g", Archive: from, Content: a}, {Name: "b", Archive: from, Content: &homelabv1.VolumeContent{Files: 1}}}
 	results := s.Judge(found, now)
-	s.BackupTest = s.WithResults(results, GoodArchive(results), now)
+	s.TestHistory = s.WithResults(results, GoodArchive(results), now)
 	return results[0]
 }
 
@@ -73,7 +73,7 @@ func TestAcceptedDamageCoversOnlyThatDatabaseUntilItIsRepaired(t *testing.T) {
 	}
 	var s testSeries
 	s.try("1", withDamage("x.db"))
-	s.BackupTest = s.WithAccepted(Acceptance{All: true})
+	s.TestHistory = s.WithAccepted(Acceptance{All: true})
 
 	expect.Equal(t, "the accepted damage", s.try("2", withDamage("x.db")).GetOutcome(), passed)
 	expect.Equal(t, "other damage", s.try("3", withDamage("x.db", "y.db")).GetReason(), "y.db is damaged")
@@ -98,7 +98,7 @@ func TestAcceptedCountLastsOnlyForANamedVolume(t *testing.T) {
 		for i, files := range c.counts {
 			s.try("x", &homelabv1.VolumeContent{Files: files})
 			if i == 1 {
-				s.BackupTest = s.WithAccepted(c.accept)
+				s.TestHistory = s.WithAccepted(c.accept)
 			}
 		}
 		expect.Equal(t, name, s.Of("a").GetOutcome(), c.want)
@@ -109,7 +109,7 @@ func TestAcceptedDatabaseLeavesTheCountGuarded(t *testing.T) {
 	t.Parallel()
 	var s testSeries
 	s.try("1", &homelabv1.VolumeContent{Files: 2, Damaged: []string{"x.db"}})
-	s.BackupTest = s.WithAccepted(Acceptance{Volumes: []string{"a"}})
+	s.TestHistory = s.WithAccepted(Acceptance{Volumes: []string{"a"}})
 	s.try("2", &homelabv1.VolumeContent{Files: 200})
 
 	expect.Equal(t, "outcome", s.try("3", &homelabv1.VolumeContent{Files: 2}).GetOutcome(), failed)
@@ -118,11 +118,11 @@ func TestAcceptedDatabaseLeavesTheCountGuarded(t *testing.T) {
 func TestResultsFollowARenamedGuest(t *testing.T) {
 	t.Parallel()
 	old := Guest{Name: "docker"}
-	old.BackupTest.Volumes = []*homelabv1.VolumeTest{{Name: "docker:/srv", Guest: "docker", PassedFiles: 7}, {Name: "docker/photos", Guest: "docker"}}
+	old.Tests.Volumes = []*homelabv1.VolumeTest{{Name: "docker:/srv", Guest: "docker", PassedFiles: 7}, {Name: "docker/photos", Guest: "docker"}}
 
-	renamed := old.WithName("apps").BackupTest
+	renamed := old.WithName("apps").Tests
 
 	expect.Equal(t, "files of the disk", renamed.Of("apps:/srv").GetPassedFiles(), 7)
 	expect.Equal(t, "guest of the claim", renamed.Of("docker/photos").GetGuest(), "apps")
-	expect.Equal(t, "the old record", old.BackupTest.Of("docker:/srv").GetGuest(), "docker")
+	expect.Equal(t, "the old record", old.Tests.Of("docker:/srv").GetGuest(), "docker")
 }

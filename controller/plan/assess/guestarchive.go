@@ -14,30 +14,30 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// SavedVM is the newest backup of a guest's VM.
-type SavedVM struct {
+// GuestArchive is the newest backup of a guest's VM.
+type GuestArchive struct {
 	*homelabv1.Archive
 	// Reachable is true if the guest's host has listed the archive at its last attempt.
 	Reachable bool
 }
 
 // Storage returns the storage that has the archive.
-func (b *SavedVM) Storage() string { return parse.Storage(b.GetVolid()) }
+func (b *GuestArchive) Storage() string { return parse.Storage(b.GetVolid()) }
 
 // HasDisk reports whether the archive has the disk of a slot.
-func (b *SavedVM) HasDisk(slot string) bool {
+func (b *GuestArchive) HasDisk(slot string) bool {
 	_, has := b.GetDisks()[slot]
 	return has
 }
 
 // restoredAccess returns the access to the host that the restored VM would have.
-func (b *SavedVM) restoredAccess() []string {
+func (b *GuestArchive) restoredAccess() []string {
 	return xslices.Without(b.GetHostAccess(), parse.IsExcludedDrive)
 }
 
-// MayNeedBackup reports whether a guest has had a VM, or may have had one, that is gone although no person or run has removed it.
+// MayNeedArchive reports whether a guest has had a VM, or may have had one, that is gone although no person or run has removed it.
 // Data disks in a placeholder VM are newer than any backup.
-func (st *State) MayNeedBackup(g *Guest) bool {
+func (st *State) MayNeedArchive(g *Guest) bool {
 	if g.SpecEntry == nil || (!g.isMissing() && !g.AwaitsTakeBack()) || len(g.Placeholders) > 0 {
 		return false
 	}
@@ -47,21 +47,21 @@ func (st *State) MayNeedBackup(g *Guest) bool {
 	return g.Record.Lifecycle().VM == records.HasVM && !g.Record.Recreating && !g.HadNoData()
 }
 
-// findBackup returns the newest backup of a guest that may need it, or nil. The last list of a storage still counts after the storage
+// findArchive returns the newest backup of a guest that may need it, or nil. The last list of a storage still counts after the storage
 // was removed, because a newly installed host lacks all its storages.
-func findBackup(st *State, g *Guest) *SavedVM {
-	if !st.MayNeedBackup(g) {
+func findArchive(st *State, g *Guest) *GuestArchive {
+	if !st.MayNeedArchive(g) {
 		return nil
 	}
-	return findNewestBackup(st, g, "")
+	return findNewestArchive(st, g, "")
 }
 
-// FindEarlierBackup returns the backup before g.Backup, or nil.
-func (st *State) FindEarlierBackup(g *Guest) *SavedVM {
-	return findNewestBackup(st, g, g.Backup.GetVolid())
+// FindEarlierArchive returns the backup before g.Archive, or nil.
+func (st *State) FindEarlierArchive(g *Guest) *GuestArchive {
+	return findNewestArchive(st, g, g.Archive.GetVolid())
 }
 
-func findNewestBackup(st *State, g *Guest, except string) (newest *SavedVM) {
+func findNewestArchive(st *State, g *Guest, except string) (newest *GuestArchive) {
 	reachable := records.BackupStorages(g.Host.Name, g.Host.Obs)
 	for _, key := range slices.Sorted(maps.Keys(st.Desired.Archives)) {
 		list := st.Desired.Archives[key]
@@ -69,7 +69,7 @@ func findNewestBackup(st *State, g *Guest, except string) (newest *SavedVM) {
 			continue
 		}
 		for _, a := range list.Archives {
-			b := &SavedVM{Archive: a, Reachable: reachable[key] != nil && list.Failure == ""}
+			b := &GuestArchive{Archive: a, Reachable: reachable[key] != nil && list.Failure == ""}
 			kin := st.kinshipOf(a, st.lineageOf(g))
 			isCandidate := a.GetVolid() != except && len(a.GetDisks()) > 0 // a job also saves a VM whose disks are all excluded
 			if (kin == ofThisVM || kin == ofLaterVM) && isCandidate && (newest == nil || b.isBetterThan(newest)) {
@@ -81,13 +81,13 @@ func findNewestBackup(st *State, g *Guest, except string) (newest *SavedVM) {
 }
 
 // isBetterThan prefers the newer archive. Several hosts can list the same archive.
-func (b *SavedVM) isBetterThan(other *SavedVM) bool {
+func (b *GuestArchive) isBetterThan(other *GuestArchive) bool {
 	order := b.GetAt().AsTime().Compare(other.GetAt().AsTime())
 	return order > 0 || (order == 0 && b.Reachable)
 }
 
-// WhyBackupUnknown says why a guest may have a newer backup than g.Backup, or one at all. Otherwise it returns "".
-func (st *State) WhyBackupUnknown(g *Guest) string {
+// WhyArchiveUnknown says why a guest may have a newer backup than g.Archive, or one at all. Otherwise it returns "".
+func (st *State) WhyArchiveUnknown(g *Guest) string {
 	storages := records.BackupStorages(g.Host.Name, g.Host.Obs)
 	for _, key := range slices.Sorted(maps.Keys(storages)) {
 		list := st.Desired.Archives[key]
@@ -106,8 +106,8 @@ func (st *State) whyNewestUnreadable(g *Guest) string {
 	for _, key := range slices.Sorted(maps.Keys(records.BackupStorages(g.Host.Name, g.Host.Obs))) {
 		for _, a := range st.Desired.Archives[key].Archives {
 			mayBeNewest := g.Record.UUID == "" || slices.Contains(g.Record.VMIDs(), a.GetVmid())
-			if g.Backup != nil {
-				mayBeNewest = a.GetVmid() == g.Backup.GetVmid() && a.GetAt().AsTime().After(g.Backup.GetAt().AsTime())
+			if g.Archive != nil {
+				mayBeNewest = a.GetVmid() == g.Archive.GetVmid() && a.GetAt().AsTime().After(g.Archive.GetAt().AsTime())
 			}
 			if mayBeNewest && a.GetUnreadable() != "" {
 				return a.GetVolid() + " could not be read: " + human.FirstLine(a.GetUnreadable())
@@ -119,7 +119,7 @@ func (st *State) whyNewestUnreadable(g *Guest) string {
 
 // whyNotTrusted says why only a person may restore a guest's backup, or returns "". Whoever can write to the storage can copy a marker.
 func whyNotTrusted(g *Guest) string {
-	b := g.Backup
+	b := g.Archive
 	if b.GetMark() == "" {
 		return "it was made before the guest was adopted, and has no ownership marker"
 	}

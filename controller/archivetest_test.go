@@ -13,7 +13,6 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"

@@ -15,8 +15,8 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// BackupTest is what the tests of a guest's backups have found. Its methods return changed copies.
-type BackupTest struct {
+// TestHistory is what the tests of a guest's backups have found. Its methods return changed copies.
+type TestHistory struct {
 	// Tried is the time of the last attempt, and Opened that of the last attempt that has opened a backup.
 	Tried  time.Time `json:"tried,omitzero"`
 	Opened time.Time `json:"opened,omitzero"`
@@ -32,7 +32,7 @@ const (
 )
 
 // Of returns the last result for a volume, or nil.
-func (t BackupTest) Of(name string) *homelabv1.VolumeTest {
+func (t TestHistory) Of(name string) *homelabv1.VolumeTest {
 	if i := slices.IndexFunc(t.Volumes, func(v *homelabv1.VolumeTest) bool { return v.GetName() == name }); i >= 0 {
 		return t.Volumes[i]
 	}
@@ -41,7 +41,7 @@ func (t BackupTest) Of(name string) *homelabv1.VolumeTest {
 
 // Judge returns the results of an attempt. found has each volume with its content, or else with the reason why it was not tested,
 // and with its outcomes in the archives that still exist.
-func (t BackupTest) Judge(found []*homelabv1.VolumeTest, now time.Time) (results []*homelabv1.VolumeTest) {
+func (t TestHistory) Judge(found []*homelabv1.VolumeTest, now time.Time) (results []*homelabv1.VolumeTest) {
 	for _, one := range found {
 		last := t.Of(one.GetName())
 		v := proto.CloneOf(one)
@@ -130,8 +130,8 @@ func GoodArchive(results []*homelabv1.VolumeTest) (good *homelabv1.ArchiveTime) 
 
 // WithResults returns the record after an attempt. A failure lasts until a test has passed. A volume that no backup has yet is not
 // recorded, so that it does not become overdue. good is the archive that is protected from now on, or nil.
-func (t BackupTest) WithResults(results []*homelabv1.VolumeTest, good *homelabv1.ArchiveTime, now time.Time) BackupTest {
-	next := BackupTest{Tried: now, Opened: t.Opened, Good: cmp.Or(good.GetVolid(), t.Good)}
+func (t TestHistory) WithResults(results []*homelabv1.VolumeTest, good *homelabv1.ArchiveTime, now time.Time) TestHistory {
+	next := TestHistory{Tried: now, Opened: t.Opened, Good: cmp.Or(good.GetVolid(), t.Good)}
 	for _, v := range results {
 		last := t.Of(v.GetName())
 		switch isNew := last == nil && (v.GetContent().GetMissing() || v.GetArchive() == nil); {
@@ -166,7 +166,7 @@ func (a Acceptance) KeepsCount(v *homelabv1.VolumeTest) bool {
 }
 
 // WithAccepted returns the record in which the accepted failures are the normal state.
-func (t BackupTest) WithAccepted(a Acceptance) BackupTest {
+func (t TestHistory) WithAccepted(a Acceptance) TestHistory {
 	t.Volumes = slices.Clone(t.Volumes)
 	for i, last := range t.Volumes {
 		if !a.Covers(last) {
@@ -189,7 +189,7 @@ func (t BackupTest) WithAccepted(a Acceptance) BackupTest {
 }
 
 // withGuest returns the record of a guest that is renamed. The name of a volume without a claim begins with that of its guest.
-func (t BackupTest) withGuest(name string) BackupTest {
+func (t TestHistory) withGuest(name string) TestHistory {
 	t.Volumes = slices.Clone(t.Volumes)
 	for i, old := range t.Volumes {
 		v := proto.CloneOf(old)

@@ -39,8 +39,8 @@ func (st *State) DataToTest(g *Guest) (all []*homelabv1.VolumeStatus) {
 	return all
 }
 
-// NewestBackupOf returns the newest backup of a guest's VM, or nil. doubt says why there may be a newer one.
-func (st *State) NewestBackupOf(g *Guest) (newest *homelabv1.VolumeBackup, doubt string) {
+// NewestArchiveOf returns the newest backup of a guest's VM, or nil. doubt says why there may be a newer one.
+func (st *State) NewestArchiveOf(g *Guest) (newest *homelabv1.VolumeBackup, doubt string) {
 	found := searchArchives(st, g.wholeDisk(""), g.Want.Host, false)
 	if len(found.proven) == 0 {
 		return nil, found.doubt
@@ -53,9 +53,9 @@ func (g *Guest) FolderOnDisk(v *homelabv1.VolumeStatus) string {
 	return folderBelow(g.allMounts()[v.GetSlot()], v.GetPath())
 }
 
-// BackupTestsOf returns the last test of each of the guest's volumes that has a backup, and of the volumes that have failed theirs.
-func (st *State) BackupTestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
-	record := g.Record.BackupTest
+// TestsOf returns the last test of each of the guest's volumes that has a backup, and of the volumes that have failed theirs.
+func (st *State) TestsOf(g *Guest) (all []*homelabv1.VolumeTest) {
+	record := g.Record.Tests
 	for _, v := range record.Volumes {
 		if v.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 			all = append(all, st.withoutLostGoodArchive(v))
@@ -92,7 +92,7 @@ func (st *State) withoutLostGoodArchive(t *homelabv1.VolumeTest) *homelabv1.Volu
 
 // isTestOverdue reports whether a test is late although it has been attempted, or has had a backup to read for a day.
 func (st *State) isTestOverdue(t *homelabv1.VolumeTest, v *homelabv1.VolumeStatus) bool {
-	interval := st.Spec.BackupTestInterval()
+	interval := st.Spec.TimeBetweenTests()
 	due := t.GetSince().AsTime()
 	if t.GetPassed() != nil {
 		due = t.GetPassed().AsTime().Add(interval)
@@ -106,18 +106,18 @@ func (st *State) isTestOverdue(t *homelabv1.VolumeTest, v *homelabv1.VolumeStatu
 	})
 }
 
-// IsBackupTestDue reports whether backups.test asks for a test of the guest's backup now. A new backup makes a test due, and the
+// IsTestDue reports whether backups.test asks for a test of the guest's backup now. A new backup makes a test due, and the
 // time alone does not, so that a test begins while the storage is awake.
-func (st *State) IsBackupTestDue(g *Guest) bool {
-	interval := st.Spec.BackupTestInterval()
-	last := g.Record.BackupTest
+func (st *State) IsTestDue(g *Guest) bool {
+	interval := st.Spec.TimeBetweenTests()
+	last := g.Record.Tests
 	due := last.Opened.Add(interval - testLead)
 	if interval == 0 || st.Now.Before(due) || st.Now.Sub(last.Tried) < testRetry {
 		return false
 	}
 
-	newest, _ := st.NewestBackupOf(g)
-	return newest != nil && timeOfBackup(newest).After(due) && (len(st.BackupTestsOf(g)) > 0 || len(last.Volumes) > 0)
+	newest, _ := st.NewestArchiveOf(g)
+	return newest != nil && timeOfArchive(newest).After(due) && (len(st.TestsOf(g)) > 0 || len(last.Volumes) > 0)
 }
 
 // OutcomesOf returns the results of a volume's tests in the archives that still exist.
@@ -136,7 +136,7 @@ func (st *State) OutcomesOf(t *homelabv1.VolumeTest) map[string]homelabv1.TestOu
 // TestsOfTarget returns the last tests of the volumes that have files of a target.
 func (st *State) TestsOfTarget(t *FileTarget) (all []*homelabv1.VolumeTest) {
 	for _, v := range st.DataToTest(t.Guest) {
-		if last := t.Guest.Record.BackupTest.Of(words.TargetOf(v)); last != nil && diskslot.Overlap(v.GetPath(), t.FullPath()) {
+		if last := t.Guest.Record.Tests.Of(words.TargetOf(v)); last != nil && diskslot.Overlap(v.GetPath(), t.FullPath()) {
 			all = append(all, last)
 		}
 	}

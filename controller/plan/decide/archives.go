@@ -13,8 +13,8 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// describeBackups returns a further line for each of the claims, with the age of its backup.
-func describeBackups(p *planner, claims []string) (lines string) {
+// describeArchives returns a further line for each of the claims, with the age of its backup.
+func describeArchives(p *planner, claims []string) (lines string) {
 	for _, v := range slices.Concat(p.Coverage(), xslices.Filter(p.DeletedVolumes(), func(v *homelabv1.VolumeStatus) bool { return words.IsSetAside(v) })) {
 		if slices.Contains(claims, words.VolumeName(v)) {
 			lines += "\n  backup of " + words.VolumeName(v) + ": " + words.Backup(v, p.Now)
@@ -25,8 +25,8 @@ func describeBackups(p *planner, claims []string) (lines string) {
 
 // noteLostVolumes says how a guest gets its lost volumes back from a backup. It precedes the notes that offer empty disks.
 func noteLostVolumes(p *planner, g *assess.Guest) {
-	restore := p.RestoreBackupFix(g)
-	if !restore.Exists() || (wantsBackup(p, g) && !isLossConfirmed(p, g)) { // the refusal of the restore says more
+	restore := p.RestoreArchiveFix(g)
+	if !restore.Exists() || (wantsArchive(p, g) && !isLossConfirmed(p, g)) { // the refusal of the restore says more
 		return
 	}
 

@@ -15,7 +15,8 @@ func (j *judge) judgeBackupTests(g *controllerv1.GuestStatus) {
 	for _, group := range words.GroupUnreadVolumes(g.GetTests()) {
 		if t := group.Test; t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 			goBack, accept := words.FailedTestFixes(t, j.now)
-			p := j.add(BackupTestFailed, Subject{Type: Cluster, Name: t.GetName()}, goBack, "The backup of %s has failed its test", human.Abbreviate(group.Names, maxNames))
+			p := j.add(BackupTestFailed, Subject{Type: Cluster, Name: t.GetName()}, goBack, "The backup of %s has failed its test",
+				human.Abbreviate(group.Names, maxNames))
 			p.Detail = t.GetReason()
 			p.Else = accept
 		}
@@ -34,7 +35,8 @@ func OfUntestedBackups(status *controllerv1.StatusResponse) (all List) {
 		for _, g := range s.GetGuests() {
 			if i := slices.IndexFunc(g.GetTests(), (*homelabv1.VolumeTest).GetUnsupported); i >= 0 {
 				t := g.GetTests()[i]
-				p := remarkOnCluster(s, BackupUntested, "The backup of "+t.GetName()+" cannot be tested", remediation.Manual("to check it by hand, see "+words.FilesWithoutHomelab))
+				p := remarkOnCluster(s, BackupUntested, "The backup of "+t.GetName()+" cannot be tested",
+					remediation.Manual("to check it by hand, see "+words.FilesWithoutHomelab))
 				p.Subject = guestSubject(g)
 				p.Detail = human.FirstLine(t.GetReason())
 				all = append(all, p)

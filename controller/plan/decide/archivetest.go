@@ -28,7 +28,7 @@ func testArchives(p *planner, req *assess.ArchiveRequest) {
 		}
 
 		accepted := req.AcceptanceFor(g.Name)
-		d := newTest(p, g, g.Record.BackupTest.WithAccepted(accepted))
+		d := newTest(p, g, g.Record.Tests.WithAccepted(accepted))
 		if len(d.Tests) == 0 {
 			continue
 		}
@@ -47,8 +47,8 @@ func testArchives(p *planner, req *assess.ArchiveRequest) {
 }
 
 // newTest returns the test of a guest. Without a volume to read, the test only records the reasons.
-func newTest(p *planner, g *assess.Guest, history records.BackupTest) Decision {
-	backup, doubt := p.NewestBackupOf(g)
+func newTest(p *planner, g *assess.Guest, history records.TestHistory) Decision {
+	backup, doubt := p.NewestArchiveOf(g)
 	files := &homelabv1.FileRestore{Archive: backup.GetArchive().GetVolid()}
 	obstacle, unsupported := checkTestable(p, g, backup, doubt)
 
@@ -94,7 +94,7 @@ func noteTest(p *planner, d Decision, accepted records.Acceptance) {
 		}
 	}
 
-	for _, v := range xslices.Filter(d.Guest.Record.BackupTest.Volumes, accepted.Covers) {
+	for _, v := range xslices.Filter(d.Guest.Record.Tests.Volumes, accepted.Covers) {
 		text := v.GetName() + " is accepted, although " + v.GetReason() + "; the last good backup may then be pruned"
 		if accepted.KeepsCount(v) {
 			text += "\nlater tests compare the volume with " + human.Files(v.GetContent().GetFiles()) + ", however many it gets"
@@ -112,14 +112,14 @@ func checkTestable(p *planner, g *assess.Guest, backup *homelabv1.VolumeBackup, 
 		return blocker.Skipped(cmp.Or(doubt, "the guest has no backup")), false
 	}
 
-	reason := checkArchiveReadable(g, assess.FileBackup{VolumeBackup: backup})
+	reason := checkArchiveReadable(g, assess.VolumeArchive{VolumeBackup: backup})
 	return reason, reason.Blocks()
 }
 
 // findVanishedVolumes returns the volumes that had files at their last test, and that the guest no longer has. A guest that cannot be
 // checked proves nothing about them.
 func findVanishedVolumes(
-	p *planner, g *assess.Guest, history records.BackupTest, obstacle blocker.Reason, archive *homelabv1.ArchiveTime,
+	p *planner, g *assess.Guest, history records.TestHistory, obstacle blocker.Reason, archive *homelabv1.ArchiveTime,
 ) (all []*homelabv1.VolumeTest) {
 	present := slices.Concat(p.CoverageOf(g.Name), p.DataDisksOf(g))
 	for _, last := range history.Volumes {

@@ -77,7 +77,7 @@ func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTe
 	}
 
 	now := r.fleet.Now()
-	history := all[s.GetGuest()].BackupTest.WithAccepted(r.req.Options.Op.Archives.AcceptanceFor(s.GetGuest()))
+	history := all[s.GetGuest()].Tests.WithAccepted(r.req.Options.Op.Archives.AcceptanceFor(s.GetGuest()))
 	results := history.Judge(found, now)
 	good := records.GoodArchive(results)
 	var unprotected error
@@ -91,9 +91,9 @@ func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTe
 	}
 
 	_, _, err = r.fleet.Store.Guests.Write(ctx, nil, records.Update(s.GetGuest(), func(stored *records.Guest) {
-		stored.BackupTest = history.WithResults(results, good, now)
+		stored.Tests = history.WithResults(results, good, now)
 		if opened {
-			stored.BackupTest.Opened = now
+			stored.Tests.Opened = now
 		}
 	}))
 	if err == nil {
