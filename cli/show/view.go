@@ -29,15 +29,3 @@ func (pr Printer) NewView(s *RunState) View {
 func (pr Printer) newLines(s *RunState) *Lines {
 	return &Lines{Printer: pr, State: s, lastProgress: map[string]string{}, delayed: map[string]*time.Timer{}}
 }
-
-// NoView shows nothing. It is for a command whose JSON or YAML is one document.
-type NoView struct{}
-
-// ShowEvent implements View.
-func (NoView) ShowEvent(*homelabv1.Event, bool) {}
-
-// ShowSummary implements View.
-func (NoView) ShowSummary(*homelabv1.Summary, time.Duration) {}
-
-// Close implements View.
-func (NoView) Close() {}
