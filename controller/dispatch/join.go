@@ -88,7 +88,7 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 	if want.GetRole() == homelabv1.Role_ROLE_AGENT {
 		err = j.tokens.addBootstrapToken(ctx, req, secrets, server)
 	}
-	if err != nil && j.tokens.isOptionalFor(s.GetGuest()) {
+	if errdefs.IsUnknown(err) && j.tokens.isOptionalFor(s.GetGuest()) {
 		return nil // the worker starts with the token that it has
 	}
 	if err != nil {
