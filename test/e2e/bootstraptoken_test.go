@@ -3,10 +3,12 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -88,4 +90,22 @@ func TestWorkerJoinsWithTheServerTokenIfTheClusterRefusesBootstrapTokens(t *test
 	expect.Contains(t, strings.Join(strings.Fields(r.stdout+r.stderr), " "), "this worker gets the server token", "the server refuses the bootstrap token")
 	l.inGuest("k3s-2", "grep -q ::server: "+k3s.TokenPath)
 	l.mustChangeNothing(l.spec)
+}
+
+func TestTakeoverKeepsAWorkersBootstrapToken(t *testing.T) {
+	runInParallel(t)
+	l := newSteadyLab(t, options{hosts: 2})
+	token, secret := k3s.NewWorkerToken(rand.Text())
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init && echo "+sh.Quote(secret.Reveal())+" | sudo k3s kubectl create -f -")
+	l.k3sByHand("worker", 2, "sh -s - agent --server https://"+l.net+".31:6443 --token "+token.Reveal())
+
+	spec := l.path("imported.yaml")
+	l.mustSay(l.hlctl("import", "--all", "--write", "-f", spec), 0)
+	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
+	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
+	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
+	l.mustDo(0, "apply", "-f", spec, "--take-over", "worker")
+
+	expect.Equal(t, "the worker's token", l.bootstrapTokenOf("worker"), k3s.BootstrapTokenID(token))
+	l.mustChangeNothing(spec)
 }

@@ -97,7 +97,7 @@ func encodeWithStatus(kv *mvccpb.KeyValue, status []byte) ([]byte, error) {
 
 // withWrites calls use in one transaction, with the bucket that has all of etcd's writes by their revision.
 func withWrites(file string, readOnly bool, use func(writes *bbolt.Bucket) error) (err error) {
-	// bbolt panics on a damaged file, and reads past the end of one that is cut short.
+	// bbolt panics on a damaged file, or reads outside its memory map.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if recover() != nil {

@@ -1,7 +1,6 @@
 package etcdfile
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -92,10 +91,11 @@ func TestUnreadableDataIsAnError(t *testing.T) {
 	_, _, err := ReadStatuses(snapshotOf(t, write{"pods/db/a", "k8s:enc:aescbc:v1:key:..."}))
 	expect.ErrorText(t, "an encrypted pod", err, "encrypted")
 
-	cutShort := snapshotOf(t, write{"large", string(make([]byte, 1<<20))})
-	expect.NoError(t, "Truncate", os.Truncate(cutShort, int64(2*os.Getpagesize()+sha256.Size)))
-	_, _, err = ReadStatuses(cutShort)
-	if err == nil {
-		t.Error("ReadStatuses of a file that is cut short succeeded, want an error")
-	}
+	damaged := snapshotOf(t, write{"large", string(make([]byte, 1<<16))})
+	data, err := os.ReadFile(damaged)
+	expect.NoError(t, "ReadFile", err)
+	clear(data[2*os.Getpagesize():]) // all but the two pages of the header
+	expect.NoError(t, "WriteFile", os.WriteFile(damaged, data, 0o600))
+	_, _, err = ReadStatuses(damaged)
+	expect.ErrorText(t, "a damaged file", err, "damaged")
 }
