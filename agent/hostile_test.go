@@ -63,6 +63,7 @@ func forEachFieldWithText[M proto.Message](t *testing.T, whole M, text string, e
 			here := append(path[:len(path):len(path)], f)
 			switch {
 			case f.Message() == m: // a chain, whose links have the same fields
+			case f.IsMap() && f.MapValue().Kind() != protoreflect.StringKind:
 			case f.Kind() == protoreflect.MessageKind && !f.IsMap() && !strings.HasPrefix(string(f.Message().FullName()), "google."):
 				walk(here, f.Message())
 			case f.Kind() == protoreflect.StringKind || f.IsMap():

@@ -265,7 +265,7 @@ func TestSafetyCasesHaveEveryOperationAndHazard(t *testing.T) {
 	covered := []assess.OperationKind{ // these take nothing down that works
 		assess.OpAdopt, assess.OpStart, assess.OpJoin, assess.OpSnapshot, assess.OpClearOrphans, assess.OpFetchImages, assess.OpPruneImages,
 		assess.OpSnippets, assess.OpDefrag, assess.OpUndrain, assess.OpFree, assess.OpDownload, assess.OpHealthCheck, assess.OpRemoveKernels, assess.OpReturn, assess.OpTakeBack,
-		assess.OpPruneArchives,
+		assess.OpPruneArchives, assess.OpTest, assess.OpBackUp,
 		assess.OpRestoreFiles, // it replaces only the pods that a person has named, by their claim
 	}
 	for command := range c.Commands {
