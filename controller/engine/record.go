@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -151,7 +152,8 @@ func (rc *recorder) finishRecord(state string, text remediation.Text, sum *homel
 	rc.journal.close()
 	rc.record.State = state
 	rc.record.Ended = timestamppb.New(now)
-	rc.record.Summary = sum
+	rc.record.Summary = proto.CloneOf(sum)
+	rc.record.Summary.Tests = nil // the records of the guests have them
 	// This write does not need the lock, which may be lost: no other run has this number.
 	ctx := context.WithoutCancel(rc.life)
 	if err := f.Store.Runs.Put(ctx, nil, rc.record); err != nil {
