@@ -4,7 +4,10 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"strings"
+
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // runLongSteps lets a backup, a test and a restore of files hang in turn, while some guest is repaired. It leaves no archive, because the
@@ -35,5 +38,5 @@ func (l *life) runLongSteps() {
 	}
 
 	l.change(func(d doc) { delete(d, "backups") })
-	eachHost(func(host string) { l.onHost(host, "rm -rf /var/lib/vz/dump") })
+	eachHost(func(host string) { expect.NoError(l.t, "RemoveAll", os.RemoveAll(l.path("hosts", host, "root/var/lib/vz/dump"))) })
 }
