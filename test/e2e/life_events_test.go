@@ -168,7 +168,6 @@ var operations = []lifeEvent{
 		l.ask("backup get --dir %s", l.t.TempDir())
 		l.ask("backup verify --fleet-key %s", l.path("pki", "fleet.key"))
 	}},
-	{"long steps beside a repair", (*life).runLongSteps},
 	{"new keys", func(l *life) {
 		l.ask("trust rotate-gossip")
 		l.ask("trust renew --root-cert %[1]s/ca.pem --root-key %[1]s/ca.key", l.path("pki"))
@@ -188,6 +187,7 @@ var operations = []lifeEvent{
 
 // episodes have several steps, and begin with a healthy fleet.
 var episodes = []lifeEvent{
+	{"long steps beside a repair", (*life).runLongSteps},
 	{"a guest comes, gets another lease, and goes", func(l *life) {
 		name := l.newName("visitor")
 		host := l.anyHost()
