@@ -38,5 +38,7 @@ func (l *life) runLongSteps() {
 	}
 
 	l.change(func(d doc) { delete(d, "backups") })
-	eachHost(func(host string) { expect.NoError(l.t, "RemoveAll", os.RemoveAll(l.path("hosts", host, "root/var/lib/vz/dump"))) })
+	eachHost(func(host string) {
+		expect.NoError(l.t, "RemoveAll", os.RemoveAll(l.path("hosts", host, "root/var/lib/vz/dump")))
+	})
 }
