@@ -84,7 +84,6 @@ func newDrill(t *testing.T, row disaster) *drill {
 	expect.NoError(t, "ReadFile", err)
 	_, text, _ := strings.Cut(string(guide), "# homelab.yaml\n")
 	text, _, _ = strings.Cut(text, "```")
-	text = withDefaults(text, fmt.Sprintf("sshKeys: [%q]", strings.TrimSpace(d.read("pki/id_ed25519.pub"))), "timeouts: {soak: 1s}")
 	d.spec = filepath.Join(t.TempDir(), "homelab.yaml")
 	mustWrite(t, filepath.Join(filepath.Dir(d.spec), "hello.yaml"), "apiVersion: v1\nkind: Namespace\nmetadata: {name: hello}\n")
 	text = strings.Replace(text, "\nk3s:\n", "\nk3s:\n  manifests: [hello.yaml]\n", 1)
@@ -93,6 +92,7 @@ func newDrill(t *testing.T, row disaster) *drill {
 		text = strings.Replace(text, role, "      - {size: 8GiB, mount: /srv/media, backup: exclude}\n"+role, 1)
 		text += "  docker: {memory: 1GiB, vmid: 210, networks: [{network: lan, ip: 192.0.2.30/24}]}\n"
 	}
+	text = withDefaults(text, fmt.Sprintf("sshKeys: [%q]", strings.TrimSpace(d.read("pki/id_ed25519.pub"))), "timeouts: {soak: 1s}")
 	mustWrite(t, d.spec, strings.ReplaceAll(text, "192.0.2", d.net))
 
 	d.mustApply(d.spec, 0)
