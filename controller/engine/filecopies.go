@@ -32,8 +32,12 @@ func (c *fileCopies) add(end func()) {
 
 // end has the host agents delete the copies that were not used. No other run waits for that.
 func (c *fileCopies) end(lock FleetLock) {
+	if len(c.ends) == 0 {
+		return
+	}
+
+	lock.Release()
 	for _, end := range c.ends {
-		lock.Release()
 		end()
 	}
 }

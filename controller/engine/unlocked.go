@@ -115,9 +115,10 @@ func (sr *stageRun) prepareRest(ctx context.Context, before fleet.State, p *home
 	return w, sr.prepare(sr.uncancellable, w, p)
 }
 
+// firstBlocker returns why a plan is refused as a whole, or "".
 func firstBlocker(p *homelabv1.Plan) string {
-	for _, n := range goal.Blockers(p) {
-		return human.Join(": ", n.GetGuest(), n.GetText())
+	if blockers := goal.Blockers(p); len(blockers) > 0 {
+		return blockers[0].GetText()
 	}
 	return ""
 }

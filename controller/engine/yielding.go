@@ -68,7 +68,8 @@ func (r *run) takeClaim(ctx context.Context, own records.GuestClaim) error {
 // endClaim releases a guest, unless the step has left something there that the rest of the run needs.
 func (r *run) endClaim(own records.GuestClaim, isNeeded bool) {
 	var err error
-	if own.Done = true; isNeeded {
+	if isNeeded {
+		own.Done = true
 		err = r.active.claim(r.life, own)
 	} else {
 		err = r.active.release(r.life, own.Guest)

@@ -52,6 +52,7 @@ func (t TestHistory) Judge(found []*homelabv1.VolumeTest, now time.Time) (result
 		v.Accepted = last.GetAccepted()
 		v.AcceptedFiles = cmp.Or(last, v).AcceptedFiles
 		v.Databases = last.GetDatabases()
+
 		v.Unsupported = v.GetUnsupported() || v.GetContent().GetUnsupported() != ""
 		v.Outcome, v.Reason = judgeContent(v)
 		if v.GetOutcome() != notTested {
@@ -59,6 +60,7 @@ func (t TestHistory) Judge(found []*homelabv1.VolumeTest, now time.Time) (result
 			maps.Copy(v.GetOutcomes(), one.GetOutcomes())
 			v.Outcomes[v.GetArchive().GetVolid()] = v.GetOutcome()
 		}
+
 		if v.GetOutcome() == passed {
 			v.Passed = timestamppb.New(now)
 			v.PassedFiles = v.GetContent().GetFiles()
@@ -74,6 +76,7 @@ func judgeContent(v *homelabv1.VolumeTest) (homelabv1.TestOutcome, string) {
 	c := v.GetContent()
 	hadFiles := v.GetPassedFiles() > 0
 	damaged := xslices.Without(c.GetDamaged(), func(name string) bool { return slices.Contains(v.GetAccepted(), name) })
+
 	switch {
 	case v.GetArchiveDamaged():
 		return failed, v.GetReason()
