@@ -210,6 +210,7 @@ func (s *Service) checkPlaceholder(req *agentv1.RunRequest) error {
 	aboutOldDisk := action.Of(step.GetAction()).Subject == action.OldDisk && !req.GetNamed()
 	ofDisk := step.GetKept() != nil || aboutOldDisk
 	switch {
+	case step.GetAction() == homelabv1.Action_ACTION_FREE && req.GetNamed() && h.GetGuest() == mark.RetiredName(step.GetGuest()):
 	case ofDisk && (!keeps || retained.Guest != step.GetGuest()), !ofDisk && h.GetGuest() != placeholderName(step.GetGuest()):
 		return errdefs.Errorf(errdefs.ErrInvalid, "step %s: VM %d belongs to %s and is not a placeholder VM of guest %s", step.GetId(), h.GetVmid(), h.GetGuest(), step.GetGuest())
 	case h.GetVmid() == req.GetWant().GetIdentity().GetVmid() || h.GetUuid() == req.GetWant().GetIdentity().GetUuid():

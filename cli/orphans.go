@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -274,9 +275,12 @@ func showPlaceholders(env *command.Env, placeholders []*controllerv1.HolderStatu
 			text = strings.Join(disks, ", ")
 		}
 
-		rows = append(rows, terminal.PlainRow(
-			"hl-holder-"+h.GetGuest(), h.GetHost(), fmt.Sprint(h.GetVmid()), human.Join("; ", text, describeClaimsIn(h, status)),
-		))
+		name := "hl-holder-" + h.GetGuest()
+		if h.GetRetired() {
+			name = mark.RetiredVMName(h.GetGuest())
+			text += "; retired by a move"
+		}
+		rows = append(rows, terminal.PlainRow(name, h.GetHost(), fmt.Sprint(h.GetVmid()), human.Join("; ", text, describeClaimsIn(h, status))))
 	}
 	env.PrintTable([]string{"PLACEHOLDER VM", "HOST", "VMID", "HOLDS"}, rows)
 }

@@ -223,6 +223,12 @@ func (o *runOutput) startNextPhase() {
 		showPhaseHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
 		o.previewed = true
 		o.keepResult()
+	case action.MovesGuests(ended):
+		o.previewed = true
+		if o.summary.GetFailed() > 0 {
+			showPhaseHeading(o.printer.Terminal, "\nThe move has failed, so "+ended.GetNext().GetMoving()+" is started again")
+			o.keepResult()
+		}
 	case len(action.RestoredGuests(ended)) > 0:
 		showPhaseHeading(o.printer.Terminal, "\nAfter the restore: the remaining changes")
 		o.previewed = false

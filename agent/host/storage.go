@@ -52,6 +52,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 		one := &homelabv1.Storage{
 			Name: s.Name, Type: s.Type, Content: slices.Sorted(slices.Values(s.Content)), Shared: s.Shared, Path: s.Path, Provisioning: space.Provisioning(s.Thin),
 			VolumeChain: s.VolumeChain, Assignment: storageAssignment(s, o.GetNodeName()), Servers: s.Servers, Disabled: s.Disabled, Retention: s.Retention,
+			Source: s.Source(),
 		}
 		for content := range s.Folders {
 			if one.Folders == nil {

@@ -3,6 +3,7 @@ package vm
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/agent/guest"
@@ -13,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -22,7 +24,7 @@ import (
 func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	if placeholder := req.GetHolder(); placeholder != nil {
 		name := placeholderVMName(placeholder, req.GetStep().GetGuest())
-		_, changed, err := s.writeMark(ctx, placeholder, req.GetRenamed().GetMark(), name, e)
+		_, changed, err := s.writeMark(ctx, &driverv1.AdoptRequest{Identity: placeholder, Replaces: req.GetRenamed().GetMark(), Name: name}, e)
 		if err != nil {
 			return nil, err
 		}
@@ -35,7 +37,8 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	if action.VariantOf(req.GetStep()).Renames() {
 		name = id.GetGuest()
 	}
-	vm, changed, err := s.writeMark(ctx, id, req.GetRenamed().GetMark(), name, e)
+	marker := &driverv1.AdoptRequest{Identity: id, Replaces: req.GetRenamed().GetMark(), Name: name, Onboot: req.GetStep().Onboot}
+	vm, changed, err := s.writeMark(ctx, marker, e)
 	if err != nil {
 		return nil, err
 	}
@@ -57,8 +60,28 @@ func (s *adoption) adopt(ctx context.Context, req *agentv1.RunRequest, e step.Em
 	return r, nil
 }
 
-// writeMark gives a VM the mark of id, and the name unless that is empty. before is a mark that may be replaced.
-func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before, name string, e step.Emit) (vm *homelabv1.VirtualMachine, changed bool, err error) {
+// retire replaces the marker of a stopped VM with one that says retired, renames the VM, and keeps it from starting with its host.
+func (s *adoption) retire(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	id := req.GetWant().GetIdentity()
+	vm, _, err := s.guests.FindAnyVM(ctx, id.GetVmid())
+	if err != nil {
+		return nil, err
+	}
+	if vm != nil && vm.GetPower() != homelabv1.Power_POWER_STOPPED {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is not retired, because it is not stopped", id.GetVmid())
+	}
+
+	marker := &driverv1.AdoptRequest{Identity: req.GetRenamed(), Replaces: id.GetMark(), Name: mark.RetiredVMName(id.GetGuest()), Onboot: new(false)}
+	_, changed, err := s.writeMark(ctx, marker, e)
+	if err != nil {
+		return nil, err
+	}
+	return step.Done(changed, "VM %d is %s", id.GetVmid(), marker.GetName()), nil
+}
+
+// writeMark checks the VM of a request, completes the request, and has the driver carry it out.
+func (s *adoption) writeMark(ctx context.Context, adopt *driverv1.AdoptRequest, e step.Emit) (vm *homelabv1.VirtualMachine, changed bool, err error) {
+	id := adopt.GetIdentity()
 	vm, _, err = s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {
 	case err != nil:
@@ -70,9 +93,9 @@ func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before
 	case vm.GetUuid() != id.GetUuid():
 		return nil, false, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) now has uuid %s and not %s, so it is not changed; for a new plan, run the same command again",
 			id.GetVmid(), vm.GetName(), cmp.Or(vm.GetUuid(), "none"), id.GetUuid())
-	case vm.GetMark() == id.GetMark():
+	case vm.GetMark() == id.GetMark() && (adopt.Onboot == nil || vm.GetOnboot() == adopt.GetOnboot()):
 		return vm, false, nil
-	case vm.GetMark() != "" && vm.GetMark() != before:
+	case !slices.Contains([]string{"", id.GetMark(), adopt.GetReplaces()}, vm.GetMark()):
 		return nil, false, errdefs.Errorf(errdefs.ErrRefused, "VM %d (%s) already has an ownership marker, so it is not changed", id.GetVmid(), vm.GetName())
 	}
 
@@ -80,7 +103,8 @@ func (s *adoption) writeMark(ctx context.Context, id *homelabv1.Identity, before
 		return nil, false, err
 	}
 	// The digest makes the driver refuse if the configuration has changed since the checks above.
-	adopt := &driverv1.AdoptRequest{Identity: id, Digest: vm.GetDigest(), Deadline: step.Remaining(ctx), Replaces: before, Name: name}
+	adopt.Digest = vm.GetDigest()
+	adopt.Deadline = step.Remaining(ctx)
 	if _, err := step.ChangeVM(ctx, s.driver.Adopt, adopt, e); err != nil {
 		return nil, false, err
 	}

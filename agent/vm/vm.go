@@ -53,6 +53,7 @@ func Handlers(c Config) map[homelabv1.Action]step.Handler {
 		homelabv1.Action_ACTION_CREATE:   (&creation{open, c.Images}).create,
 		homelabv1.Action_ACTION_ROLLBACK: open.rollback,
 		homelabv1.Action_ACTION_ADOPT:    (&adoption{open}).adoptAndRefill,
+		homelabv1.Action_ACTION_RETIRE:   (&adoption{open}).retire,
 		homelabv1.Action_ACTION_MIGRATE:  (&migration{open}).migrate,
 		homelabv1.Action_ACTION_SNIPPET:  open.placeSnippet,
 		homelabv1.Action_ACTION_CHANGE:   settings.change,

@@ -114,8 +114,9 @@ func markMovedDisks(orphans []*homelabv1.Orphan, st *assess.State) {
 
 func placeholderStatuses(st *assess.State) []*controllerv1.HolderStatus {
 	var list []*controllerv1.HolderStatus
-	for _, h := range st.Placeholders() {
+	for _, h := range append(st.Placeholders(), st.RetiredVMs()...) {
 		s := &controllerv1.HolderStatus{Host: h.Host, Vmid: h.VM.GetVmid(), Guest: h.Guest, Disks: h.Disks(), DisksUnknown: !fact.IsYes(h.VM.GetReadable()), Needed: st.NeedsPlaceholder(h)}
+		s.Retired = h.IsRetired()
 		list = append(list, s)
 	}
 	slices.SortFunc(list, func(a, b *controllerv1.HolderStatus) int {

@@ -25,6 +25,9 @@ func (d *disks) fillPlaceholder(s *homelabv1.Step, req *agentv1.RunRequest) erro
 	have := rec.Placeholder
 	seen, err := mark.Parse(d.run.PlaceholderVM(s).GetMark())
 	switch {
+	case err == nil && seen.Guest == mark.RetiredName(s.GetGuest()):
+		req.Holder = d.run.fleet.Signer.Identity(records.Guest{Name: seen.Guest, VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation})
+		return nil
 	case err == nil && seen.Guest == assess.PlaceholderName(s.GetGuest()): // a guest may have several placeholder VMs, but its record names one
 		rec.Name = s.GetGuest()
 		rec.Placeholder = records.PlaceholderVM{VMID: s.GetHolderVmid(), UUID: s.GetHolderUuid(), Generation: seen.Generation}

@@ -52,12 +52,19 @@ func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agen
 	}
 	if s.GetVmRestore() != nil {
 		req.Want = d.run.prepareVMRestore(ctx, s)
+		if action.IsOfMove(s) {
+			return req, d.guests.write(ctx, records.RecordMoveCopy(s))
+		}
 		return req, nil
 	}
 
 	w, err := d.preflight.checkStep(ctx, s)
 	if err != nil {
 		return nil, err
+	}
+	if s.GetAction() == homelabv1.Action_ACTION_RETIRE {
+		d.run.fillRetirement(s, req)
+		return req, nil
 	}
 	rec, err := d.recordStepStart(ctx, s, w)
 	if err != nil {

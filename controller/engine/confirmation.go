@@ -21,6 +21,11 @@ func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err 
 		return false, err
 	}
 
+	if earlier := pl.req.Earlier; earlier != nil && earlier.GetDigest() == p.GetDigest() {
+		return false, errdefs.Errorf(errdefs.ErrRefused, "the move has stopped, because phase %d has not had its effect: %s\n  %v",
+			pl.req.Number-1, describeSteps(p.GetSteps()), pl.continueFix("to try again"))
+	}
+
 	if pl.req.IsLater() {
 		steps := goal.WithoutRestoredGuests(goal.UnapprovedSteps(p, pl.req.Approval), pl.req.Options.Restored)
 		if pl.restoring != "" {

@@ -83,8 +83,12 @@ func (sr *stageRun) runUnlocked(ctx context.Context, w fleet.State, p *homelabv1
 		<-ctx.Done() // the steps learn of a shutdown first
 	}
 	if ctx.Err() != nil {
-		sr.completeRun(ctx, w, sr.interruption(ctx), nil)
-		return nil
+		var next *request.Stage
+		if MayRollBack(ctx) {
+			next = sr.goal.Cancel(*sr.req)
+		}
+		sr.completeRun(ctx, w, sr.interruption(ctx), next)
+		return next
 	}
 	next := sr.goal.Advance(sr.result(w, p, sr.progress.hasDoneAll(p)))
 	if next != nil && !next.Options.Op.BeginsUnlocked() {

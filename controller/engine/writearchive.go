@@ -21,7 +21,7 @@ func (r *run) backUp(ctx context.Context, s *homelabv1.Step) error {
 	salt := r.fleet.JobSalt()
 	stream, err := client.BackUpGuest(ctx, &agentv1.BackUpGuestRequest{
 		Identity: r.fleet.Signer.Identity(r.guests[s.GetGuest()]), Storage: s.GetStorage(),
-		Job: backupjob.ID(r.req.Spec.Name, salt), NotesTemplate: backupjob.ManualTag(salt).AddTo(""),
+		Job: backupjob.ID(r.req.Spec.Name, salt), NotesTemplate: backupjob.ManualNotes(salt, backupjob.Tag(s.GetMoveTag())),
 	})
 	for err == nil {
 		var resp *agentv1.BackUpGuestResponse

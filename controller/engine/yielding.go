@@ -28,7 +28,7 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 	defer cancel()
 	ctx, stop := context.WithCancelCause(timed)
 	defer stop(nil)
-	if info.Cancellable {
+	if info.Cancellable || action.IsOfMove(s) { // the guest of a move is down meanwhile
 		defer context.AfterFunc(runCtx, func() { stop(stopReason(runCtx)) })()
 	}
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 )
 
 // RecordDamage makes an archive count for nothing, and ends homelab's protection of it.
@@ -45,7 +46,9 @@ func (f *Fleet) loadArchives(ctx context.Context) (map[string]records.ArchiveLis
 // releaseDamagedArchives ends the protection that backup create has given to damaged archives, and forgets those that are gone.
 func (f *Fleet) releaseDamagedArchives(ctx context.Context, damaged map[string]records.DamagedArchive, lists map[string]records.ArchiveList) (err error) {
 	for volid := range damaged {
-		isProtectedManual := func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && a.GetProtected() && f.isManual(a) }
+		isProtectedManual := func(a *homelabv1.Archive) bool {
+			return a.GetVolid() == volid && a.GetProtected() && backupjob.IsManual(a, f.JobSalt())
+		}
 		switch host := f.findHostWithArchive(lists, volid); {
 		case isGone(lists, volid):
 			err = errors.Join(err, f.Store.Volumes.DeleteDamaged(ctx, volid))

@@ -30,7 +30,9 @@ func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReaso
 	}
 
 	p, isOurs := ours[volid]
-	if !isOurs && hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && a.GetProtected() && !f.isManual(a) }) {
+	if !isOurs && hasArchive(lists, func(a *homelabv1.Archive) bool {
+		return a.GetVolid() == volid && a.GetProtected() && !backupjob.IsManual(a, f.JobSalt())
+	}) {
 		return nil
 	}
 	p.Host = host
@@ -105,7 +107,7 @@ func (f *Fleet) releaseArchive(ctx context.Context, volid string, lists map[stri
 		return nil
 	}
 
-	if !hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && f.isManual(a) }) {
+	if !hasArchive(lists, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid && backupjob.IsManual(a, f.JobSalt()) }) {
 		if err := f.setProtection(ctx, host, volid, false); err != nil {
 			return err
 		}
@@ -133,10 +135,6 @@ func isGone(lists map[string]records.ArchiveList, volid string) (listed bool) {
 		listed = listed || (list.Storage == parse.Storage(volid) && len(list.Archives) > 0)
 	}
 	return listed
-}
-
-func (f *Fleet) isManual(a *homelabv1.Archive) bool {
-	return backupjob.HasNotesOf(a, backupjob.ManualTag(f.JobSalt()).AddTo(""))
 }
 
 // ProtectLosses protects the newest archive with each volume that a guest of the Spec has lost, and gives up that reason for the other

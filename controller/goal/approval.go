@@ -21,22 +21,26 @@ func ApprovalOf(p *homelabv1.Plan) *Approval {
 	next := p.GetNext()
 	steps := slices.Concat(p.GetSteps(), next.GetPreview().GetSteps())
 	steps = slices.DeleteFunc(steps, func(s *homelabv1.Step) bool { return !NeedsApproval(s) })
-	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: next.GetRepairs(), Recreates: next.GetRecreates()}
+	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: next.GetRepairs(), Recreates: next.GetRecreates(), Moves: next.GetMoves()}
 }
 
 // RemainingApproval returns an approval without the steps that have succeeded. No approval counts twice.
 func RemainingApproval(a *Approval, succeeded []*homelabv1.Step) *Approval {
 	done := map[string]bool{}
 	destroyed := map[string]bool{}
+	moves := a.GetMoves()
 	for _, s := range succeeded {
 		done[effectKey(s)] = true
 		if s.GetAction() == homelabv1.Action_ACTION_DESTROY {
 			destroyed[s.GetGuest()] = true
 		}
+		if action.IsOfMove(s) {
+			moves = xslices.Without(moves, func(guest string) bool { return guest == s.GetGuest() })
+		}
 	}
 	steps := xslices.Without(a.GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return done[effectKey(s)] })
 	repairs := xslices.Without(a.GetRepairs(), func(guest string) bool { return destroyed[guest] })
-	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: repairs, Recreates: a.GetRecreates()}
+	return &Approval{Preview: &homelabv1.Plan{Steps: steps}, Repairs: repairs, Recreates: a.GetRecreates(), Moves: moves}
 }
 
 // NeedsApproval reports whether a step destroys something, or interrupts a guest or its pods.
@@ -74,6 +78,9 @@ func UnapprovedSteps(p *homelabv1.Plan, confirmed *Approval) []*homelabv1.Step {
 	return xslices.Without(p.GetSteps(), func(s *homelabv1.Step) bool {
 		if s.GetAction() == homelabv1.Action_ACTION_DRAIN && stopped[s.GetGuest()] {
 			return true // the stop would end those pods anyway
+		}
+		if (s.GetAction() == homelabv1.Action_ACTION_DRAIN || action.IsOfMove(s)) && slices.Contains(confirmed.GetMoves(), s.GetGuest()) {
+			return true
 		}
 		recreates := slices.Contains(confirmed.GetRecreates(), s.GetGuest()) && losesOnlySystemDisk(s)
 		return !NeedsApproval(s) || recreates || isConfirmedRepair(s, confirmed) || coversDestruction(shown[effectKey(s)], s)
@@ -149,6 +156,9 @@ func Digest(p *homelabv1.Plan) string {
 	lines := slices.Clone(p.GetNext().GetRecreates())
 	for _, guest := range p.GetNext().GetRepairs() {
 		lines = append(lines, "repair "+guest)
+	}
+	for _, guest := range p.GetNext().GetMoves() {
+		lines = append(lines, "move "+guest)
 	}
 
 	for _, s := range p.GetNext().GetPreview().GetSteps() {

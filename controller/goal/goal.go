@@ -37,7 +37,7 @@ type Goal struct {
 	Then      []string `json:"then,omitempty"`
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []Stage `json:"agenda,omitempty"`
-	// RestoresVMs is true while the stage only restores VMs, which holds up no repair.
+	// RestoresVMs is true while the stage only restores VMs or copies a moving guest, which holds up no repair.
 	RestoresVMs bool `json:"restoresVMs,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.
 	Confirmed *Approval `json:"confirmed,omitempty"`

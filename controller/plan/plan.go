@@ -71,6 +71,11 @@ func buildPlan(state *assess.State, decided decide.Result) *homelabv1.Plan {
 	if e := decided.Escalation; e != nil {
 		p.Next = &homelabv1.NextPart{Repairs: e.Guests, Preview: buildPlan(state, e.Recreations)}
 	}
+	if len(decided.Moves) > 0 || decided.Moving != "" {
+		p.Next = cmp.Or(p.GetNext(), &homelabv1.NextPart{})
+		p.Next.Moves = decided.Moves
+		p.Next.Moving = decided.Moving
+	}
 	return p
 }
 

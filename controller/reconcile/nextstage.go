@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 )
 
 // nextStage returns the stage that follows a run, or nil.
@@ -33,6 +34,12 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 		next.AwaitUntil(r.fleet.Now().Add(r.engine.Timing.HostReboot))
 	} else if !res.Stage.IsLater() {
 		next.Approval = p.GetNext()
+	}
+
+	if action.MovesGuests(p) {
+		next.Approval = goal.RemainingApproval(res.Stage.Approved(p), res.Succeeded)
+		next.Earlier = p
+		return next
 	}
 
 	emptyPreview := res.Stage.Options.Op == nil && !res.Stage.PrecedesApply(p) && len(p.GetNext().GetPreview().GetSteps()) == 0

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"errors"
 
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -13,6 +14,10 @@ import (
 // rollBack returns the stage that starts the guests of a host again, if the goal has ended before it sent the host's reboot. After
 // Ctrl-C, a reboot that was sent is awaited first. Otherwise it returns nil. The stage is stored, so that it survives a restart of the controller.
 func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.Stage {
+	if t.moving != "" {
+		return t.rollBackMove(ended, event)
+	}
+
 	op := ended.Options.Op
 	failed := event.Kind == goal.Fail && op.Is(assess.OpHostUpdate)
 	if op.Reboot() == nil || t.rollsBack || (!failed && event.Kind != goal.Stop) {
@@ -43,6 +48,28 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	}
 	if err := errors.Join(err, t.storeStage(t.life, *next, nil)); err != nil {
 		t.fleet.Log.Warn("goal not stored", "error", err)
+	}
+	return next
+}
+
+// rollBackMove returns the stage that starts the guest of a move that has failed or was cancelled, on whichever host has the guest now.
+func (t *goalTracker) rollBackMove(ended request.Stage, event goal.Event) *request.Stage {
+	guest := t.moving
+	t.moving = ""
+	if ended.Spec.Guests[guest].IsStandby() {
+		return nil
+	}
+
+	next := &request.Stage{Request: ended.Request, Number: ended.Number + 1}
+	next.Options = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpStart, Guest: guest}}
+	next.Continues = true
+	next.AllPhases = false
+	next.Digest = ""
+	t.rollsBack = true
+	if event.Kind == goal.Fail && t.IsStored() {
+		if err := t.storeFailedGoal(event); err != nil {
+			t.fleet.Log.Warn("goal not stored", "error", err)
+		}
 	}
 	return next
 }

@@ -32,6 +32,7 @@ type goalTracker struct {
 	at      store.SpecID   // the Spec that has the record
 	visited []store.SpecID // the Specs of all stages so far
 	last    *engine.Result // nil until the last stage has run
+	moving  string         // the guest that is down for its move
 	// rollsBack is true once the goal has failed or was cancelled, and only starts the guests that it had stopped.
 	rollsBack bool
 }
@@ -40,7 +41,10 @@ type goalTracker struct {
 func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (string, error) {
 	own := w.Specs.Own
 	t.visited = append(t.visited, own.ID)
+	t.moving = p.GetNext().GetMoving()
 	switch {
+	case stage.IsLater() && t.IsStored() && slices.ContainsFunc(p.GetSteps(), action.IsLong):
+		return "", t.storeStage(ctx, stage, p)
 	case stage.IsLater(), stage.Unattended && stage.GoalID == "":
 		return "", nil
 	case stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil):
@@ -50,7 +54,9 @@ func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.St
 		}
 	}
 
-	restoreGoesOn := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool { return c.Action == homelabv1.Action_ACTION_RESTORE_VM })
+	restoreGoesOn := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool {
+		return c.Action == homelabv1.Action_ACTION_RESTORE_VM || (c.IsLong() && w.Guests[c.Guest].IsStoppedForMove())
+	})
 	if own.Goal == nil || (own.Goal.RestoresVMs && restoreGoesOn) {
 		return "", nil
 	}
@@ -109,7 +115,7 @@ func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage, p *ho
 	g := goal.Next(*stage.AsGoal(), goal.Event{Kind: goal.Start}, t.fleet.Now())
 	g.Since = t.fleet.Now().UTC()
 	g.SpecDigest = plan.SpecDigest(stage.Spec)
-	g.RestoresVMs = len(action.RestoredGuests(p)) > 0
+	g.RestoresVMs = len(action.RestoredGuests(p)) > 0 || (action.MovesGuests(p) && slices.ContainsFunc(p.GetSteps(), action.IsLong))
 	one := set.ByName(stage.Spec.Name)
 	if one == nil || one.Complete == nil || plan.SpecDigest(one.Complete) != g.SpecDigest {
 		return nil

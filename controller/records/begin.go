@@ -19,6 +19,7 @@ import (
 type StepInput struct {
 	Now time.Time
 	// UUID is for a VM that the step creates: the guest's, a placeholder or a rollback-disk VM. All attempts of a create pass the same one.
+	// For the stop of a move, it is the ID of that move.
 	UUID string
 	// NewMAC returns an address that nothing has.
 	NewMAC func() string
@@ -42,7 +43,7 @@ func (r *Run) writesBeforeStep(s *homelabv1.Step, known Lookup, b StepInput) ([]
 	rec, recorded := known(guest)
 	var writes []Write
 	if recorded {
-		writes = r.recordIntent(s, rec)
+		writes = r.recordIntent(s, rec, b)
 	}
 
 	inSpec := r.sp.Guests[guest]
@@ -75,7 +76,7 @@ func (r *Run) writesBeforeStep(s *homelabv1.Step, known Lookup, b StepInput) ([]
 
 // recordIntent records that a step is part of a recreation, or stops the guest. If the run is interrupted, the next run
 // then finishes the recreation, or starts the guest instead of recreating it.
-func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
+func (r *Run) recordIntent(s *homelabv1.Step, rec Guest, b StepInput) []Write {
 	guest := s.GetGuest()
 	info := action.Of(s.GetAction())
 	switch recreated := r.Recreates(guest); {
@@ -83,8 +84,13 @@ func (r *Run) recordIntent(s *homelabv1.Step, rec Guest) []Write {
 		return []Write{Update(guest, func(rec *Guest) {
 			rec.StoppedByHomelab = true
 			rec.Restarting = r.StepOf(guest, homelabv1.Action_ACTION_START) != nil
-			rec.InterimStop = r.purpose.Reboots || r.StepOf(guest, homelabv1.Action_ACTION_DESTROY) != nil
+			rec.InterimStop = r.purpose.Reboots || r.StepOf(guest, homelabv1.Action_ACTION_DESTROY) != nil || action.IsOfMove(s)
 			rec.StartFailure = ""
+			rec.Move.ID = ""
+			if action.IsOfMove(s) {
+				rec.Move.ID = b.UUID
+				rec.Move.Onboot = r.VM(s).GetOnboot()
+			}
 		})}
 	case recreated && !rec.Recreating && info.Disruptive:
 		return []Write{Update(guest, func(rec *Guest) {

@@ -123,7 +123,7 @@ type Guest struct {
 	StoppedByHomelab bool `json:"resting,omitempty"`
 	// Restarting is true if the stop was part of a restart. It is valid only with StoppedByHomelab.
 	Restarting bool `json:"restarting,omitempty"`
-	// InterimStop is true if the stop only prepared a host's reboot or a deletion. It is valid only with StoppedByHomelab.
+	// InterimStop is true if the stop only prepared a host's reboot, a move or a deletion. It is valid only with StoppedByHomelab.
 	InterimStop bool `json:"interim,omitempty"`
 	// StartFailure is why the last start has failed, in one line.
 	StartFailure string `json:"startFailure,omitempty"`
@@ -174,6 +174,8 @@ type AcrossVMs struct {
 	EtcdMembers []string `json:"etcdMembers,omitempty"`
 	// OldNode holds what others had set on its Node, from before that is deleted until the next Node has it.
 	OldNode *NodeSettings `json:"oldNode,omitempty"`
+	// Move is zero unless a move through the backup storage has begun.
+	Move Move `json:"move,omitzero"`
 	// Tests is what the tests of its archives have found.
 	Tests TestHistory `json:"backupTest,omitzero"`
 }

@@ -52,6 +52,8 @@ func (r *Run) RecordStepSuccess(s *homelabv1.Step, known Lookup, res Result) []W
 			rec.ClusterUnverified = false
 			rec.ClusterVerifyFailure = ""
 		})
+	case homelabv1.Action_ACTION_RETIRE:
+		return []Write{recordRetirement(s)}
 	case homelabv1.Action_ACTION_SOAK:
 		return managed(func(rec *Guest) { rec.BackAt = time.Time{} })
 	case homelabv1.Action_ACTION_UNCORDON:
@@ -193,6 +195,9 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 	case homelabv1.Action_ACTION_ADOPT:
 		if rec.Applied == nil && action.VariantOf(s) != action.ReclaimVM {
 			r.recordAppliedSettings(rec, s)
+		}
+		if action.IsOfMove(s) {
+			rec.endMove(r.VM(s))
 		}
 	case homelabv1.Action_ACTION_STOP:
 		if !r.Recreates(guest) && !r.Purges(guest) {

@@ -81,6 +81,9 @@ func (pl *Planner) WithArchives(ctx context.Context, req Request, w *fleet.State
 	if (isApply || applyFollows) && pl.fleet.ListForLostVMs(ctx, req.Spec, w, maxAge) {
 		p = pl.Make(req.Spec, *w)
 	}
+	if isApply && pl.fleet.ListForMoves(ctx, req.Spec, w) {
+		p = pl.Make(req.Spec, *w)
+	}
 	if slices.ContainsFunc(p.GetSteps(), bringsVMUp) && pl.fleet.ProbeAbsentGuests(ctx, req.Spec, w) {
 		p = pl.Make(req.Spec, *w)
 	}

@@ -33,8 +33,8 @@ func (pl *Planner) addNextStage(ctx context.Context, req Request, w fleet.State,
 		return
 	}
 
-	if !ok {
-		if p.GetNext() != nil { // the planner has announced further repairs
+	if !ok || action.MovesGuests(p) {
+		if p.GetNext() != nil { // the planner has announced further repairs, or moves
 			p.Digest = goal.Digest(p)
 		}
 		return

@@ -26,6 +26,8 @@ type Stage struct {
 	Run int64
 	// Before is the state in which the stage before was planned, if that stage has released the fleet's lock.
 	Before *fleet.Stored
+	// Earlier is the plan of the stage before, if that stage was part of a move.
+	Earlier *homelabv1.Plan
 }
 
 // IsLater reports whether the stage runs under an earlier confirmation.
@@ -58,7 +60,7 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 	}
 
 	// The same request is repeated at most once. Only an apply that builds a cluster, or follows a take-back or the restore of VMs,
-	// can have further stages.
+	// or moves guests, can have further stages.
 	next = req
 	next.Continues = true
 	next.Digest = ""
@@ -67,6 +69,13 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 	next.Options.Escalate = false
 
 	switch restored := action.RestoredGuests(p); {
+	case action.MovesGuests(p):
+		if slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.ReclaimVM && action.IsOfMove(s) }) {
+			next.Options.Restored = append(slices.Clone(req.Options.Restored), p.GetNext().GetMoving())
+		}
+		next.Options.Escalate = req.Options.Escalate
+		next.AllPhases = true
+		return next, true
 	case len(restored) > 0: // the apply begins again, now with those VMs
 		next.Options.Op = nil
 		next.Options.Restored = slices.Concat(req.Options.Restored, restored)

@@ -240,6 +240,9 @@ var table = []struct {
 	{homelabv1.Action_ACTION_SNIPPET, Info{
 		Mark: "~", Minor: true, Sentence: "update the cloud-init snippet of %s", Phase: "snippet", Done: "snippet updated", Sum: "snippets to update for %s", Timeout: TimeoutMargin,
 	}},
+	{homelabv1.Action_ACTION_RETIRE, Info{
+		Mark: "~", Sentence: "retire a VM of %s", Phase: "retiring", Done: "VM retired", Sum: "VM of %s to retire", Check: MayChange, Timeout: lockTimeout,
+	}},
 	{homelabv1.Action_ACTION_ADOPT, Info{Mark: "+", Sentence: "adopt %s", Phase: "adopting", Done: "adopted", Timeout: TimeoutMargin}},
 	{homelabv1.Action_ACTION_RESTORE_VM, Info{
 		Mark: "+", Sentence: "restore the VM of %s", Load: LoadWhile, Phase: "restoring", PlanName: "restore VM", Done: "VM restored", Sum: "%s to restore",
@@ -388,7 +391,7 @@ var ByWeight = []homelabv1.Action{
 	homelabv1.Action_ACTION_ADMIT, homelabv1.Action_ACTION_SETTLE, homelabv1.Action_ACTION_ALLOW, homelabv1.Action_ACTION_DOWNLOAD, homelabv1.Action_ACTION_HOST_DOWNLOAD,
 	homelabv1.Action_ACTION_REMOVE_KERNELS, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS, homelabv1.Action_ACTION_SCHEDULE, homelabv1.Action_ACTION_UNSCHEDULE,
 	homelabv1.Action_ACTION_PRUNE_ARCHIVES, homelabv1.Action_ACTION_TEST, homelabv1.Action_ACTION_BACK_UP,
-	homelabv1.Action_ACTION_SWAP_FILES, homelabv1.Action_ACTION_REPLACE_PODS, homelabv1.Action_ACTION_COPY_FILES,
+	homelabv1.Action_ACTION_SWAP_FILES, homelabv1.Action_ACTION_REPLACE_PODS, homelabv1.Action_ACTION_COPY_FILES, homelabv1.Action_ACTION_RETIRE,
 }
 
 // StopPodsTimeout is how long all pods of a node may take to stop without a drain.
@@ -545,10 +548,10 @@ func Interrupts(s *homelabv1.Step) bool {
 // IsLong reports whether a step has a Long action.
 func IsLong(s *homelabv1.Step) bool { return Of(s.GetAction()).Long }
 
-// RestoredGuests returns the guests whose VMs a plan restores from their backups.
+// RestoredGuests returns the guests whose lost VMs a plan restores from their backups.
 func RestoredGuests(p *homelabv1.Plan) (guests []string) {
 	for _, s := range p.GetSteps() {
-		if s.GetAction() == homelabv1.Action_ACTION_RESTORE_VM {
+		if s.GetAction() == homelabv1.Action_ACTION_RESTORE_VM && !IsOfMove(s) {
 			guests = append(guests, s.GetGuest())
 		}
 	}

@@ -66,3 +66,13 @@ func (v Variant) OnRetainedDisk() bool {
 func AdoptsRestoredVM(p *homelabv1.Plan) bool {
 	return slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool { return n.GetCause() == homelabv1.Cause_CAUSE_RESTORED })
 }
+
+// IsOfMove reports whether a step is part of a guest's move through the backup storage.
+func IsOfMove(s *homelabv1.Step) bool {
+	return s.GetTarget() != "" && s.GetAction() != homelabv1.Action_ACTION_MIGRATE && s.GetAction() != homelabv1.Action_ACTION_SNIPPET
+}
+
+// MovesGuests reports whether phases of a move through the backup storage follow a plan.
+func MovesGuests(p *homelabv1.Plan) bool {
+	return len(p.GetNext().GetMoves()) > 0 || p.GetNext().GetMoving() != ""
+}

@@ -36,8 +36,11 @@ func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report d
 func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	vmid := s.id.GetVmid()
 	text := s.id.GetMark()
+	isDone := func(c *parse.Config) bool {
+		return c.Mark() == text && (req.Onboot == nil || c.OnBoot() == req.GetOnboot())
+	}
 	c, err := s.readAdoptableConfig(req.GetDigest(), req.GetReplaces())
-	if err != nil || c.Mark() == text {
+	if err != nil || isDone(c) {
 		return err
 	}
 
@@ -45,7 +48,7 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	var want string
 	err = s.attemptOnce(ctx, func() (*args.Call, error) {
 		c, err := s.readAdoptableConfig(digest, req.GetReplaces())
-		if err != nil || c.Mark() == text {
+		if err != nil || isDone(c) {
 			return nil, err
 		}
 
@@ -54,11 +57,8 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 			want = strings.Replace(c.Main.Description, c.Mark(), text, 1)
 		}
 		s.progressf(ctx, "adding the ownership marker to VM %d (%s)", vmid, c.Name())
-		if req.GetName() != "" {
-			call, err := args.Rename(vmid, req.GetName(), want, digest)
-			return &call, err
-		}
-		return new(args.SetDescription(vmid, want, digest)), nil
+		call, err := args.SetMarker(vmid, want, req.GetName(), req.Onboot, digest)
+		return &call, err
 	})
 	if ctx.Err() != nil && err != nil {
 		return err
@@ -69,7 +69,7 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	switch {
 	case readErr != nil:
 		return readErr
-	case c.UUID() == strings.ToLower(s.id.GetUuid()) && c.Mark() == text && (want == "" || c.Main.Description == want):
+	case c.UUID() == strings.ToLower(s.id.GetUuid()) && isDone(c) && (want == "" || c.Main.Description == want):
 		return nil
 	case errors.Is(err, errdefs.ErrBusy) && c.Digest != digest:
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d changed since it was checked: %v; check it and try again (qm config %d)", vmid, err, vmid)

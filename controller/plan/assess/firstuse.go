@@ -67,11 +67,12 @@ func (st *State) OtherAddressOwner(a netip.Addr) string {
 // belongsToThisSpec reports whether a VM is or was a guest of this Spec. Other rules keep the addresses of those apart.
 func (st *State) belongsToThisSpec(vm *homelabv1.VirtualMachine) bool {
 	claimed, err := mark.Parse(vm.GetMark())
-	if err != nil || st.Desired.VerifyMark == nil || st.Desired.GuestsOfOtherSpecs[claimed.Guest] {
+	if err != nil || st.Desired.VerifyMark == nil || st.BelongsToOtherSpec(claimed.Guest) {
 		return false
 	}
 	owner := st.Desired.VerifyMark(vm, claimed.Guest)
-	return owner.Ours || owner.Replaced
+	moved := st.Desired.Guests[claimed.Guest].Move.Copy
+	return owner.Ours || owner.Replaced || (moved.VMID == vm.GetVmid() && moved.UUID == vm.GetUuid())
 }
 
 // ClusterOverlap is Spec.ClusterOverlap with the networks from which the hosts reach their guests.

@@ -39,15 +39,21 @@ func (st *State) CheckMayClaim(g *Guest, do homelabv1.Action) blocker.Reason {
 	return st.checkClaims(records.GuestClaim{Guest: g.Name, Action: do}.IsExcludedBy)
 }
 
-// checkNotBeingRestored returns why nothing at all is done to a guest: a run restores its VM.
+// checkNotBeingRestored returns why nothing at all is done to a guest: a run restores its VM, or moves the guest.
 func checkNotBeingRestored(st *State, g *Guest) blocker.Reason {
-	for _, s := range g.Host.Obs.GetSteps() {
+	h := g.Host
+	isMoving := g.Target != nil && g.Record.IsStoppedForMove() && st.Desired.Operation == nil // a person may still start the guest
+	if isMoving {
+		h = g.Target
+	}
+
+	for _, s := range h.Obs.GetSteps() {
 		if s.GetLong() && s.GetGuest() == g.Name {
-			return explainLongStep(g.Host, s)
+			return explainLongStep(h, s)
 		}
 	}
 	return st.checkClaims(func(c records.GuestClaim) bool {
-		return c.Guest == g.Name && c.Action == homelabv1.Action_ACTION_RESTORE_VM
+		return c.Guest == g.Name && (c.Action == homelabv1.Action_ACTION_RESTORE_VM || (isMoving && c.IsLong()))
 	})
 }
 

@@ -14,10 +14,11 @@ func GuestOfPlaceholder(name string) (guest string, ok bool) {
 	return strings.CutPrefix(name, "holder@")
 }
 
-// IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template or a retained disk.
+// IsAuxiliaryVM reports whether the name in a mark belongs to a placeholder VM, a template, a retained disk or a retired VM.
 func IsAuxiliaryVM(name string) bool {
 	_, placeholder := GuestOfPlaceholder(name)
 	_, template := mark.TemplateOf(name)
 	_, retained := mark.ParseRetainedDisk(name)
-	return placeholder || template || retained
+	_, retired := mark.GuestOfRetired(name)
+	return placeholder || template || retained || retired
 }

@@ -113,6 +113,9 @@ func GuestOf(name string) string {
 	if guest, ok := GuestOfPlaceholder(name); ok {
 		return guest
 	}
+	if guest, ok := mark.GuestOfRetired(name); ok {
+		return guest
+	}
 	if retained, ok := mark.ParseRetainedDisk(name); ok {
 		return retained.Guest
 	}

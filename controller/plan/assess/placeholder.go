@@ -1,11 +1,13 @@
 package assess
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
@@ -67,6 +69,22 @@ func (st *State) Placeholders() []PlaceholderVM {
 	}
 	return all
 }
+
+// RetiredVMs returns the VMs that moves have retired, sorted by guest. Like placeholder VMs, they only keep disks.
+func (st *State) RetiredVMs() (all []PlaceholderVM) {
+	for name, places := range st.Fleet.Ours {
+		if guest, ok := mark.GuestOfRetired(name); ok {
+			for _, at := range places {
+				all = append(all, PlaceholderVM{Guest: guest, Host: at.Host, VM: at.VM})
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b PlaceholderVM) int { return cmp.Compare(a.Guest, b.Guest) })
+	return all
+}
+
+// IsRetired reports whether the VM is one of the RetiredVMs.
+func (h PlaceholderVM) IsRetired() bool { return isRetired(h.VM.GetMark()) }
 
 // HasStrandedVolume reports whether a VM that retains disks is empty, while a volume with its VMID is attached to no VM. The
 // volume may be a disk whose move was interrupted, and of which the host agent has no record.

@@ -38,7 +38,7 @@ func (st *State) originOf(a *homelabv1.Archive, g *Guest, s jobStorage) origin {
 	if a.GetNotes() == "" || a.GetMark() == "" || a.GetVmid() != g.VMID || st.kinshipOf(a, st.lineageOf(g)) == ofStranger {
 		return notProven
 	}
-	if backupjob.HasNotesOf(a, backupjob.ManualTag(st.Desired.JobSalt).AddTo("")) {
+	if backupjob.IsManual(a, st.Desired.JobSalt) {
 		return byBackupCreate
 	}
 

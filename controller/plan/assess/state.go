@@ -90,9 +90,10 @@ type State struct {
 func Of(want Desired, seen Observed, now time.Time) *State {
 	want.Spec = records.WithVIPNames(want.Spec, want.Guests)
 	st := &State{Desired: want, Spec: want.Spec, Now: now, byName: map[string]*Guest{}, byNode: map[string]*Guest{}, k3sSettings: k3s.SettingsCache{}}
+	hosts := withoutClaimedBackups(seen.Hosts, want)
 	st.Fleet = inventory.New(inventory.Input{
-		Spec: st.Spec, Hosts: withoutClaimedBackups(seen.Hosts, want), Paused: want.Paused, Removed: want.Removed,
-		LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now,
+		Spec: st.Spec, Hosts: hosts, Paused: want.Paused, Removed: want.Removed,
+		LastVMIDs: want.LastVMIDs, VerifyMark: want.VerifyMark, Now: now, MoveCopies: findMoveCopies(want, hosts),
 	})
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
 	st.coverage = sync.OnceValue(func() judgedVolumes { return judgeVolumes(st) })

@@ -142,7 +142,7 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 		switch {
 		case p.Kind != "qemu":
 			return refuse("VMID %d is used by a container on %s", vmid, p.Host)
-		case p.Lost && g.Host != nil && !g.Host.HasVMID(vmid): // Proxmox allows that in another cluster
+		case (p.Lost || isRetired(p.VM.GetMark())) && g.Host != nil && !g.Host.HasVMID(vmid): // Proxmox allows that in another cluster
 		case p.Lost:
 			return refuse("VMID %d is still used by a VM that was lost with %s", vmid, p.Host).With(
 				st.EditKeyFix("guests."+g.Name+".vmid", "give the guest another vmid, or none"), remediation.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))
@@ -229,13 +229,21 @@ func (pool *VMIDPool) ReservePlaceholder(g *Guest) bool {
 	if h := pool.Placeholder(g); h.VMID != 0 && (len(g.Placeholders) > 0 || len(pool.st.Fleet.Used[h.VMID]) == 0) {
 		return true
 	}
+	vmid := pool.reserveNext()
+	if vmid != 0 {
+		pool.placeholders[g.Name] = records.PlaceholderVM{VMID: vmid}
+	}
+	return vmid != 0
+}
+
+// reserveNext reserves the lowest free VMID. It returns 0 if none is free.
+func (pool *VMIDPool) reserveNext() int32 {
 	for ; pool.st.Spec.VMIDs.Contains(pool.next); pool.next++ {
 		if vmid, ok := pool.reserveVMID(pool.next); ok {
-			pool.placeholders[g.Name] = records.PlaceholderVM{VMID: vmid}
-			return true
+			return vmid
 		}
 	}
-	return false
+	return 0
 }
 
 // RollbackDiskVM returns a VMID for the VM that retains the guest's system disk, or 0. It reuses the VMID of an

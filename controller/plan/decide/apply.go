@@ -45,12 +45,15 @@ func decideApply(p *planner) {
 	deleteDroppedGuests(p, dropped)
 	placeSnippets(p, assess.Operation{})
 	protectGuests(p)
+	retireOutdatedCopies(p)
+	beginArchiveMove(p)
 
 	noteGuests(p)
 	noteHosts(p)
 	noteOldStorages(p)
 	noteDropped(p)
 	noteReplacedVMs(p)
+	noteRetiredVMs(p)
 	noteOutdated(p)
 }
 
@@ -128,7 +131,7 @@ func decideGuest(p *planner, g *assess.Guest) need {
 
 // notePostponedMove says when a guest moves, if the Spec has it on another host.
 func notePostponedMove(p *planner, g *assess.Guest, when string) {
-	if g.Target != nil {
+	if g.Target != nil && !g.IsMoving() {
 		p.note(g, blocker.Info("the guest moves to "+g.Target.Name+" "+when).With(thenApply))
 	}
 }
@@ -166,7 +169,7 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 		return decideMove(p, g)
 	case g.Target != nil && r.kind == Start && startsOnTarget(p, g):
 		n := decideMove(p, g)
-		n.restart.start = true
+		n.restart.start = n.migrate
 		return n
 	}
 

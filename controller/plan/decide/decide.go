@@ -13,8 +13,8 @@
 // Each other file has the rules, operations and checks of one subject:
 //
 //   - All rules: decision, ledger, safety, healthchecks, recovery, recheck, notes.
-//   - The life of a VM: create, restorevm, room, adopt, takeback, power, restart, return, repair, move, recreate, onlyserver, undo, delete, teardown,
-//     and destruction, which checks every removal of a guest's VM.
+//   - The life of a VM: create, restorevm, room, adopt, takeback, power, restart, return, repair, move, archivemove,
+//     movephases, recreate, onlyserver, undo, delete, teardown, and destruction, which checks every removal of a guest's VM.
 //   - The parts of a VM: settings, addresses, mount, retained (disks), claims, images, snippets, oldstorages.
 //   - Archives: archives, backupjob, pruning, writearchive, archivetest, restorevm, and for files: files, volumearchives, filemembers.
 //   - k3s: cluster (creating it and discarding it), restorecluster, join, leave, nodes, k3supdate, etcd.
@@ -44,6 +44,9 @@ type Result struct {
 	ForgetsCluster bool
 	// Escalation is nil unless the plan repairs a guest with the policy repair.
 	Escalation *Escalation
+	// Moves and Moving are as in NextPart.
+	Moves  []string
+	Moving string
 }
 
 // operations has the rule of each operation that is not about single guests.
@@ -78,7 +81,7 @@ var operations = map[assess.OperationKind]func(*planner, assess.Operation){
 func All(st *assess.State) Result {
 	p := newPlanner(st)
 	switch op := st.Desired.Operation; {
-	case (op == nil || op.Is(assess.OpTakeBack)) && restoreLostVMs(p):
+	case op == nil && continueArchiveMove(p), (op == nil || op.Is(assess.OpTakeBack)) && restoreLostVMs(p):
 		return p.result
 	case op.Is(assess.OpTest):
 		testArchives(p, op.Archives)
@@ -143,6 +146,7 @@ type planner struct {
 	*assess.State
 	*ledger
 	capacity *assess.Capacity
+	movers   []*assess.Guest // the guests that may move through an archive
 
 	// Each of these searches the whole fleet. They run once, because a search for each guest would take quadratic time.
 	runningAt           func() map[string][]string  // State.RunningAt

@@ -80,6 +80,8 @@ const (
 	Stop
 	Restart // restart the VM or its k3s with new settings
 	Migrate
+	MoveOut      // drain and stop a guest for its move through an archive
+	Retire       // make a VM stop being its guest, and keep its disks
 	Protect      // set Proxmox's protection flag, after all other work on the VM
 	PlaceSnippet // write or remove the cloud-init snippet of a VM that Proxmox has moved
 
@@ -218,9 +220,10 @@ func (d *Decision) Joins() bool {
 
 // Details holds the values that the steps of a decision need. Each Kind uses only a few of the fields.
 type Details struct {
-	Host  *inventory.Host // the host, if it is not the guest's
-	Via   *assess.Guest   // the server through which the cluster is changed
-	Needs []*Decision     // the decisions that must have ended, such as fetches, templates and rollbacks
+	Host   *inventory.Host // the host, if it is not the guest's
+	MoveTo *inventory.Host // the new host, for the phases of a move through an archive
+	Via    *assess.Guest   // the server through which the cluster is changed
+	Needs  []*Decision     // the decisions that must have ended, such as fetches, templates and rollbacks
 	// AwaitGuests are the guests that must have booted (Init, Restore) or have their new address (FollowAddress).
 	AwaitGuests []*assess.Guest
 	Precedes    Kind // the kind of decision that a Soak precedes

@@ -100,6 +100,8 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	keepsVM := op == assess.OpRemove || op == assess.OpRejoin
 
 	switch {
+	case s.GetAction() == homelabv1.Action_ACTION_RETIRE:
+		return recheckRetirement(p, g, s)
 	case s.GetKeepsData() && g.VM != nil && g.VM.GetUuid() == s.GetUuid():
 		// The step belongs to a stray, whose VM is still the one in the plan.
 		return recheckSetAside(p, g, s)
@@ -165,7 +167,7 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_RESTART && fact.IsYes(p.EtcdMember(g).GetHealthy()):
 		return cmp.Or(checkChangeable(p, g), checkInterruption(p, g, RestartK3s, RestartsK3s))
-	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull():
+	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull(), action.IsOfMove(s) && !g.NotStopped():
 		return checkChangeable(p, g)
 	case check == action.MayMigrate && g.Target != nil:
 		return recheckMigration(p, g) // a migration destroys nothing

@@ -330,7 +330,7 @@ func checkStartPermitted(p *planner, g *assess.Guest) blocker.Reason {
 		busy = g.CheckWakeable()
 	}
 	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.CheckUnclaimed(g),
-		p.Quorum.CheckOutvote(g), checkAddressesSilent(p, g))
+		p.Quorum.CheckOutvote(g), checkAddressesSilent(p, g), p.CheckTwinsStopped(g))
 }
 
 // checkDisksUsable returns why a VM can be neither run nor destroyed: other VMs use its disks, or its storage is

@@ -56,7 +56,7 @@ func guardWorkloads(p *planner, separated map[string][]string) {
 		if !repair && comesBack {
 			awaitWorkloads(p, d.Outcome(), d.Cause)
 		}
-		if !repair && (comesBack || p.Desired.Operation.Reboot() != nil) {
+		if !repair && (comesBack || d.Kind == MoveOut || p.Desired.Operation.Reboot() != nil) {
 			d.Pods.OnlyServer = findOnlyServer(p, d.Guest)
 		}
 	}

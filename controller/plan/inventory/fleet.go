@@ -19,6 +19,8 @@ type Input struct {
 	Removed map[string]bool     // the hosts that a person removed permanently
 	// LastVMIDs are the VMIDs on each host when it last answered.
 	LastVMIDs map[string][]int32
+	// MoveCopies are the VMs that moves have restored, and that are not their guests yet.
+	MoveCopies map[*homelabv1.VirtualMachine]bool
 	// VerifyMark checks whether a VM is the guest that its mark names. If it is nil, no VM is ours.
 	VerifyMark func(vm *homelabv1.VirtualMachine, guest string) Ownership
 	Now        time.Time
@@ -97,6 +99,9 @@ func (p Place) WhyNotOurs() string {
 	return p.Owner.Why
 }
 
+// IsMoveCopy reports whether a VM is one of Input.MoveCopies.
+func (f *Fleet) IsMoveCopy(vm *homelabv1.VirtualMachine) bool { return f.in.MoveCopies[vm] }
+
 // ShowsAllVMs reports whether all VMs of a host are visible, on the host itself or through its PVE cluster.
 func (f *Fleet) ShowsAllVMs(h *Host) bool {
 	return fact.IsYes(h.Obs.GetVmsKnown()) || f.isSeenThroughPVE(h)
@@ -137,6 +142,12 @@ func (f *Fleet) indexVMs() {
 // indexVM indexes one VM by its mark, its name and its VMID. removed is true if its host was removed.
 func (f *Fleet) indexVM(host string, vm *homelabv1.VirtualMachine, removed bool) {
 	p := Place{Host: host, VM: vm, Kind: "qemu", Owner: Ownership{Why: "it has no ownership marker"}}
+	if f.in.MoveCopies[vm] {
+		p.Owner.Why = "it is the copy of an unfinished move"
+		f.Used[vm.GetVmid()] = append(f.Used[vm.GetVmid()], p)
+		return
+	}
+
 	if claimed, err := mark.Parse(vm.GetMark()); err == nil {
 		p.Owner = f.in.VerifyMark(vm, claimed.Guest)
 		switch {

@@ -52,6 +52,7 @@ func reclaimGuest(c *chain) {
 	s := c.addStep(homelabv1.Action_ACTION_ADOPT, c.Reason)
 	s.TakesBack = true
 	s.FormerVmid = c.FormerVMID
+	markMove(c, s)
 	startGuest(c, "the VM is stopped")
 }
 

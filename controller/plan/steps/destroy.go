@@ -70,7 +70,10 @@ func freeRetainedDisk(c *chain) {
 func freePlaceholder(c *chain) {
 	h := c.PlaceholderVM
 	reason := fmt.Sprintf("permanently destroys the data disks and placeholder VM %d", h.VM.GetVmid())
-	if len(h.Disks()) == 0 {
+	switch {
+	case h.IsRetired():
+		reason = fmt.Sprintf("permanently destroys the retired VM %d with its disks", h.VM.GetVmid())
+	case len(h.Disks()) == 0:
 		reason = fmt.Sprintf("placeholder VM %d is empty", h.VM.GetVmid())
 	}
 	addFreeStep(c, h.Host, h.Guest, h.VM, reason)

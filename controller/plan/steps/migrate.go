@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/plan/decide"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
@@ -71,4 +72,28 @@ func placeSnippet(c *chain) {
 
 func giveAccess(c *chain) {
 	c.addStep(homelabv1.Action_ACTION_ADOPT, "the host agent on "+c.guest.Host.Name+" gets access to the guest")
+}
+
+// stopForMove drains and stops a guest that moves through an archive.
+func stopForMove(c *chain) {
+	if via := c.Restarting.DrainVia; via != nil {
+		drainForRestart(c, via)
+	}
+	s := c.addStep(homelabv1.Action_ACTION_STOP, c.Reason)
+	s.Restarts = true
+	s.PausesCluster = c.PausesCluster
+	s.Target = c.guest.Target.Name
+}
+
+// markMove completes a step if its decision is a phase of such a move.
+func markMove(c *chain, s *homelabv1.Step) {
+	if c.MoveTo == nil {
+		return
+	}
+	s.Target = c.MoveTo.Name
+	if c.Kind == decide.Reclaim {
+		s.Onboot = new(c.guest.Record.Move.Onboot)
+	} else {
+		s.MoveTag = string(c.guest.MoveTag())
+	}
 }

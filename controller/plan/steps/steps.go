@@ -20,6 +20,7 @@ var recipes = map[decide.Kind]func(*chain){
 		s := c.addStep(homelabv1.Action_ACTION_RESTORE_VM, c.Reason)
 		s.VmRestore = c.VMRestore
 		s.EarlierVmRestore = c.EarlierVMRestore
+		markMove(c, s)
 	},
 	decide.Recreate:  recreateGuest,
 	decide.Delete:    destroyGuest,
@@ -33,6 +34,8 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.Attach:    returnDisks,
 	decide.Restart:   restartGuest,
 	decide.Migrate:   migrateGuest,
+	decide.MoveOut:   stopForMove,
+	decide.Retire:    func(c *chain) { markMove(c, c.addStep(homelabv1.Action_ACTION_RETIRE, c.Reason)) },
 
 	decide.PlaceSnippet:  placeSnippet,
 	decide.AllowSnippets: allowSnippets,
@@ -64,7 +67,9 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.AwaitWorkloads: awaitWorkloads,
 
 	decide.BackUp: func(c *chain) {
-		c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_BACK_UP, c.Reason)).Storage = c.Storage
+		s := c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_BACK_UP, c.Reason))
+		s.Storage = c.Storage
+		markMove(c, s)
 	},
 	decide.Test: func(c *chain) {
 		s := c.addStep(homelabv1.Action_ACTION_TEST, c.Reason)

@@ -2015,7 +2015,9 @@ type VirtualMachine struct {
 	// Its failed backups on this host, newest first.
 	FailedBackups []*FailedBackup `protobuf:"bytes,1030,rep,name=failed_backups,json=failedBackups,proto3" json:"failed_backups,omitempty"`
 	// When the last task on this host ended that has tried to back it up, by storage.
-	BackupsEnded  map[string]*timestamppb.Timestamp `protobuf:"bytes,1031,rep,name=backups_ended,json=backupsEnded,proto3" json:"backups_ended,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	BackupsEnded map[string]*timestamppb.Timestamp `protobuf:"bytes,1031,rep,name=backups_ended,json=backupsEnded,proto3" json:"backups_ended,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The UPID of the last task that has tried to start it; set only while it is stopped.
+	LastStart     string `protobuf:"bytes,1060,opt,name=last_start,json=lastStart,proto3" json:"last_start,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2391,6 +2393,13 @@ func (x *VirtualMachine) GetBackupsEnded() map[string]*timestamppb.Timestamp {
 		return x.BackupsEnded
 	}
 	return nil
+}
+
+func (x *VirtualMachine) GetLastStart() string {
+	if x != nil {
+		return x.LastStart
+	}
+	return ""
 }
 
 // TemplateDisk is the disk that a template boots from.
@@ -3828,7 +3837,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\x9d\x0f\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xbd\x0f\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3889,7 +3898,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x10cloud_init_drive\x18\xac\a \x01(\x0e2\x1a.homelab.v1.CloudInitDriveR\x0ecloudInitDrive\x12>\n" +
 	"\flast_restore\x18\xad\a \x01(\v2\x1a.google.protobuf.TimestampR\vlastRestore\x12@\n" +
 	"\x0efailed_backups\x18\x86\b \x03(\v2\x18.homelab.v1.FailedBackupR\rfailedBackups\x12R\n" +
-	"\rbackups_ended\x18\x87\b \x03(\v2,.homelab.v1.VirtualMachine.BackupsEndedEntryR\fbackupsEnded\x1a[\n" +
+	"\rbackups_ended\x18\x87\b \x03(\v2,.homelab.v1.VirtualMachine.BackupsEndedEntryR\fbackupsEnded\x12\x1e\n" +
+	"\n" +
+	"last_start\x18\xa4\b \x01(\tR\tlastStart\x1a[\n" +
 	"\x11BackupsEndedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8c\x01\n" +

@@ -492,8 +492,10 @@ type Storage struct {
 	OnRoot bool `protobuf:"varint,1031,opt,name=on_root,json=onRoot,proto3" json:"on_root,omitempty"`
 	// The mount point of a directory storage that is on a mounted disk, if storage.cfg does not expect that mount (is_mountpoint).
 	UnexpectedMount string `protobuf:"bytes,1032,opt,name=unexpected_mount,json=unexpectedMount,proto3" json:"unexpected_mount,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The server and the export, share or datastore of a storage in the network. Storages with the same source have the same files.
+	Source        string `protobuf:"bytes,1060,opt,name=source,proto3" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Storage) Reset() {
@@ -683,6 +685,13 @@ func (x *Storage) GetOnRoot() bool {
 func (x *Storage) GetUnexpectedMount() string {
 	if x != nil {
 		return x.UnexpectedMount
+	}
+	return ""
+}
+
+func (x *Storage) GetSource() string {
+	if x != nil {
+		return x.Source
 	}
 	return ""
 }
@@ -2708,7 +2717,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\x8d\a\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xa6\a\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2738,7 +2747,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\bdisabled\x18\x8c\x06 \x01(\bR\bdisabled\x12\x1d\n" +
 	"\tretention\x18\x86\b \x01(\tR\tretention\x12\x18\n" +
 	"\aon_root\x18\x87\b \x01(\bR\x06onRoot\x12*\n" +
-	"\x10unexpected_mount\x18\x88\b \x01(\tR\x0funexpectedMount\x1a:\n" +
+	"\x10unexpected_mount\x18\x88\b \x01(\tR\x0funexpectedMount\x12\x17\n" +
+	"\x06source\x18\xa4\b \x01(\tR\x06source\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +

@@ -150,6 +150,8 @@ const (
 	Action_ACTION_PRUNE_ARCHIVES Action = 1032
 	// Have Proxmox write an archive of a guest's VM.
 	Action_ACTION_BACK_UP Action = 1033
+	// Make a stopped VM stop being its guest for good. The VM keeps its disks.
+	Action_ACTION_RETIRE Action = 1060
 	// Test the volumes in a guest's newest archive.
 	Action_ACTION_TEST Action = 1034
 	// Copy files from a backup to their disk, beside the present ones.
@@ -222,6 +224,7 @@ var (
 		1031: "ACTION_UNSCHEDULE",
 		1032: "ACTION_PRUNE_ARCHIVES",
 		1033: "ACTION_BACK_UP",
+		1060: "ACTION_RETIRE",
 		1034: "ACTION_TEST",
 		1040: "ACTION_COPY_FILES",
 		1041: "ACTION_SWAP_FILES",
@@ -286,6 +289,7 @@ var (
 		"ACTION_UNSCHEDULE":          1031,
 		"ACTION_PRUNE_ARCHIVES":      1032,
 		"ACTION_BACK_UP":             1033,
+		"ACTION_RETIRE":              1060,
 		"ACTION_TEST":                1034,
 		"ACTION_COPY_FILES":          1040,
 		"ACTION_SWAP_FILES":          1041,
@@ -823,7 +827,8 @@ type Step struct {
 	// The system disk that is retained when the VM is destroyed; for save and destroy. For detach, attach and free: the disk
 	// that is retained, restored or freed.
 	Kept *KeptDisk `protobuf:"bytes,28,opt,name=kept,proto3" json:"kept,omitempty"`
-	// The host that the guest moves to; for migrate. For snippet: the host that it has moved to.
+	// The host that the guest moves to; for migrate, and for the steps of a move through the backup storage.
+	// For snippet: the host that it has moved to.
 	Target string `protobuf:"bytes,29,opt,name=target,proto3" json:"target,omitempty"`
 	// The guest's earlier name; for adopt of a guest that is renamed. With holder_vmid, that placeholder VM is renamed.
 	Was string `protobuf:"bytes,30,opt,name=was,proto3" json:"was,omitempty"`
@@ -915,8 +920,12 @@ type Step struct {
 	VmRestore *VmRestore `protobuf:"bytes,1050,opt,name=vm_restore,json=vmRestore,proto3" json:"vm_restore,omitempty"`
 	// The restore that takes its place if that archive proves damaged; unset if there is none.
 	EarlierVmRestore *VmRestore `protobuf:"bytes,1051,opt,name=earlier_vm_restore,json=earlierVmRestore,proto3" json:"earlier_vm_restore,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For the backup and the restore of a move, the tag in the notes of the archive.
+	MoveTag string `protobuf:"bytes,1060,opt,name=move_tag,json=moveTag,proto3" json:"move_tag,omitempty"`
+	// For a retirement, and for the adoption that ends a move: whether the VM starts with its host afterwards.
+	Onboot        *bool `protobuf:"varint,1061,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1437,6 +1446,20 @@ func (x *Step) GetEarlierVmRestore() *VmRestore {
 		return x.EarlierVmRestore
 	}
 	return nil
+}
+
+func (x *Step) GetMoveTag() string {
+	if x != nil {
+		return x.MoveTag
+	}
+	return ""
+}
+
+func (x *Step) GetOnboot() bool {
+	if x != nil && x.Onboot != nil {
+		return *x.Onboot
+	}
+	return false
 }
 
 // SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
@@ -2076,7 +2099,11 @@ type NextPart struct {
 	// The other Specs for which the same operation on a host follows, one phase each. The preview has their steps.
 	Specs []string `protobuf:"bytes,4,rep,name=specs,proto3" json:"specs,omitempty"`
 	// The later phases of an update or a reboot, except those that only bring guests back. The preview has their steps too.
-	Parts         []*Plan `protobuf:"bytes,220,rep,name=parts,proto3" json:"parts,omitempty"`
+	Parts []*Plan `protobuf:"bytes,220,rep,name=parts,proto3" json:"parts,omitempty"`
+	// The guests that move through the backup storage in the following phases, one at a time. Each may be drained and stopped once.
+	Moves []string `protobuf:"bytes,1060,rep,name=moves,proto3" json:"moves,omitempty"`
+	// The guest that is stopped for its move when this phase has succeeded; empty for none.
+	Moving        string `protobuf:"bytes,1061,opt,name=moving,proto3" json:"moving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2144,6 +2171,20 @@ func (x *NextPart) GetParts() []*Plan {
 		return x.Parts
 	}
 	return nil
+}
+
+func (x *NextPart) GetMoves() []string {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *NextPart) GetMoving() string {
+	if x != nil {
+		return x.Moving
+	}
+	return ""
 }
 
 // SpecChange says how a Spec differs from the one that the fleet follows. With neither replaces nor
@@ -2339,7 +2380,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8a\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x14\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2425,10 +2466,13 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x05tests\x18\x91\b \x03(\v2\x16.homelab.v1.VolumeTestR\x05tests\x125\n" +
 	"\n" +
 	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x12D\n" +
-	"\x12earlier_vm_restore\x18\x9b\b \x01(\v2\x15.homelab.v1.VmRestoreR\x10earlierVmRestore\x1a;\n" +
+	"\x12earlier_vm_restore\x18\x9b\b \x01(\v2\x15.homelab.v1.VmRestoreR\x10earlierVmRestore\x12\x1a\n" +
+	"\bmove_tag\x18\xa4\b \x01(\tR\amoveTag\x12\x1c\n" +
+	"\x06onboot\x18\xa5\b \x01(\bH\x00R\x06onboot\x88\x01\x01\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
+	"\a_onboot\"\x97\x01\n" +
 	"\vSafetyCheck\x12\x1a\n" +
 	"\baccepted\x18\x01 \x03(\tR\baccepted\x12\x16\n" +
 	"\x06urgent\x18\x02 \x01(\bR\x06urgent\x12\x19\n" +
@@ -2483,13 +2527,15 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\tR\x05value\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xad\x01\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xdd\x01\n" +
 	"\bNextPart\x12*\n" +
 	"\apreview\x18\x01 \x01(\v2\x10.homelab.v1.PlanR\apreview\x12\x1c\n" +
 	"\trecreates\x18\x02 \x03(\tR\trecreates\x12\x18\n" +
 	"\arepairs\x18\x03 \x03(\tR\arepairs\x12\x14\n" +
 	"\x05specs\x18\x04 \x03(\tR\x05specs\x12'\n" +
-	"\x05parts\x18\xdc\x01 \x03(\v2\x10.homelab.v1.PlanR\x05parts\"\xdd\x01\n" +
+	"\x05parts\x18\xdc\x01 \x03(\v2\x10.homelab.v1.PlanR\x05parts\x12\x15\n" +
+	"\x05moves\x18\xa4\b \x03(\tR\x05moves\x12\x17\n" +
+	"\x06moving\x18\xa5\b \x01(\tR\x06moving\"\xdd\x01\n" +
 	"\n" +
 	"SpecChange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
@@ -2502,7 +2548,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\rSettingChange\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
-	"\x04asks\x18\x03 \x01(\bR\x04asks*\xf9\t\n" +
+	"\x04asks\x18\x03 \x01(\bR\x04asks*\x8d\n" +
+	"\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_FETCH\x10\x01\x12\x13\n" +
@@ -2561,7 +2608,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x0fACTION_SCHEDULE\x10\x86\b\x12\x16\n" +
 	"\x11ACTION_UNSCHEDULE\x10\x87\b\x12\x1a\n" +
 	"\x15ACTION_PRUNE_ARCHIVES\x10\x88\b\x12\x13\n" +
-	"\x0eACTION_BACK_UP\x10\x89\b\x12\x10\n" +
+	"\x0eACTION_BACK_UP\x10\x89\b\x12\x12\n" +
+	"\rACTION_RETIRE\x10\xa4\b\x12\x10\n" +
 	"\vACTION_TEST\x10\x8a\b\x12\x16\n" +
 	"\x11ACTION_COPY_FILES\x10\x90\b\x12\x16\n" +
 	"\x11ACTION_SWAP_FILES\x10\x91\b\x12\x18\n" +
@@ -2710,6 +2758,7 @@ func file_homelab_v1_plan_proto_init() {
 	file_homelab_v1_upkeep_proto_init()
 	file_homelab_v1_wayout_proto_init()
 	file_homelab_v1_workload_proto_init()
+	file_homelab_v1_plan_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

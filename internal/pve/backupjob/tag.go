@@ -20,6 +20,22 @@ func JobTag(salt []byte) Tag { return newTag("job", salt) }
 // ManualTag is JobTag for the archives of hlctl backup create.
 func ManualTag(salt []byte) Tag { return newTag("manual", salt) }
 
+// MoveTag returns the tag of the archive that a move makes. The tag changes with each start of the VM, so an archive with the VM's
+// present tag has all of that VM's data.
+func MoveTag(moveID, lastStart string) Tag { return newTag("move", []byte(moveID+" "+lastStart)) }
+
+// ManualNotes returns the template of the notes of a manual archive. move is empty unless the archive is for a move.
+func ManualNotes(salt []byte, move Tag) string {
+	return strings.TrimSpace(ManualTag(salt).AddTo("") + " " + string(move))
+}
+
+var moveTag = regexp.MustCompile(`homelab-move-[0-9a-f]{10}`)
+
+// IsManual reports whether hlctl backup create or a move has made an archive.
+func IsManual(a *homelabv1.Archive, salt []byte) bool {
+	return HasNotesOf(a, ManualNotes(salt, Tag(moveTag.FindString(a.GetNotes()))))
+}
+
 func newTag(kind string, salt []byte) Tag {
 	sum := sha256.Sum256(slices.Concat(salt, []byte("tag "+kind)))
 	return Tag(fmt.Sprintf("homelab-%s-%x", kind, sum[:5]))

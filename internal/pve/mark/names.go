@@ -73,3 +73,16 @@ func ParseRetainedDisk(name string) (k RetainedDisk, ok bool) {
 	}
 	return RetainedDisk{Guest: fields[0], Until: time.Unix(until, 0), UUID: fields[2], WasK3sNode: wasNode}, true
 }
+
+const retiredPrefix = "retired@"
+
+// RetiredName returns the name in the mark of a VM that was a guest until that guest moved to another host.
+func RetiredName(guest string) string { return retiredPrefix + guest }
+
+// GuestOfRetired is the reverse of RetiredName. ok is false for any other name.
+func GuestOfRetired(name string) (guest string, ok bool) {
+	return strings.CutPrefix(name, retiredPrefix)
+}
+
+// RetiredVMName returns the name that a retired VM has in Proxmox.
+func RetiredVMName(guest string) string { return "old-" + guest }

@@ -31,6 +31,8 @@ type StorageConfig struct {
 	Servers []string
 	// Server is the name or the address of its main server, without a port. Base is the storage that holds its volume group.
 	Server, Base string
+	// Export is the export of an NFS server, or the share of an SMB server. Subdir is a folder in that share.
+	Export, Subdir string
 	// Shared is true if all nodes see the same volumes.
 	Shared bool
 	// MountPoint, if set, must be mounted for the storage to be active (is_mountpoint). It is Path
@@ -44,6 +46,14 @@ type StorageConfig struct {
 	Retention string
 	// BackupServer counts only for a Proxmox Backup Server.
 	BackupServer BackupServerConfig
+}
+
+// Source identifies the files of a storage on a NAS or a Proxmox Backup Server. It is empty for other storages.
+func (s *StorageConfig) Source() string {
+	if s.Export == "" && s.BackupServer.Datastore == "" {
+		return ""
+	}
+	return path.Join(s.Server, s.Export, s.Subdir, s.Folders["backup"], s.BackupServer.Datastore, s.BackupServer.Namespace)
 }
 
 // BackupServerConfig has the settings of a storage on a Proxmox Backup Server, other than its server.
@@ -154,6 +164,10 @@ func (s *StorageConfig) applyLine(key, value string) {
 		s.Servers = append(s.Servers, addressesIn(value)...)
 	case "server2", "monhost":
 		s.Servers = append(s.Servers, addressesIn(value)...)
+	case "export", "share":
+		s.Export = value
+	case "subdir":
+		s.Subdir = value
 	case "username":
 		s.BackupServer.User = value
 	case "port":

@@ -120,6 +120,20 @@ func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 	return last
 }
 
+// LastStarts returns the UPID of the latest task that has tried to start each VM. Even a failed task may have run the VM.
+func LastStarts(lists ...[]EndedTask) map[int32]string {
+	last := map[int32]string{}
+	for _, t := range slices.Concat(lists...) {
+		if !slices.Contains(startTasks, t.Type) {
+			continue
+		}
+		for _, id := range t.VMIDs() {
+			last[id] = t.Text
+		}
+	}
+	return last
+}
+
 // LastRestores returns when each VM was last restored from a backup. The lists must be in chronological order.
 func LastRestores(lists ...[]EndedTask) map[int32]time.Time {
 	last := map[int32]time.Time{}

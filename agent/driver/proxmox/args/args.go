@@ -145,12 +145,17 @@ func SetDescription(vmid int32, description, digest string) Call {
 	return qm(vmid, "set", "--description", description, "--digest", digest)
 }
 
-// Rename is like SetDescription, but also sets the VM's name.
-func Rename(vmid int32, name, description, digest string) (Call, error) {
-	if !nodeName.MatchString(name) {
+// SetMarker is like SetDescription, but also sets the VM's name unless that is empty, and onboot unless that is nil.
+func SetMarker(vmid int32, description, name string, onboot *bool, digest string) (Call, error) {
+	if name != "" && !nodeName.MatchString(name) {
 		return Call{}, errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid VM name", name)
 	}
-	return qm(vmid, "set", "--name", name, "--description", description, "--digest", digest), nil
+
+	options := map[string]string{"name": name}
+	if onboot != nil {
+		options["onboot"] = map[bool]string{false: "0", true: "1"}[*onboot]
+	}
+	return qm(vmid, "set", append(appendOptions(nil, options), "--description", description, "--digest", digest)...), nil
 }
 
 // SetBootOrder sets a VM's boot order.

@@ -55,12 +55,13 @@ func (h *Host) readEndedTasks() (old, now []parse.EndedTask) {
 	return old, now
 }
 
-// FillLastStops sets each stopped VM's LastStop to the task that stopped it, and each VM's LastRestore.
+// FillLastStops sets each stopped VM's LastStop and LastStart, and each VM's LastRestore.
 func (h *Host) FillLastStops(vms []*homelabv1.VirtualMachine) {
 	old, now := h.readEndedTasks()
 	restores := parse.LastRestores(old, now)
 
 	var last map[int32]parse.EndedTask
+	var starts map[int32]string
 	for _, vm := range vms {
 		if at, ok := restores[vm.GetVmid()]; ok {
 			vm.LastRestore = timestamppb.New(at)
@@ -70,7 +71,9 @@ func (h *Host) FillLastStops(vms []*homelabv1.VirtualMachine) {
 		}
 		if last == nil {
 			last = parse.LastStops(old, now)
+			starts = parse.LastStarts(old, now)
 		}
+		vm.LastStart = starts[vm.GetVmid()]
 		if t, ok := last[vm.GetVmid()]; ok {
 			vm.LastStop = &homelabv1.Task{Type: t.Type, User: t.User, Status: t.Status, Ended: timestamppb.New(t.End), Upid: t.Text}
 		}

@@ -5127,7 +5127,9 @@ type HolderStatus struct {
 	// Whether its host did not show its configuration, so that its disks are unknown.
 	DisksUnknown bool `protobuf:"varint,5,opt,name=disks_unknown,json=disksUnknown,proto3" json:"disks_unknown,omitempty"`
 	// Whether it has, or may have, a disk that its guest lacks, so that it must stay.
-	Needed        bool `protobuf:"varint,6,opt,name=needed,proto3" json:"needed,omitempty"`
+	Needed bool `protobuf:"varint,6,opt,name=needed,proto3" json:"needed,omitempty"`
+	// Whether it is a whole VM that a move of the guest has retired.
+	Retired       bool `protobuf:"varint,1060,opt,name=retired,proto3" json:"retired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5200,6 +5202,13 @@ func (x *HolderStatus) GetDisksUnknown() bool {
 func (x *HolderStatus) GetNeeded() bool {
 	if x != nil {
 		return x.Needed
+	}
+	return false
+}
+
+func (x *HolderStatus) GetRetired() bool {
+	if x != nil {
+		return x.Retired
 	}
 	return false
 }
@@ -9167,14 +9176,15 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aorphans\x18\x01 \x03(\v2\x12.homelab.v1.OrphanR\aorphans\x12*\n" +
 	"\aunknown\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\aunknown\x12=\n" +
 	"\aholders\x18\x03 \x03(\v2#.homelab.controller.v1.HolderStatusR\aholders\x12(\n" +
-	"\x04kept\x18\x04 \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\"\xb1\x01\n" +
+	"\x04kept\x18\x04 \x03(\v2\x14.homelab.v1.KeptDiskR\x04kept\"\xcc\x01\n" +
 	"\fHolderStatus\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12\x14\n" +
 	"\x05guest\x18\x03 \x01(\tR\x05guest\x12&\n" +
 	"\x05disks\x18\x04 \x03(\v2\x10.homelab.v1.DiskR\x05disks\x12#\n" +
 	"\rdisks_unknown\x18\x05 \x01(\bR\fdisksUnknown\x12\x16\n" +
-	"\x06needed\x18\x06 \x01(\bR\x06needed\"\x16\n" +
+	"\x06needed\x18\x06 \x01(\bR\x06needed\x12\x19\n" +
+	"\aretired\x18\xa4\b \x01(\bR\aretired\"\x16\n" +
 	"\x14ListSnapshotsRequest\"\x80\x02\n" +
 	"\x15ListSnapshotsResponse\x122\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x14.homelab.v1.SnapshotR\tsnapshots\x12*\n" +

@@ -1713,7 +1713,9 @@ type AdoptRequest struct {
 	// The mark that it has, of a guest that is renamed; empty for a VM without one.
 	Replaces string `protobuf:"bytes,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	// The name that it gets with that; empty leaves its name.
-	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether it starts with its host afterwards; unset leaves that setting.
+	Onboot        *bool `protobuf:"varint,6,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1783,13 @@ func (x *AdoptRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *AdoptRequest) GetOnboot() bool {
+	if x != nil && x.Onboot != nil {
+		return *x.Onboot
+	}
+	return false
 }
 
 // AdoptResponse is an event or, at the end, the VM.
@@ -4296,13 +4305,15 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x0eBackUpResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"\xbf\x01\n" +
+	"\x04part\"\xe7\x01\n" +
 	"\fAdoptRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x125\n" +
 	"\bdeadline\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\bdeadline\x12\x1a\n" +
 	"\breplaces\x18\x04 \x01(\tR\breplaces\x12\x12\n" +
-	"\x04name\x18\x05 \x01(\tR\x04name\"p\n" +
+	"\x04name\x18\x05 \x01(\tR\x04name\x12\x1b\n" +
+	"\x06onboot\x18\x06 \x01(\bH\x00R\x06onboot\x88\x01\x01B\t\n" +
+	"\a_onboot\"p\n" +
 	"\rAdoptResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
@@ -4748,6 +4759,7 @@ func file_homelab_driver_v1_driver_proto_init() {
 		(*BackUpResponse_Event)(nil),
 		(*BackUpResponse_Vm)(nil),
 	}
+	file_homelab_driver_v1_driver_proto_msgTypes[20].OneofWrappers = []any{}
 	file_homelab_driver_v1_driver_proto_msgTypes[21].OneofWrappers = []any{
 		(*AdoptResponse_Event)(nil),
 		(*AdoptResponse_Vm)(nil),

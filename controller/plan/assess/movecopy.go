@@ -1,0 +1,115 @@
+package assess
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/homeiac/homelab/controller/plan/blocker"
+	"github.com/homeiac/homelab/controller/plan/inventory"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/pve/mark"
+	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/remediation"
+)
+
+// During a move through the backup storage, a guest has two VMs with the same uuid. The original is the guest until its marker says
+// retired, and the copy from then on. That marker is one write, so no crash leaves both or neither.
+
+func isRetired(marker string) bool {
+	m, _ := mark.Parse(marker)
+	_, retired := mark.GuestOfRetired(m.Guest)
+	return retired
+}
+
+// findMoveCopies returns the copies whose originals are not known to be retired.
+func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*homelabv1.VirtualMachine]bool {
+	copies := map[*homelabv1.VirtualMachine]bool{}
+	for _, r := range want.Guests {
+		c := r.Move.Copy
+		if c.Host == "" || c.Host == r.Host || isRetired(r.VMIn(hosts[r.Host].Observation).GetMark()) {
+			continue
+		}
+		if vm := c.VMIn(hosts[c.Host].Observation); vm != nil && !isRetired(vm.GetMark()) {
+			copies[vm] = true
+		}
+	}
+	return copies
+}
+
+// IsMoving reports whether the guest is stopped for its move, and its VM is not retired yet.
+func (g *Guest) IsMoving() bool {
+	return g.Target != nil && g.Situation == Stopped && g.Record.IsStoppedForMove()
+}
+
+// MoveTag returns the tag of an archive that has all data of a moving guest.
+func (g *Guest) MoveTag() backupjob.Tag {
+	return backupjob.MoveTag(g.Record.Move.ID, g.VM.GetLastStart())
+}
+
+// CopyOf returns the guest as the owner of the VM that its move has restored, or nil if no host shows that VM.
+func (st *State) CopyOf(g *Guest) *Guest {
+	c := g.Record.Move.Copy
+	h := st.Fleet.Hosts[c.Host]
+	if h == nil {
+		return nil
+	}
+	vm := c.VMIn(h.Obs)
+	m, _ := mark.Parse(vm.GetMark())
+	if vm == nil || isRetired(vm.GetMark()) {
+		return nil
+	}
+
+	next := *g
+	next.Host = h
+	next.VM = vm
+	next.VMID = vm.GetVmid()
+	next.Owner = st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: g.Record.VMID, Uuid: vm.GetUuid(), Mark: vm.GetMark()}, m.Guest)
+	if !next.Owner.Ours { // the take-back has written the marker of the new VMID
+		next.Owner = st.Desired.VerifyMark(vm, m.Guest)
+	}
+	if !next.Owner.Ours {
+		return nil
+	}
+	next.Situation, next.Blocked = situationByPower(vm)
+	next.setIdentity()
+	return &next
+}
+
+// HasRetiredOriginal reports whether the copy of a guest's move has become the guest, and awaits its take-back.
+func (st *State) HasRetiredOriginal(g *Guest) bool {
+	restored := st.CopyOf(g)
+	return restored != nil && !st.Fleet.IsMoveCopy(restored.VM)
+}
+
+// IsCopyCurrent reports whether the copy of a moving guest has all its data, and neither VM has run since the backup.
+func (st *State) IsCopyCurrent(g *Guest) bool {
+	restored := st.CopyOf(g)
+	if restored == nil || !g.IsMoving() || restored.Host != g.Target {
+		return false
+	}
+	neverRan := restored.Situation == Stopped && restored.VM.GetLastStop().GetType() == parse.RestoreTask
+	return neverRan && g.Record.Move.Copy.Tag == string(g.MoveTag()) && restored.VM.GetMark() == g.VM.GetMark()
+}
+
+// isMoveCopyOn reports whether the VM that a host's PVE cluster shows with a guest's marker is only the copy of a move.
+func (st *State) isMoveCopyOn(g *Guest, h *inventory.Host) bool {
+	restored := st.CopyOf(g)
+	return restored != nil && st.Fleet.IsMoveCopy(restored.VM) && inventory.PVEKey(restored.Host) == inventory.PVEKey(h)
+}
+
+// CheckTwinsStopped returns a refusal while a copy or a retired VM of a guest runs. Such a VM has the guest's addresses.
+func (st *State) CheckTwinsStopped(g *Guest) blocker.Reason {
+	twins := slices.Clone(st.Fleet.Ours[mark.RetiredName(g.Name)])
+	if restored := st.CopyOf(g); restored != nil && restored.VM != g.VM {
+		twins = append(twins, inventory.Place{Host: restored.Host.Name, VM: restored.VM})
+	}
+
+	for _, at := range twins {
+		if vmid := at.VM.GetVmid(); at.VM.GetPower() == homelabv1.Power_POWER_RUNNING {
+			text := fmt.Sprintf("VM %d on %s is left from a move of this guest, and runs with the guest's address", vmid, at.Host)
+			return blocker.Refused(text).With(remediation.OnHost(at.Host, "to stop it", "qm stop %d", vmid))
+		}
+	}
+	return blocker.Reason{}
+}

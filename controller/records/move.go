@@ -1,0 +1,57 @@
+package records
+
+import (
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+)
+
+// Move is what is known of a guest's move through the backup storage.
+type Move struct {
+	// ID is random, and new for each stop of the VM. It is empty if the last stop had another reason.
+	ID string `json:"id,omitempty"`
+	// Onboot is the setting that the VM had at that stop.
+	Onboot bool `json:"onboot,omitempty"`
+	// Copy is recorded before its restore begins, and until it is retired or has become the guest.
+	Copy MoveCopy `json:"copy,omitzero"`
+}
+
+// MoveCopy is the VM that a move restores on the new host.
+type MoveCopy struct {
+	Host string `json:"host"`
+	VMID int32  `json:"vmid"`
+	UUID string `json:"uuid"`
+	// Tag is that of the archive.
+	Tag string `json:"tag"`
+}
+
+// VMIn returns the copy in the observation of its host, or nil.
+func (c MoveCopy) VMIn(o *homelabv1.Observation) *homelabv1.VirtualMachine {
+	return Guest{VMID: c.VMID, UUID: c.UUID}.VMIn(o)
+}
+
+// IsStoppedForMove reports whether a move has stopped the guest, and the guest was not seen running since.
+func (r Guest) IsStoppedForMove() bool { return r.StoppedByHomelab && r.Move.ID != "" }
+
+// RecordMoveCopy returns what must be stored before the restore of a move.
+func RecordMoveCopy(s *homelabv1.Step) Write {
+	return Update(s.GetGuest(), func(rec *Guest) {
+		rec.Move.Copy = MoveCopy{Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(), Tag: s.GetMoveTag()}
+	})
+}
+
+// recordRetirement records that the copy has replaced the guest's VM, or else that the copy was given up.
+func recordRetirement(s *homelabv1.Step) Write {
+	return Update(s.GetGuest(), func(rec *Guest) {
+		if s.GetTarget() == "" {
+			rec.Move.Copy = MoveCopy{}
+			return
+		}
+		rec.MovedFrom = s.GetHost()
+		rec.Host = s.GetTarget()
+	})
+}
+
+// endMove records that the copy is the guest. Its restore has lost no data, so that restore needs no settling.
+func (r *Guest) endMove(vm *homelabv1.VirtualMachine) {
+	r.Move = Move{}
+	r.SettledRestore = vm.GetLastRestore().AsTime()
+}
