@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -147,7 +148,7 @@ func (c confirmer) mustConfirmSpec(p *homelabv1.Plan) bool {
 	foundByItself := c.options.defaultFile != "" && c.isInteractive()
 
 	switch {
-	case show.SpecChange(change) == "": // at most the assigned values change, as after a new host
+	case outline.SpecChange(change) == "": // at most the assigned values change, as after a new host
 		return false
 	case c.options.newSpec == change.GetName() && (isNew || !risky):
 		return false
@@ -161,7 +162,7 @@ func (c confirmer) mustConfirmSpec(p *homelabv1.Plan) bool {
 func (c confirmer) confirmSpec(ctx context.Context, p *homelabv1.Plan) (string, error) {
 	o := c.options
 	change := p.GetSpecChange()
-	text := show.SpecChange(change)
+	text := outline.SpecChange(change)
 	indented := strings.ReplaceAll(text, "\n", "\n  ")
 	isNew := change.GetReplaces() != ""
 

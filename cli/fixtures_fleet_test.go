@@ -7,9 +7,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/cli/clitest"
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -23,7 +23,7 @@ func step(id, reason string, after ...string) *homelabv1.Step {
 	if strings.Contains(reason, quorumReason) {
 		s.Quorum = quorumReason
 	}
-	if show.IsImageStep(s) {
+	if outline.IsImageStep(s) {
 		s.Guest = ""
 		s.Image = what
 		s.Vmid = 0

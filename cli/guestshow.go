@@ -79,7 +79,7 @@ func showGuest(term *terminal.Terminal, g *controllerv1.GuestStatus) {
 	line("signal", g.GetSignal())
 	line("since", terminal.FormatPast(terminal.Time(g.GetSince()), term.Now()))
 	if g.GetUntil().AsTime().After(term.Now()) {
-		line("until", terminal.FormatFuture(g.GetUntil().AsTime(), term.Now())+" at the latest")
+		line("until", words.FormatFuture(g.GetUntil().AsTime(), term.Now())+" at the latest")
 	}
 	line("onUnhealthy", words.Policy(g))
 	if g.GetParked() != "" {
@@ -156,7 +156,7 @@ func conditionText(term *terminal.Terminal, g *controllerv1.GuestStatus) string 
 		text = human.Join(": ", "since "+terminal.FormatPast(g.GetSince().AsTime(), term.Now()), text)
 	}
 	if g.GetUntil().AsTime().After(term.Now()) {
-		text = human.Join("; ", text, "times out at "+terminal.FormatFuture(g.GetUntil().AsTime(), term.Now()))
+		text = human.Join("; ", text, "times out at "+words.FormatFuture(g.GetUntil().AsTime(), term.Now()))
 	}
 	return text
 }

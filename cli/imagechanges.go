@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -89,7 +90,7 @@ func showPrunePreview(ctx context.Context, env *command.Env, q *request, verbose
 	defer c.Close()
 	p := resp.GetPlan()
 	return env.Print(planJSON(p), func() {
-		if n := show.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
+		if n := outline.CountNotes(p); len(p.GetSteps())+n.Skipped+n.Refused+n.Waiting > 0 {
 			env.Verbose(verbose).ShowPlan(p, env.CommandLine(remediation.PruneImages))
 			return
 		}

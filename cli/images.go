@@ -10,11 +10,11 @@ import (
 
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/hosts"
-	"github.com/homeiac/homelab/cli/show"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -153,7 +153,7 @@ func showImageTable(term *terminal.Terminal, images []*controllerv1.ImageStatus)
 
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(i.GetName()), terminal.Plain(i.GetHost()), terminal.Plain(i.GetStorage()), terminal.Plain(imageType(i.GetType())), terminal.Plain(formatText(i)), terminal.Plain(size),
-			terminal.Plain(done), terminal.Plain(cmp.Or(show.ShortDigest(i.GetSha256()), "-")), whose, terminal.Plain(template), terminal.Plain(note),
+			terminal.Plain(done), terminal.Plain(cmp.Or(outline.ShortDigest(i.GetSha256()), "-")), whose, terminal.Plain(template), terminal.Plain(note),
 		})
 	}
 

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -102,7 +103,7 @@ func showCluster(term *terminal.Terminal, resp *controllerv1.StatusResponse) {
 
 	term.Printf("\n%s\n", term.Wrap(quorumText(c), 0))
 	if at := terminal.Time(c.GetLastSnapshot()); !at.IsZero() {
-		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", terminal.FormatTime(at, term.Now()), cmp.Or(human.Enumerate(c.GetLastSnapshotOn()), "a removed host"))
+		text := fmt.Sprintf("Last etcd snapshot: %s, on %s.", words.FormatTime(at, term.Now()), cmp.Or(human.Enumerate(c.GetLastSnapshotOn()), "a removed host"))
 		term.Println(term.Wrap(text, 0))
 	}
 }

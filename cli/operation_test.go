@@ -17,6 +17,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -319,7 +320,7 @@ func TestEveryActionHasWords(t *testing.T) {
 		if kind == homelabv1.NoteKind_NOTE_KIND_UNSPECIFIED || kind == homelabv1.NoteKind_NOTE_KIND_UNCHANGED {
 			continue
 		}
-		if show.NoteStyles[kind].Word == "" {
+		if outline.NoteStyles[kind].Word == "" {
 			t.Errorf("%s has no word", name)
 		}
 	}

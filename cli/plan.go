@@ -10,9 +10,9 @@ import (
 
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/exit"
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -136,12 +136,12 @@ func planExitError(p *homelabv1.Plan, guests []*controllerv1.GuestStatus) error 
 		return err
 	}
 
-	c := show.CountNotes(p)
+	c := outline.CountNotes(p)
 	healthy := c.Unchanged > 0
 	for _, g := range guests {
 		healthy = healthy || g.GetHealth() == controllerv1.Health_HEALTH_HEALTHY
 	}
-	refuses := c.Refused+show.CountNotes(p.GetNext().GetPreview()).Refused > 0
+	refuses := c.Refused+outline.CountNotes(p.GetNext().GetPreview()).Refused > 0
 
 	switch {
 	case hasWork(p) && refuses:

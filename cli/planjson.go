@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -166,7 +167,7 @@ func planJSON(p *homelabv1.Plan) planDoc {
 	doc.Recreates = p.GetNext().GetRecreates()
 	preview := p.GetNext().GetPreview()
 	if phases := p.GetNext().GetParts(); len(phases) > 0 {
-		preview = show.MergePhases(phases) // only the phases name the packages
+		preview = outline.MergePhases(phases) // only the phases name the packages
 	}
 	if len(preview.GetSteps()) > 0 {
 		next := planJSON(preview)

@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -119,9 +120,9 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 
 // stepCountsText counts the steps of a run by their result.
 func stepCountsText(s *homelabv1.Summary) string {
-	return strings.Join(show.FormatCounts(
-		show.LabelledCount{N: int(s.GetDone()), Word: "done"}, show.LabelledCount{N: int(s.GetSkipped()), Word: "skipped"},
-		show.LabelledCount{N: int(s.GetRefused()), Word: "refused"}, show.LabelledCount{N: int(s.GetFailed()), Word: "failed"},
+	return strings.Join(outline.FormatCounts(
+		outline.LabelledCount{N: int(s.GetDone()), Word: "done"}, outline.LabelledCount{N: int(s.GetSkipped()), Word: "skipped"},
+		outline.LabelledCount{N: int(s.GetRefused()), Word: "refused"}, outline.LabelledCount{N: int(s.GetFailed()), Word: "failed"},
 	), ", ")
 }
 

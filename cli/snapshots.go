@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/cli/command"
 	"github.com/homeiac/homelab/cli/terminal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/snapshot"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -93,7 +94,7 @@ func showSnapshots(term *terminal.Terminal, snapshots []snapshot.Row, withCluste
 			size = human.Size(s.GetBytes())
 		}
 		row := terminal.PlainRow(
-			s.GetName(), strings.Join(s.Hosts, ", "), terminal.FormatTime(terminal.Time(s.GetAt()), term.Now()),
+			s.GetName(), strings.Join(s.Hosts, ", "), words.FormatTime(terminal.Time(s.GetAt()), term.Now()),
 			size, s.GetK3SVersion(),
 		)
 		if withClusters {

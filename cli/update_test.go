@@ -6,11 +6,11 @@ import (
 
 	"github.com/homeiac/homelab/cli/clitest"
 	"github.com/homeiac/homelab/cli/command"
-	"github.com/homeiac/homelab/cli/show"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/present/outline"
 )
 
 func titledPlan(title string, steps ...*homelabv1.Step) *homelabv1.Plan {
@@ -36,7 +36,7 @@ func withUpdate(r *rig) *updateController {
 		titledPlan("Wait for pve1", step("join/pve1/k3s-1", "")),
 	}}
 	r.Planned = u.phases[0]
-	r.Planned.Next = &homelabv1.NextPart{Parts: u.phases[1:2], Preview: show.MergePhases(u.phases[1:2])}
+	r.Planned.Next = &homelabv1.NextPart{Parts: u.phases[1:2], Preview: outline.MergePhases(u.phases[1:2])}
 	r.Configure(r.Serve("controller", u))
 	return u
 }

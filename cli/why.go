@@ -59,7 +59,7 @@ func showWhy(term *terminal.Terminal, guest string, resp *controllerv1.WhyRespon
 	const indent = 20
 	day := term.Now()
 	line := func(t time.Time, kind, colour, text string) {
-		if !terminal.SameDay(t, day) {
+		if !words.SameDay(t, day) {
 			term.Println(t.Local().Format("2006-01-02"))
 			day = t
 		}

@@ -7,6 +7,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	lost "github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -18,7 +19,7 @@ func DestructiveSteps(p *homelabv1.Plan) map[string]*homelabv1.Step {
 	for _, s := range p.GetSteps() {
 		switch {
 		case !action.Destroys(s):
-		case IsImageStep(s):
+		case outline.IsImageStep(s):
 			found[fmt.Sprint("image ", s.GetHost(), " ", s.GetVmid(), " ", s.GetStorage(), " ", s.GetImage(), " ", s.GetImageSha256())] = s
 		default:
 			found[fmt.Sprint(s.GetHost(), " ", s.GetVmid(), " ", s.GetGuest(), " ", s.GetAction() == homelabv1.Action_ACTION_FREE)] = s
@@ -68,10 +69,10 @@ func AwaitedGuests(p *homelabv1.Plan) []string {
 // destroyedName names the guest, template or image that a step destroys.
 func destroyedName(s *homelabv1.Step) string {
 	switch {
-	case s.GetGuest() != "" || !IsImageStep(s):
+	case s.GetGuest() != "" || !outline.IsImageStep(s):
 		return s.GetGuest()
 	case s.GetVmid() != 0:
-		return imageObject(s) + " on " + s.GetHost()
+		return outline.ImageObject(s) + " on " + s.GetHost()
 	}
-	return "image " + imageName(s) + " on " + s.GetHost()
+	return "image " + outline.ImageName(s) + " on " + s.GetHost()
 }

@@ -22,23 +22,3 @@ func ShortDuration(d time.Duration) string {
 	}
 	return terminal.FormatElapsed(d)
 }
-
-// LabelledCount is a count with its label.
-type LabelledCount struct {
-	N    int
-	Word string
-}
-
-// FormatCounts formats the parts whose count is not zero.
-func FormatCounts(list ...LabelledCount) []string {
-	var texts []string
-	for _, p := range list {
-		if p.N > 0 {
-			texts = append(texts, fmt.Sprintf("%d %s", p.N, p.Word))
-		}
-	}
-	return texts
-}
-
-// ShortDigest returns the first 12 digits of a digest.
-func ShortDigest(sha256 string) string { return sha256[:min(12, len(sha256))] }

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
@@ -71,7 +72,7 @@ func (l *Lines) ShowEvent(e *homelabv1.Event, changed bool) {
 // isQuietStep reports whether a step gets a line only if it fails or lasts long.
 func (l *Lines) isQuietStep(step *homelabv1.Step) bool {
 	preparesGuest := step.GetAction() == homelabv1.Action_ACTION_TEMPLATE || step.GetAction() == homelabv1.Action_ACTION_ALLOW
-	routine := step.GetGuest() != "" || preparesGuest || isDownload(step.GetAction())
+	routine := step.GetGuest() != "" || preparesGuest || outline.IsDownload(step.GetAction())
 	return routine && !l.Printer.verbose && !action.Destroys(step)
 }
 
@@ -100,7 +101,7 @@ func (l *Lines) printProgress(e *homelabv1.Event) {
 	switch {
 	case state == l.lastProgress[id]:
 	case step == nil && !l.Printer.verbose: // a detail of another step, such as the copy of a snapshot
-	case wait <= 0, l.Printer.verbose && !IsImageStep(step):
+	case wait <= 0, l.Printer.verbose && !outline.IsImageStep(step):
 		say(e)
 	default:
 		late := proto.CloneOf(e)
@@ -154,8 +155,8 @@ func (l *Lines) host(e *homelabv1.Event) string {
 
 // imageSuffix names the image or template of a step, after a blank. It returns "" for other steps.
 func imageSuffix(step *homelabv1.Step) string {
-	if IsImageStep(step) {
-		return " " + imageObject(step)
+	if outline.IsImageStep(step) {
+		return " " + outline.ImageObject(step)
 	}
 	return ""
 }
@@ -165,7 +166,7 @@ func (l *Lines) line(e *homelabv1.Event, changed bool) (word, text string) {
 	step := l.State.steps[e.GetStep()]
 	switch e.GetKind() {
 	case homelabv1.EventKind_EVENT_KIND_RUN_STARTED:
-		if hasOnlyDownloads(slices.Collect(maps.Values(l.State.steps))) {
+		if outline.HasOnlyDownloads(slices.Collect(maps.Values(l.State.steps))) {
 			return "downloading the updates", ""
 		}
 	case homelabv1.EventKind_EVENT_KIND_STEP_STARTED:

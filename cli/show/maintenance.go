@@ -11,6 +11,7 @@ import (
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -28,10 +29,10 @@ type Maintenance struct {
 
 // NewMaintenance returns the Maintenance for a confirmed plan.
 func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
-	shown := MergePhases(phasesOf(p))
-	updateSteps := xslices.Without(shown.GetSteps(), func(s *homelabv1.Step) bool { return isDownload(s.GetAction()) })
+	shown := outline.MergePhases(outline.PhasesOf(p))
+	updateSteps := xslices.Without(shown.GetSteps(), func(s *homelabv1.Step) bool { return outline.IsDownload(s.GetAction()) })
 	whole := NewRunState(&homelabv1.Plan{Spec: p.GetSpec(), Steps: updateSteps})
-	if slices.ContainsFunc(phasesOf(p), func(phase *homelabv1.Plan) bool { return phase.GetSpec() != p.GetSpec() }) {
+	if slices.ContainsFunc(outline.PhasesOf(p), func(phase *homelabv1.Plan) bool { return phase.GetSpec() != p.GetSpec() }) {
 		whole.spec = ""
 	}
 	whole.Shown = shown
@@ -58,8 +59,8 @@ func (m *Maintenance) AddPhase(phase *RunState, sum *homelabv1.Summary) {
 	for _, key := range phase.order {
 		g := phase.guests[key]
 		machine := whole.guestProgress(g.Guest, g.host)
-		machine.Done = append(machine.Done, xslices.Without(g.Done, isDownload)...)
-		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || firstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
+		machine.Done = append(machine.Done, xslices.Without(g.Done, outline.IsDownload)...)
+		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || outline.FirstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
 			m.rebooting = machine
 			m.rebooted[machine] = false // an interrupted phase is repeated
 		}
@@ -97,7 +98,7 @@ func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration
 	total.Continues = false
 	total.Overrides = remarks.GetOverrides()
 	total.Replicated = remarks.GetReplicated()
-	total.Unchanged = int32(CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
+	total.Unchanged = int32(outline.CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
 	if len(m.whole.order) > 0 {
 		m.printer.Println()
 	}
@@ -123,7 +124,7 @@ func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 func (m *Maintenance) formatResults() {
 	for _, g := range m.whole.guests {
 		var results []string
-		if slices.ContainsFunc(g.Done, isInstall) {
+		if slices.ContainsFunc(g.Done, outline.IsInstall) {
 			results = append(results, installing.PastTense)
 		}
 		switch {

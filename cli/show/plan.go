@@ -1,404 +1,204 @@
-// Package show presents plans and runs: a plan by guest, a run as a live display, as lines or as JSON, and the
+// Package show presents plans and runs: the outline of a plan, a run as a live display, as lines or as JSON, and the
 // final report. It calls no controller, and asks no questions.
 package show
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/present/words"
-	"github.com/homeiac/homelab/internal/text/human"
-	"github.com/homeiac/homelab/internal/xslices"
+	"github.com/homeiac/homelab/internal/present/outline"
 )
 
 // Printer shows plans and runs on a terminal.
 type Printer struct {
 	*terminal.Terminal
 	verbose bool
-	brief   bool // standing notes take one line
 }
 
 // Verbose returns a Printer that, if on, also shows routine steps, and the steps and assigned values of new guests.
 func (pr Printer) Verbose(on bool) Printer { return Printer{Terminal: pr.Terminal, verbose: on} }
 
-// group holds the steps and notes of one guest. Without a guest, it holds those of a host or of the cluster.
-type group struct {
-	guest, host string
-	changes     []*homelabv1.Change // the new settings, whose steps extractChanges has removed
-	changesLast bool                // the changes follow the guest's recovery
-	steps       []*homelabv1.Step
-	effect      *words.Effect // nil if no step is left
-	notes       []*homelabv1.Note
-	byName      bool // the guest's destruction must be confirmed by name
-}
+// markWidth is the column at which a sentence begins after its mark and word.
+const markWidth = 16
 
-// groupByGuest groups a plan by guest, in the order of their updates and then of the notes. imageGroups has the steps on
-// images.
-func groupByGuest(p *homelabv1.Plan) []*group {
-	var order []*group
-	byGuest := map[string]*group{}
-	at := func(guest, host string) *group {
-		key := guest
-		if guest == "" {
-			key = "host " + host
-		}
-		g, ok := byGuest[key]
-		if !ok {
-			g = &group{guest: guest, host: host}
-			byGuest[key] = g
-			order = append(order, g)
-		}
-		if g.host == "" {
-			g.host = host
-		}
-		return g
-	}
-
-	homes := hostsByGuest(p)
-	of := func(s *homelabv1.Step) *group {
-		if s.GetGuest() == "" {
-			return at("", guestlessStepHeading(s))
-		}
-		return at(s.GetGuest(), homes[s.GetGuest()])
-	}
-
-	steps := xslices.Without(p.GetSteps(), IsImageStep)
-	// A guest's place is that of the step that must wait for the updates of other guests, if it has one.
-	isNodeUpdate := func(s *homelabv1.Step) bool { return isDisruptive(s) || action.Of(s.GetAction()).Joins }
-	hasNodeUpdate := map[string]bool{}
-	for _, s := range steps {
-		hasNodeUpdate[s.GetGuest()] = hasNodeUpdate[s.GetGuest()] || isNodeUpdate(s)
-	}
-	for _, s := range steps {
-		if placesGuest := !hasNodeUpdate[s.GetGuest()] && !checksAll(s.GetAction()); isNodeUpdate(s) || placesGuest {
-			of(s)
-		}
-	}
-
-	for _, s := range steps {
-		g := of(s)
-		g.steps = append(g.steps, s)
-	}
-	for _, n := range generalizeNotes(p.GetNotes()) {
-		if n.GetCause() == homelabv1.Cause_CAUSE_OTHER_CLUSTER {
-			continue // the note is printed above the plan
-		}
-		g := at(n.GetGuest(), n.GetHost())
-		g.notes = append(g.notes, n)
-	}
-
-	effects := words.Of(p)
-	for _, d := range p.GetDecisions() {
-		if d.GetAwaitsNode() && effects[d.GetGuest()] == joining {
-			effects[d.GetGuest()] = awaiting
-		}
-	}
-
-	for _, g := range order {
-		g.extractChanges()
-		if len(g.steps) > 0 {
-			g.effect = cmp.Or(effects[g.guest], words.OfSteps(g.steps))
-		}
-		g.byName = g.guest != "" && slices.Contains(p.GetByName(), g.guest)
-	}
-	return order
-}
-
-// guestlessStepHeading returns the heading for a step without a guest. The files of a host get their own, apart from a snapshot there.
-func guestlessStepHeading(s *homelabv1.Step) string {
-	if s.GetAction() == homelabv1.Action_ACTION_ALLOW {
-		return s.GetStorage() + " on " + s.GetHost()
-	}
-	if s.GetAction() == homelabv1.Action_ACTION_SWEEP {
-		return "files on " + s.GetHost()
-	}
-	if s.GetBackupJob() != nil {
-		return "backups on " + s.GetHost()
-	}
-	return s.GetHost()
-}
-
-// subjectName names what steps are about: their guest, else etcd, their host or the cluster.
-func subjectName(guest, host string, steps []*homelabv1.Step) string {
-	ofHost := slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return action.Of(s.GetAction()).Subject != action.Etcd })
-	if guest == "" && len(steps) > 0 && !ofHost {
-		return "etcd"
-	}
-	return cmp.Or(guest, host, "cluster")
-}
-
-// hostsByGuest returns the host of each guest of a plan. It ignores steps that run through another server, because they
-// name that server's host.
-func hostsByGuest(p *homelabv1.Plan) map[string]string {
-	homes := map[string]string{}
-	for _, s := range p.GetSteps() {
-		if homes[s.GetGuest()] == "" && (s.GetThrough() == "" || s.GetThrough() == s.GetGuest()) {
-			homes[s.GetGuest()] = s.GetHost()
-		}
-	}
-	return homes
-}
-
-// SpecChange describes a new or renamed Spec, the guests that are no longer managed, and the settings that change. It
-// returns "" if there is none of that.
-func SpecChange(c *homelabv1.SpecChange) string { return strings.Join(specChangeLines(c), "\n") }
-
-func specChangeLines(c *homelabv1.SpecChange) []string {
-	lines := words.SpecChange(c)
-	for _, s := range c.GetSettings() {
-		lines = append(lines, human.Join(": ", s.GetKey(), s.GetText()))
-	}
-	return lines
-}
-
-// SpecIsApplied reports whether the Spec of a plan is already applied, so that the user has seen its warnings. A fleet's
-// first Spec has no SpecChange either, but none of its guests is unchanged.
-func SpecIsApplied(p *homelabv1.Plan) bool {
-	return p.GetSpecChange() == nil && CountNotes(p).Unchanged > 0
-}
+var toneColours = map[outline.Tone]string{outline.Quiet: terminal.Dim, outline.Good: terminal.Green, outline.Caution: terminal.Yellow, outline.Danger: terminal.Red}
 
 // ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,
 // followed by next.
 func (pr Printer) ShowPlan(p *homelabv1.Plan, next string) {
-	if len(p.GetNext().GetParts()) > 0 {
-		pr.showPhases(p)
-		return
-	}
+	sections := outline.Of(p, pr.verbose, pr.Now())
+	first := sections[0]
 
-	if p.GetSpec() != "" && p.GetSpecChange().GetReplaces() == "" {
-		pr.Printf("Spec %s\n\n", p.GetSpec())
-	}
-	if p.GetTitle() != "" {
-		pr.Printf("%s:\n\n", p.GetTitle())
-	}
-	if lines := specChangeLines(p.GetSpecChange()); len(lines) > 0 {
-		for _, text := range lines {
-			pr.Println(pr.Wrap(text, 2))
-		}
-		pr.Println()
-	}
-
-	pr.brief = !pr.verbose && (SpecIsApplied(p) || p.GetSpecChange().GetRefused())
-	all := groupByGuest(p)
-	var table newGuests
-	if !pr.verbose {
-		for _, g := range all {
-			g.dropSetUpChanges()
-		}
-		table = newGuestsOf(p, all)
-	}
-	images := xslices.Without(p.GetSteps(), table.covers)
-	blocks := pr.blocks(table.remainingGroups(all))
-
-	pr.showAssignedValues(table.otherChoices(p.GetChoices()))
-	pr.showNewGuests(table, p.GetChoices())
-	if len(table.rows) > 0 && (len(blocks) > 0 || slices.ContainsFunc(images, IsImageStep)) {
-		pr.Println()
-	}
-	pr.showImages(images)
-	for _, b := range blocks {
-		pr.showBlock(b)
-	}
-
-	c := CountNotes(p)
-	changesNothing := len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil
-	if changesNothing && c.Skipped+c.Refused+c.Waiting == 0 {
-		pr.showNoSteps(p, next)
-		pr.showNextPhase(p)
-		return
-	}
-
-	sum, had := imageSummary(slices.Concat(images, table.fetches))
-	sum = append(sum, effectSummary(all)...)
-	sum = append(sum, had...)
+	var beside, below, atEnd string
 	switch {
-	case p.GetForgetsCluster() && p.GetNext() != nil:
-		sum = append(sum, "the cluster to replace")
-	case p.GetForgetsCluster():
-		sum = append(sum, "the cluster to remove")
-	case len(p.GetSteps()) == 0 && p.GetDrain() != nil:
-		sum = append(sum, "the guests of "+p.GetDrain().GetHost()+" stay stopped while the host is drained")
+	case next == "" || first.IsStage:
+	case first.IsIdle && outline.ChangesSettings(p):
+		below = "  " + next
 	case len(p.GetSteps()) == 0:
-		sum = append(sum, "nothing to do now")
-	}
-	sum = append(sum, c.summaryParts()...)
-
-	line := pr.Wrap(strings.Join(sum, ", ")+".", 0)
-	switch {
-	case len(p.GetSteps()) == 0 || next == "":
 	case p.GetForgetsCluster(): // next is a sentence about the second phase
-		line += "\n" + pr.Wrap(next, 0)
-	case len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0:
-		defer pr.Printf("  %s\n", next) // the command runs both phases
-	case len(line)+3+len(next) > pr.Columns:
-		line += "\n  " + next
+		below = pr.Wrap(next, 0)
+	case len(p.GetNext().GetPreview().GetSteps())+len(p.GetNext().GetRecreates()) > 0: // the command runs both phases
+		atEnd = "  " + next + "\n"
+	case len(pr.Wrap(first.Summary, 0))+3+len(next) > pr.Columns:
+		below = "  " + next
 	default:
-		line += "   " + next
+		beside = "   " + next
 	}
-	pr.Printf("\n%s\n", line)
-	pr.showNextPhase(p)
+	if below != "" {
+		beside = "\n" + below
+	}
+
+	pr.showSection(first, beside)
+	for _, s := range sections[1:] {
+		pr.showSection(s, "")
+	}
+	pr.Printf("%s", atEnd)
 }
 
-// effectSummary counts the groups by their effect, for the summary of a plan.
-func effectSummary(all []*group) (sum []string) {
-	for _, d := range append(slices.Clone(words.All), words.Rename, words.Reclaim, awaiting) {
-		switch d {
-		case changing:
-			continue
-		case words.Restart: // count the changes first, because they cause most restarts
-			sum = append(sum, summaryPart(changing, countChangedGuests(all))...)
-		}
-
-		n := 0
-		for _, g := range all {
-			if g.effect == d {
-				n++
-			}
-		}
-		sum = append(sum, summaryPart(d, n)...)
+// showSection prints one phase of a plan. more follows its summary.
+func (pr Printer) showSection(s outline.Section, more string) {
+	if s.Intro != "" {
+		pr.Printf("\n%s:\n\n", s.Intro)
 	}
-	return sum
-}
-
-// showNextPhase prints what the controller does after p under the same confirmation.
-func (pr Printer) showNextPhase(p *homelabv1.Plan) {
-	if text := words.LaterRecreations(p); text != "" {
-		pr.Printf("\n%s\n", pr.Paint(terminal.Red, pr.Wrap(text, 0)))
-	}
-
-	preview := p.GetNext().GetPreview()
-	if len(preview.GetSteps()) == 0 {
-		if p.GetForgetsCluster() || CountNotes(preview).Refused > 0 {
-			pr.showLaterNotes(preview)
-		}
+	if s.IsStage {
+		pr.showStage(s)
 		return
 	}
 
-	pr.Printf("\n%s:\n\n", words.NextPhase(p))
-	pr.ShowPlan(preview, "")
+	if s.Spec != "" {
+		pr.Printf("Spec %s\n\n", s.Spec)
+	}
+	if s.Title != "" {
+		pr.Printf("%s:\n\n", s.Title)
+	}
+	pr.showSentences(s.Sentences)
+	if len(s.Sentences) > 0 {
+		pr.Println()
+	}
+
+	pr.showAssignedValues(s.Assigned)
+	if s.NewGuests != nil {
+		pr.showNewGuests(s.NewGuests)
+	}
+	if s.NewGuests != nil && len(s.Entries) > 0 {
+		pr.Println()
+	}
+	pr.showEntries(s.Entries)
+
+	if s.IsIdle {
+		pr.Println(s.Summary + more)
+	} else if s.Summary != "" {
+		pr.Printf("\n%s\n", pr.Wrap(s.Summary, 0)+more)
+	}
+	if s.Recreations != "" {
+		pr.Printf("\n%s\n", pr.Paint(terminal.Red, pr.Wrap(s.Recreations, 0)))
+	}
 }
 
-// showLaterNotes prints the notes of a preview that has no steps.
-func (pr Printer) showLaterNotes(preview *homelabv1.Plan) {
-	if len(preview.GetNotes()) > 0 {
-		pr.Printf("\nIn the next phase:\n\n")
+// showStage prints one phase of an update or a reboot, or the summary of all.
+func (pr Printer) showStage(s outline.Section) {
+	if len(s.Entries) > 0 {
+		pr.Printf("%s:\n", s.Title)
 	}
-	for _, b := range pr.blocks(groupByGuest(preview)) {
-		pr.showBlock(b)
+	pr.showSentences(s.Sentences)
+	pr.showEntries(s.Entries)
+	pr.Println(pr.Wrap(s.Summary, 0))
+}
+
+func (pr Printer) showSentences(texts []string) {
+	for _, text := range texts {
+		pr.Println(pr.Wrap(text, 2))
 	}
 }
 
-// showNoSteps prints the summary of a plan without steps. next follows if the plan changes settings of the Spec.
-func (pr Printer) showNoSteps(p *homelabv1.Plan, next string) {
-	healthy := words.AllHealthy(CountNotes(p).Unchanged)
-	hasKey := func(s *homelabv1.SettingChange) bool { return s.GetKey() != "" }
-	if !slices.ContainsFunc(p.GetSpecChange().GetSettings(), hasKey) {
-		pr.Printf("%s, nothing to do.\n", healthy)
+func (pr Printer) showAssignedValues(all []outline.Assignment) {
+	if len(all) == 0 {
 		return
 	}
 
-	pr.Printf("%s. Only the settings above change, and no VM is affected.\n", healthy)
-	if next != "" {
-		pr.Printf("  %s\n", next)
+	pr.Println("assigned automatically (later plans reuse these values)")
+	for _, a := range all {
+		names := "  " + pr.Wrap(a.Names, 2)
+		if len(names) >= markWidth {
+			pr.Println(names)
+			names = ""
+		}
+		pr.Printf("%-*s%s\n", markWidth, names, pr.Wrap(a.Values, markWidth))
 	}
+	pr.Println()
 }
 
-// markWidth is the column at which a sentence begins after its mark and word.
-const markWidth = 16
-
-// leadingStep returns the step that has the reason for the whole effect. For a VM that is destroyed, that is the stop.
-func leadingStep(steps []*homelabv1.Step, d *words.Effect) *homelabv1.Step {
-	if stop := stopStep(steps); stop != nil && (d == words.Recreate || d == words.Delete) {
-		return stop
+func (pr Printer) showNewGuests(t *outline.Table) {
+	var heading []string
+	for _, column := range t.Columns {
+		heading = append(heading, strings.ToUpper(column))
 	}
-	for _, s := range steps {
-		if d == words.Undo && action.VariantOf(s) == action.RestoreSystemDisk { // data disks may come back before it
-			return s
+	var rows [][]terminal.Cell
+	for _, texts := range t.Rows {
+		row := terminal.PlainRow(texts...)
+		row[0].Colour = terminal.Green
+		rows = append(rows, row)
+	}
+
+	pr.PrintTable(heading, rows)
+	pr.Println()
+	pr.showSentences(t.Remarks)
+	pr.Println(pr.Wrap("To see all steps, assigned values and reasons, add --verbose.", 2))
+}
+
+func (pr Printer) showEntries(entries []outline.Entry) {
+	for _, e := range entries {
+		pr.Println(wrapItems(e.Heading, pr.Columns))
+		width := settingsWidth(e.Lines)
+		for _, l := range e.Lines {
+			pr.showLine(l, width)
 		}
 	}
-	return firstStepWith(steps, d.Needs[0])
 }
 
-// firstStepWith returns the first step with an action, or nil.
-func firstStepWith(steps []*homelabv1.Step, action homelabv1.Action) *homelabv1.Step {
-	for _, s := range steps {
-		if s.GetAction() == action {
-			return s
+// wrapItems joins items, and breaks lines only between them.
+func wrapItems(items []string, columns int) string {
+	var rows []string
+	for _, item := range items {
+		if n := len(rows) - 1; n >= 0 && len(rows[n])+1+len(item) <= columns {
+			rows[n] += " " + item
+		} else {
+			rows = append(rows, item)
 		}
 	}
-	return nil
+	return strings.Join(rows, "\n")
 }
 
-// stopStep returns the step that stops the VM, or nil.
-func stopStep(steps []*homelabv1.Step) *homelabv1.Step {
-	return firstStepWith(steps, words.Restart.Needs[0])
-}
+// widestSetting leaves room for the cost of a change on the same line.
+const widestSetting = 40
 
-// printSentence prints a mark, a word and a text. lost follows on the same line if it fits, else on the next.
-func (pr Printer) printSentence(mark, word, colour, text, lost string) {
-	fmt.Fprint(pr.Out, pr.markedLine(mark, word, colour, pr.WrapBeside(text, lost, colour, markWidth, markWidth)))
-}
-
-func (pr Printer) markedLine(mark, word, colour, text string) string {
-	return fmt.Sprintf("  %s %s %s\n", pr.Paint(colour, mark), pr.Paint(colour, fmt.Sprintf("%-11s", word)), text)
-}
-
-// noteText returns the text of a note, with the end of its wait if it has one.
-func (pr Printer) noteText(n *homelabv1.Note) string {
-	if pr.brief && n.GetCause() == homelabv1.Cause_CAUSE_STANDING {
-		return human.FirstLine(n.GetText())
-	}
-	if n.GetUntil() == nil {
-		return n.GetText()
-	}
-	return strings.TrimSuffix(n.GetText(), ".") + "; until " + terminal.FormatFuture(n.GetUntil().AsTime(), pr.Now())
-}
-
-// lossText describes what a step destroys, or returns "".
-func lossText(s *homelabv1.Step) string {
-	switch text := action.Of(s.GetAction()).Loss; {
-	case text != "":
-		return text
-	case s.GetAction() == homelabv1.Action_ACTION_FREE && s.GetHolderVmid() != 0: // the guest's own VM may be gone
-		return fmt.Sprintf("destroys VM %d", s.GetHolderVmid())
-	case action.Destroys(s) && s.GetVmid() != 0:
-		return fmt.Sprintf("destroys VM %d", s.GetVmid())
-	case action.Destroys(s):
-		return "destroys"
-	}
-	return ""
-}
-
-// CountNotes counts the notes of a plan by kind.
-func CountNotes(p *homelabv1.Plan) Counts {
-	c := Counts{alsoBlocked: countBlockedUnchanged(p.GetNotes())}
-	for _, n := range p.GetNotes() {
-		switch n.GetKind() {
-		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED:
-			c.Unchanged++
-		case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_BUSY:
-			c.Skipped++
-		case homelabv1.NoteKind_NOTE_KIND_REFUSED:
-			c.Refused++
-		case homelabv1.NoteKind_NOTE_KIND_WAITING:
-			c.Waiting++
+// settingsWidth returns the width of the column of changed settings.
+func settingsWidth(lines []outline.Line) (width int) {
+	for _, l := range lines {
+		if n := len([]rune(l.Text)); l.Form == outline.Setting && n <= widestSetting {
+			width = max(width, n)
 		}
 	}
-	return c
+	return width
 }
 
-// Counts are the numbers of a plan's notes.
-type Counts struct {
-	Unchanged, Waiting, Skipped, Refused int
+func (pr Printer) showLine(l outline.Line, settingsWidth int) {
+	colour := toneColours[l.Tone]
+	asideColour := toneColours[l.AsideTone]
+	start := fmt.Sprintf("  %s %s", pr.Paint(colour, l.Mark), pr.Paint(colour, fmt.Sprintf("%-11s", l.Word)))
 
-	alsoBlocked int // of the unchanged guests
-}
-
-func (c Counts) summaryParts() []string {
-	return FormatCounts(LabelledCount{c.Unchanged - c.alsoBlocked, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
+	switch length := len([]rune(l.Text)); {
+	case l.Form == outline.Link:
+		pr.Printf("      %s\n", pr.WrapBeside(l.Text, l.Aside, asideColour, 6, 8))
+	case l.Form == outline.Step:
+		pr.Printf("      %-11s %s\n", l.Word, pr.WrapBeside(l.Text, l.Aside, asideColour, 18, 18))
+	case l.Form == outline.Setting && length <= widestSetting:
+		pr.Printf("%s %-*s   %s\n", start, settingsWidth, l.Text, pr.Paint(asideColour, l.Aside))
+	case l.Form == outline.Setting && markWidth+length > pr.Columns:
+		pr.Println(start, pr.Wrap(l.Text+" ("+l.Aside+")", markWidth))
+	default:
+		pr.Println(start, pr.WrapBeside(l.Text, l.Aside, asideColour, markWidth, markWidth))
+	}
 }

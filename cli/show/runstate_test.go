@@ -7,6 +7,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/outline"
 )
 
 // Two progress texts that differ only in a duration describe the same state.
@@ -92,7 +93,7 @@ func TestWarningOfTheRunItselfIsReported(t *testing.T) {
 	s.addNote(&homelabv1.Event{Note: "warning", Guest: "k3s-1", Text: "its Node may still be cordoned"})
 	s.addNote(&homelabv1.Event{Note: "warning", Guest: "k3s-2", Text: "its Node may still be cordoned"})
 
-	got := mergeNotes(s.runNotes, guestOrHost)
+	got := outline.MergeNotes(s.runNotes, guestOrHost)
 	if want := []string{"k3s-1 and k3s-2: its Node may still be cordoned"}; !slices.Equal(got, want) {
 		t.Errorf("runNotes = %q, want %q", got, want)
 	}

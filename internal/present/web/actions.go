@@ -94,7 +94,7 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 
 // showChangedPlan shows a plan that is not the one that was confirmed.
 func (s *site) showChangedPlan(w http.ResponseWriter, r *http.Request, a selection, offer proposal) {
-	v := newPlanView(a, offer)
+	v := newPlanView(a, offer, s.Now())
 	v.Changed = "Something changed since the plan was made, so nothing was done. Review the updated plan below."
 	f := s.newFrame(s.watch.recentReport(r.Context()), "plan", v.Name)
 	f.Content = v

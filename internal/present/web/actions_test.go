@@ -134,13 +134,3 @@ func TestLogsAreReadOnlyByAdminsOnRequest(t *testing.T) {
 		t.Errorf("ran %v", f.ran)
 	}
 }
-
-func TestPlanNamesDecisionsLikeTheTerminal(t *testing.T) {
-	p := &homelabv1.Plan{Decisions: []*homelabv1.Decision{{Guest: "web", Kind: homelabv1.DecisionKind_DECISION_KIND_UNDO}}}
-	for _, a := range []homelabv1.Action{homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH, homelabv1.Action_ACTION_START} {
-		p.Steps = append(p.Steps, &homelabv1.Step{Guest: "web", Action: a})
-	}
-	if groups := planGroups(p); len(groups) != 1 || groups[0].Word != "undo" {
-		t.Errorf("groups = %+v, want one undo", groups)
-	}
-}

@@ -58,7 +58,7 @@ func TestRenameIsOneGoalThatPageCanFollowAndStop(t *testing.T) {
 		}
 	}
 
-	shows("/plan", "After the rename", "destroys the data", "destructive step", "type <strong>k3s-2</strong>")
+	shows("/plan", "After the rename", "the data of claim", "destructive step", "type <strong>k3s-2</strong>")
 	post("/apply", url.Values{"typed": {"k3s-2"}})
 	g.wantGoal(t)
 

@@ -1,18 +1,17 @@
 package web
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
+	"reflect"
 	"slices"
-	"strings"
+	"time"
 
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/present/outline"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // planView is a plan that can be confirmed.
@@ -21,41 +20,24 @@ type planView struct {
 	// Name is the operation in words, and Action the address to which the confirmation goes.
 	Name, Action    string
 	Digest, NewSpec string
-	// Spec describes how this Spec differs from the Spec that was applied last; empty if it does not.
-	Spec string
-	// Groups are the steps of the plan, and Later those of the next phase. First and Next are then their headings.
-	Groups, Later []planGroup
-	First, Next   string
-	// Warnings are consequences of the plan. Notes say what it leaves alone.
-	Warnings, Notes []runNote
+	// Short is what hlctl prints, and Full what it prints with --verbose. Full is empty if it adds nothing.
+	Short, Full []outline.Section
+	// OtherCluster, First and Second are set for a restore: the warnings above it, and the headings of its phases.
+	OtherCluster  []string
+	First, Second string
 	// Instead are less disruptive alternatives to the plan's recreations.
-	Instead         []link
-	Unchanged       int
-	Steps, Destroys int
+	Instead  []link
+	Destroys int
 	// Type lists the names that the user must type before the plan can run.
 	Type []string
 	// Confirm is set if the plan can run: it has steps, the Spec changes, or apply would wait for a problem to last
 	// long enough.
 	Confirm bool
-	// Nothing says why there are no steps.
-	Nothing string
 	// Changed says why the plan is shown again.
 	Changed string
 }
 
 func (v *planView) title() string { return v.Name }
-
-// planGroup holds the steps of one guest or image.
-type planGroup struct {
-	Name, Word, Reason string
-	Class              string
-	Steps              []planStep
-}
-
-type planStep struct {
-	Name, Text string
-	Destroys   bool
-}
 
 func (s *site) buildPlanView(r *http.Request, _ *report) (any, error) {
 	a, err := parseSelection(r.URL.Query())
@@ -66,94 +48,56 @@ func (s *site) buildPlanView(r *http.Request, _ *report) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newPlanView(a, p), nil
+	return newPlanView(a, p, s.Now()), nil
 }
 
-func newPlanView(a selection, offer proposal) *planView {
+func newPlanView(a selection, offer proposal, now time.Time) *planView {
 	p := offer.plan
-	v := &planView{selection: a, Name: a.text(), Action: "/apply?" + a.query().Encode(), Digest: p.GetDigest(), Type: namesToType(p), Instead: alternativesToRecreation(p)}
+	v := &planView{
+		selection: a, Name: a.text(), Action: "/apply?" + a.query().Encode(), Digest: p.GetDigest(),
+		Short: outline.Of(p, false, now), OtherCluster: outline.OtherCluster(p),
+		Type: namesToType(p), Instead: alternativesToRecreation(p), Confirm: canRun(p) || a.Do == "undrain",
+	}
+	if full := outline.Of(p, true, now); !reflect.DeepEqual(full, v.Short) {
+		v.Full = full
+	}
+	v.Destroys = countIf(slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), action.Destroys)
+
 	if p.GetSpec() != "" && a.target != ofHost {
 		v.Name += " (" + p.GetSpec() + ")"
 	}
-
-	later := p.GetNext().GetPreview()
-	v.Groups = planGroups(p)
-	v.Later = planGroups(later)
-	for _, step := range slices.Concat(p.GetSteps(), later.GetSteps()) {
-		v.Steps++
-		if action.Destroys(step) {
-			v.Destroys++
-		}
+	if c := p.GetSpecChange(); c.GetReplaces() != "" && c.GetRenames() == "" {
+		v.NewSpec = c.GetName()
 	}
-
-	switch {
-	case p.GetForgetsCluster():
+	if p.GetForgetsCluster() {
 		v.First = "Phase 1 of 2: stop the cluster, and remove its state from the nodes"
-		v.Next = "Phase 2 of 2: restore snapshot " + a.Target() + ", and join the nodes"
-	case len(v.Later) > 0 && a.kind == controllerv1.OperationKind_OPERATION_KIND_UPDATE:
-		v.First = "First, the downloads"
-		v.Next = "Then, one machine at a time"
-	case len(v.Later) > 0:
-		v.First = "First"
-		v.Next = words.NextPhase(p)
-	}
-	if text := words.LaterRecreations(p); text != "" {
-		v.Warnings = append(v.Warnings, runNote{Text: text})
+		v.Second = "Phase 2 of 2: restore snapshot " + a.Target() + ", and join the nodes"
 	}
 
-	if c := p.GetSpecChange(); c != nil {
-		v.Spec = cmp.Or(strings.Join(words.SpecChange(c), "; "), "This Spec differs from the last applied Spec.")
-		for _, s := range c.GetSettings() {
-			v.Warnings = append(v.Warnings, runNote{About: s.GetKey(), Text: s.GetText()})
-		}
-		if c.GetReplaces() != "" && c.GetRenames() == "" {
-			v.NewSpec = c.GetName()
-		}
-	}
-	for _, c := range p.GetChoices() {
-		v.Notes = append(v.Notes, runNote{"assigned", cmp.Or(c.GetName(), c.GetSection()), human.Join(": ", c.GetKey()+" "+c.GetValue(), c.GetReason())})
-	}
-
-	left := 0
-	v.Confirm = v.Steps > 0 || v.Spec != "" || p.GetForgetsCluster() || p.GetDrain() != nil
-	for _, n := range slices.Concat(p.GetNotes(), notesOfOtherSpecs(p)) {
-		note := runNote{enumWord(n.GetKind(), "NOTE_KIND_"), cmp.Or(n.GetGuest(), n.GetHost()), n.GetText()}
-		switch n.GetKind() {
-		case homelabv1.NoteKind_NOTE_KIND_WARNING:
-			at := len(v.Warnings)
-			if n.GetCause() == homelabv1.Cause_CAUSE_OTHER_CLUSTER {
-				at = 0
-			}
-			v.Warnings = slices.Insert(v.Warnings, at, note)
-			continue
-		case homelabv1.NoteKind_NOTE_KIND_UNCHANGED:
-			v.Unchanged++
-			continue
-		case homelabv1.NoteKind_NOTE_KIND_WAITING:
-			v.Confirm = true
-			left++
-		case homelabv1.NoteKind_NOTE_KIND_SKIPPED, homelabv1.NoteKind_NOTE_KIND_REFUSED, homelabv1.NoteKind_NOTE_KIND_BUSY:
-			left++
-		default:
-		}
-		v.Notes = append(v.Notes, note)
-	}
-
-	switch {
-	case left > 0:
-		v.Nothing = "There is nothing to do right now."
+	// An operation does not judge the health of the guests.
+	switch first := &v.Short[0]; {
+	case !first.IsIdle, a.request() == nil:
 	case a.Do == "undrain":
-		v.Confirm = true
-		v.Nothing = "No guest needs to be started."
+		first.Summary = "No guest needs to be started."
 	case v.Confirm:
-		v.Nothing = "No guest needs to be changed."
-	case a.request() == nil && v.Unchanged > 0:
-		v.Nothing = words.AllHealthy(v.Unchanged) + ", nothing to do."
+		first.Summary = "No guest needs to be changed."
 	default:
-		v.Nothing = "Nothing to do."
+		first.Summary = "Nothing to do."
 	}
 	return v
 }
+
+// canRun reports whether a confirmation would do anything.
+func canRun(p *homelabv1.Plan) bool {
+	later := p.GetNext().GetPreview()
+	waits := outline.CountNotes(p).Waiting > 0 || (len(p.GetNext().GetSpecs()) > 0 && outline.CountNotes(later).Waiting > 0)
+	hasSteps := len(p.GetSteps())+len(later.GetSteps()) > 0
+	return hasSteps || waits || p.GetSpecChange() != nil || p.GetForgetsCluster() || p.GetDrain() != nil
+}
+
+var toneClasses = map[outline.Tone]string{outline.Quiet: "soft", outline.Good: good, outline.Caution: warn, outline.Danger: bad}
+
+func toneClass(t outline.Tone) string { return toneClasses[t] }
 
 // recreatedGuests returns the guests that a plan destroys and creates again, in either of its phases.
 func recreatedGuests(p *homelabv1.Plan) []string {
@@ -190,58 +134,4 @@ func alternativesToRecreation(p *homelabv1.Plan) (links []link) {
 		}
 	}
 	return links
-}
-
-// planGroups groups the steps of a plan by guest or image.
-func planGroups(p *homelabv1.Plan) []planGroup {
-	var groups []planGroup
-	index := map[string]int{}
-	steps := map[string][]*homelabv1.Step{}
-	for _, step := range p.GetSteps() {
-		info := action.Of(step.GetAction())
-		name := step.GetGuest()
-		if info.Subject == action.Image {
-			name = "image " + step.GetImage()
-		}
-		if info.Subject == action.Host {
-			name = cmp.Or(name, step.GetHost())
-		}
-		name = cmp.Or(name, "cluster")
-		if _, ok := index[name]; !ok {
-			index[name] = len(groups)
-			groups = append(groups, planGroup{Name: name, Reason: step.GetReason()})
-		}
-
-		g := &groups[index[name]]
-		text := step.GetReason()
-		if info.Subject == action.Image {
-			text = step.GetHost() + ": " + text
-		}
-		for _, c := range step.GetChanges() {
-			cost := words.Cost(c, words.StopsVM(p.GetSteps(), name))
-			text = human.Join("; ", text, action.ChangeText(c)+" ("+cost+")")
-		}
-		if lost := action.Losses(step); len(lost) > 0 {
-			text = human.Join("; ", text, "destroys "+strings.Join(lost, ", "))
-		}
-		g.Steps = append(g.Steps, planStep{words.StepName(step), text, action.Destroys(step)})
-		steps[name] = append(steps[name], step)
-	}
-
-	effects := words.Of(p)
-	for i, g := range groups {
-		if e := cmp.Or(effects[g.Name], words.OfSteps(steps[g.Name])); e != nil {
-			groups[i].Word = e.Word
-			groups[i].Class = cmp.Or(map[string]string{"+": good, "!": bad}[e.Mark], warn)
-		}
-	}
-	return groups
-}
-
-// notesOfOtherSpecs returns what an operation on a host says about the Specs that follow.
-func notesOfOtherSpecs(p *homelabv1.Plan) []*homelabv1.Note {
-	if len(p.GetNext().GetSpecs()) == 0 {
-		return nil
-	}
-	return p.GetNext().GetPreview().GetNotes()
 }

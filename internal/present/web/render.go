@@ -59,7 +59,7 @@ func newRenderer() *renderer {
 		"static":  func(name string) string { return "/static/" + name + "?" + version },
 		"version": func() string { return version },
 		"count":   countWithNoun, "number": formatNumber, "firstLine": human.FirstLine,
-		"tab": newTab, "forSpec": withSpecParam,
+		"tab": newTab, "forSpec": withSpecParam, "tone": toneClass,
 		"list": func(values ...any) []any { return values },
 		"rest": func(text string) string { _, rest, _ := strings.Cut(text, "\n"); return rest },
 	})

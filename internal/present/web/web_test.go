@@ -229,7 +229,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		{"/images", []string{"debian", "fetching", "50 of 100 B"}},
 		{"/certificates", []string{"homelab root", "state warn\">certificate expires"}},
 		{"/audit", []string{"recreate guest k3s-2"}},
-		{"/plan?do=apply", []string{"recreate", "destroy", "stopped 3 minutes ago; destroys the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
+		{"/plan?do=apply", []string{"recreate", "destroy", "the data of claim default/db-0", "type <strong>k3s-2</strong>"}},
 	} {
 		page := getPage(t, server, c.path, http.StatusOK)
 		for _, text := range c.says {

@@ -1,4 +1,4 @@
-package show
+package outline
 
 import (
 	"fmt"
@@ -115,20 +115,10 @@ func shortNames(names []string) string {
 	return strings.Join(parts, ", ")
 }
 
-// showAssignedValues prints the values that a plan assigns to the keys that its Spec leaves open.
-func (pr Printer) showAssignedValues(choices []*homelabv1.Choice) {
-	const indent = 16 // where the text of a step begins
-	if len(choices) == 0 {
-		return
-	}
-	pr.Println("assigned automatically (later plans reuse these values)")
+// assignments describes the values that a plan assigns to the keys that its Spec leaves open.
+func assignments(choices []*homelabv1.Choice) (all []Assignment) {
 	for _, r := range choiceRows(choices) {
-		names := "  " + pr.Wrap(shortNames(r.names), 2)
-		if len(names) >= indent {
-			pr.Println(names)
-			names = ""
-		}
-		pr.Printf("%-*s%s\n", indent, names, pr.Wrap(r.text(), indent))
+		all = append(all, Assignment{Names: shortNames(r.names), Values: r.text()})
 	}
-	pr.Println()
+	return all
 }

@@ -1,4 +1,4 @@
-package show
+package outline
 
 import (
 	"fmt"
@@ -12,8 +12,8 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// phasesOf returns the phases of an update or a reboot that its first plan shows.
-func phasesOf(p *homelabv1.Plan) []*homelabv1.Plan {
+// PhasesOf returns the phases of an update or a reboot that its first plan shows.
+func PhasesOf(p *homelabv1.Plan) []*homelabv1.Plan {
 	return append([]*homelabv1.Plan{p}, p.GetNext().GetParts()...)
 }
 
@@ -29,31 +29,25 @@ func MergePhases(phases []*homelabv1.Plan) *homelabv1.Plan {
 	return all
 }
 
-// showPhases prints the phases of an update or a reboot as one plan, with one summary.
-func (pr Printer) showPhases(p *homelabv1.Plan) {
-	phases := phasesOf(proto.CloneOf(p))
-	if !pr.verbose {
+// describeStages describes the phases of an update or a reboot, with one summary.
+func (o describer) describeStages(p *homelabv1.Plan) (sections []Section) {
+	phases := PhasesOf(proto.CloneOf(p))
+	if !o.verbose {
 		shortenRepeatedUpdates(phases)
 	}
 
 	var counted []*group
 	for _, phase := range phases {
-		all := groupByGuest(phase)
-		if hasOnlyDownloads(phase.GetSteps()) && len(phase.GetNotes()) == 0 && !pr.verbose {
-			pr.showDownloads(phase)
+		if HasOnlyDownloads(phase.GetSteps()) && len(phase.GetNotes()) == 0 && !o.verbose {
+			sections = append(sections, Section{IsStage: true, Sentences: []string{describeDownloads(phase)}})
 			continue
 		}
 
+		all := groupByGuest(phase)
 		counted = append(counted, all...)
-		blocks := pr.blocks(all)
-		if len(blocks) == 0 {
-			continue
+		if entries := o.entries(all); len(entries) > 0 {
+			sections = append(sections, Section{IsStage: true, Title: phase.GetTitle(), Entries: entries})
 		}
-		pr.Printf("%s:\n", phase.GetTitle())
-		for _, b := range blocks {
-			pr.showBlock(b)
-		}
-		pr.Println()
 	}
 
 	sum := effectSummary(counted)
@@ -61,27 +55,30 @@ func (pr Printer) showPhases(p *homelabv1.Plan) {
 		sum = []string{"nothing to do now"}
 	}
 	sum = append(sum, CountNotes(MergePhases(phases)).summaryParts()...)
-	pr.Println(pr.Wrap(strings.Join(sum, ", ")+".", 0))
+	return append(sections, Section{IsStage: true, Summary: strings.Join(sum, ", ") + "."})
 }
 
-func (pr Printer) showDownloads(phase *homelabv1.Plan) {
+func describeDownloads(phase *homelabv1.Plan) string {
 	var machines []string
 	for _, s := range phase.GetSteps() {
-		machines = append(machines, subjectName(s.GetGuest(), s.GetHost(), nil))
+		machines = append(machines, SubjectName(s.GetGuest(), s.GetHost(), nil))
 	}
-	pr.Printf("%s\n\n", pr.Wrap(phase.GetTitle()+": "+human.Enumerate(machines)+".", 2))
+	return phase.GetTitle() + ": " + human.Enumerate(machines) + "."
 }
 
-func isDownload(a homelabv1.Action) bool {
+// IsDownload reports whether an action downloads the updates of a guest or a host.
+func IsDownload(a homelabv1.Action) bool {
 	return a == homelabv1.Action_ACTION_DOWNLOAD || a == homelabv1.Action_ACTION_HOST_DOWNLOAD
 }
 
-func isInstall(a homelabv1.Action) bool {
+// IsInstall reports whether an action installs the updates of a guest or a host.
+func IsInstall(a homelabv1.Action) bool {
 	return a == homelabv1.Action_ACTION_INSTALL || a == homelabv1.Action_ACTION_HOST_INSTALL
 }
 
-func hasOnlyDownloads(steps []*homelabv1.Step) bool {
-	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !isDownload(s.GetAction()) })
+// HasOnlyDownloads reports whether there are steps, and all of them download updates.
+func HasOnlyDownloads(steps []*homelabv1.Step) bool {
+	return len(steps) > 0 && !slices.ContainsFunc(steps, func(s *homelabv1.Step) bool { return !IsDownload(s.GetAction()) })
 }
 
 // shortenRepeatedUpdates replaces a list of packages that an earlier phase has shown. A removal is always spelled out.
@@ -90,14 +87,14 @@ func shortenRepeatedUpdates(phases []*homelabv1.Plan) {
 	for _, phase := range phases {
 		earlier := maps.Clone(shownFor) // guests of one phase share a block
 		for _, s := range phase.GetSteps() {
-			if !isInstall(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
+			if !IsInstall(s.GetAction()) || len(s.GetPackages().GetNames()) == 0 || len(s.GetPackages().GetRemovals()) > 0 {
 				continue
 			}
 			list := fmt.Sprint(s.GetReason(), s.GetPackages().GetNames())
 			if machine := earlier[list]; machine != "" {
 				s.Reason = "the same packages as " + machine
 			} else {
-				shownFor[list] = subjectName(s.GetGuest(), s.GetHost(), nil)
+				shownFor[list] = SubjectName(s.GetGuest(), s.GetHost(), nil)
 			}
 		}
 	}

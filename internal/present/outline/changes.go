@@ -1,11 +1,8 @@
-package show
+package outline
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
-	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -72,44 +69,19 @@ func (g *group) has(actions ...homelabv1.Action) bool {
 
 // changeLines returns one line for each setting to change: the old and the new value, and what
 // the change interrupts.
-func (pr Printer) changeLines(g *group) string {
-	var b strings.Builder
-	const widest = 40 // leaves room for the cost on the same line
-	mark := changing.Mark
-	word := changing.Word
-	width := 0
-	for _, c := range g.changes {
-		if n := len([]rune(action.ChangeText(c))); n <= widest {
-			width = max(width, n)
+func (g *group) changeLines() (lines []Line) {
+	for i, c := range g.changes {
+		l := Line{Form: Setting, Mark: " ", Tone: toneOf(changing), Text: action.ChangeText(c), Aside: words.Cost(c, words.StopsVM(g.steps, g.guest)), AsideTone: Quiet}
+		if i == 0 {
+			l.Mark = changing.Mark
+			l.Word = changing.Word
 		}
-	}
-
-	for _, c := range g.changes {
-		cost, colour := costOf(c, g)
-		change := action.ChangeText(c)
-		text := fmt.Sprintf("%-*s   %s", width, change, pr.Paint(colour, cost))
-		switch n := len([]rune(change)); {
-		case n <= widest:
-		case markWidth+n <= pr.Columns:
-			text = pr.WrapBeside(change, cost, colour, markWidth, markWidth)
-		default:
-			text = pr.Wrap(change+" ("+cost+")", markWidth)
+		if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART {
+			l.AsideTone = Caution
 		}
-
-		b.WriteString(pr.markedLine(mark, word, colourOf(changing), text))
-		mark = " "
-		word = ""
+		lines = append(lines, l)
 	}
-	return b.String()
-}
-
-// costOf returns what a change interrupts, and the colour for it.
-func costOf(c *homelabv1.Change, g *group) (text, colour string) {
-	colour = terminal.Dim
-	if c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_K3S || c.GetCost() == homelabv1.ChangeCost_CHANGE_COST_RESTART {
-		colour = terminal.Yellow
-	}
-	return words.Cost(c, words.StopsVM(g.steps, g.guest)), colour
+	return lines
 }
 
 // reason returns the reason of an effect. It does not repeat the new settings that cause a restart.

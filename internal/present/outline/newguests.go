@@ -1,4 +1,4 @@
-package show
+package outline
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -55,7 +54,7 @@ func newGuestsOf(p *homelabv1.Plan, all []*group) newGuests {
 		if described[g.guest] == nil || g.effect != creation || slices.ContainsFunc(g.steps, needsOwnLine) {
 			continue
 		}
-		create := firstStepWith(g.steps, homelabv1.Action_ACTION_CREATE)
+		create := FirstStepWith(g.steps, homelabv1.Action_ACTION_CREATE)
 		t.rows = append(t.rows, newGuest{described[g.guest], g, create})
 		t.addPreparations(create, byID)
 	}
@@ -116,34 +115,29 @@ func (t *newGuests) otherChoices(all []*homelabv1.Choice) []*homelabv1.Choice {
 	return xslices.Without(all, func(c *homelabv1.Choice) bool { return c.GetSection() != "guests" || t.has(c.GetName()) })
 }
 
-func (pr Printer) showNewGuests(t newGuests, choices []*homelabv1.Choice) {
+// table describes the guests, or returns nil if there are none.
+func (t *newGuests) table(choices []*homelabv1.Choice) *Table {
 	if len(t.rows) == 0 {
-		return
+		return nil
 	}
 
-	var rows [][]terminal.Cell
+	table := &Table{Columns: []string{"New guest", "Host", "VMID", "Role", "Address", "CPUs", "Memory", "Disk"}}
 	for _, r := range t.rows {
-		rows = append(rows, r.cells())
+		table.Rows = append(table.Rows, r.cells())
 	}
-	pr.PrintTable([]string{"NEW GUEST", "HOST", "VMID", "ROLE", "ADDRESS", "CPUS", "MEMORY", "DISK"}, rows)
 
-	lines := []string{t.imagesAndStoragesText(), t.oldDisksText(), t.clusterText()}
+	remarks := []string{t.imagesAndStoragesText(), t.oldDisksText(), t.clusterText()}
 	for _, s := range t.storages {
-		lines = append(lines, storageChangeText(s))
+		remarks = append(remarks, storageChangeText(s))
 	}
 	if slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetKey() == "sshKeys" && c.GetValue() == "none" }) {
-		lines = append(lines, "No SSH public key was found. You can still run commands with hlctl exec.")
+		remarks = append(remarks, "No SSH public key was found. You can still run commands with hlctl exec.")
 	}
-
-	pr.Println()
-	for _, text := range append(lines, "To see all steps, assigned values and reasons, add --verbose.") {
-		if text != "" {
-			pr.Println(pr.Wrap(text, 2))
-		}
-	}
+	table.Remarks = xslices.Without(remarks, func(text string) bool { return text == "" })
+	return table
 }
 
-func (r newGuest) cells() []terminal.Cell {
+func (r newGuest) cells() []string {
 	role := "-"
 	if r.GetRole() != homelabv1.Role_ROLE_UNSPECIFIED {
 		role = human.Word(r.GetRole(), "ROLE_")
@@ -152,10 +146,9 @@ func (r newGuest) cells() []terminal.Cell {
 	for _, size := range r.GetDiskBytes() {
 		disks = append(disks, human.Size(size))
 	}
-	return []terminal.Cell{
-		{Text: r.group.guest, Colour: terminal.Green}, terminal.Plain(r.create.GetHost()), terminal.Plain(fmt.Sprint(r.create.GetVmid())),
-		terminal.Plain(role), terminal.Plain(cmp.Or(r.GetAddress(), "DHCP")), terminal.Plain(fmt.Sprint(r.GetCpus())),
-		terminal.Plain(human.Size(r.GetMemoryBytes())), terminal.Plain(strings.Join(disks, " + ")),
+	return []string{
+		r.group.guest, r.create.GetHost(), fmt.Sprint(r.create.GetVmid()), role, cmp.Or(r.GetAddress(), "DHCP"),
+		fmt.Sprint(r.GetCpus()), human.Size(r.GetMemoryBytes()), strings.Join(disks, " + "),
 	}
 }
 

@@ -1,11 +1,10 @@
-package show
+package outline
 
 import (
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/present/words"
@@ -18,10 +17,11 @@ type block []*group
 
 // line is one step or note of a guest.
 type line struct {
-	mark, word, colour string // a step that only follows from the guest's effect has no mark
-	text, lost, why    string
-	late               bool  // the step follows the one with the mark
-	topic              topic // zero, unless the line belongs to a chain
+	mark, word      string // a step that only follows from the guest's effect has no mark
+	tone            Tone
+	text, lost, why string
+	late            bool  // the step follows the one with the mark
+	topic           topic // zero, unless the line belongs to a chain
 }
 
 // isLike reports whether two lines differ at most in their texts.
@@ -36,23 +36,23 @@ type slot struct {
 }
 
 // blocks returns the entries of a plan. A remark that would stand in several entries follows them in an entry of its own.
-func (pr Printer) blocks(all []*group) []block {
-	shared := extractSharedRemarks(pr.mergeGroups(all))
-	return append(pr.mergeGroups(all), pr.mergeGroups(shared)...)
+func (o describer) blocks(all []*group) []block {
+	shared := extractSharedRemarks(o.mergeGroups(all))
+	return append(o.mergeGroups(all), o.mergeGroups(shared)...)
 }
 
 // mergeGroups puts guests with the same effect and the same new settings into one block. A guest is never listed before a
 // guest that it waits for, unless the plan already has it there.
-func (pr Printer) mergeGroups(all []*group) []block {
+func (o describer) mergeGroups(all []*group) []block {
 	var list []block
 	byKey := map[string]int{}
 	byStep := map[string]int{}
 	for _, g := range all {
-		if len(g.steps)+len(g.changes)+len(pr.noteLines(g)) == 0 {
+		if len(g.steps)+len(g.changes)+len(o.noteLines(g)) == 0 {
 			continue
 		}
 
-		key := pr.blockKey(g)
+		key := o.blockKey(g)
 		i, shares := byKey[key]
 		for _, s := range g.steps {
 			shares = shares && !slices.ContainsFunc(s.GetAfter(), func(id string) bool { return byStep[id] > i })
@@ -65,7 +65,7 @@ func (pr Printer) mergeGroups(all []*group) []block {
 		byKey[key] = i
 		list[i] = append(list[i], g)
 		for _, s := range g.steps {
-			if !checksAll(s.GetAction()) {
+			if !ChecksAll(s.GetAction()) {
 				byStep[s.GetId()] = i
 			}
 		}
@@ -75,54 +75,57 @@ func (pr Printer) mergeGroups(all []*group) []block {
 
 // blockKey returns what guests must have in common to share a block. It returns "" for a group that needs its own, such as
 // a guest whose steps each destroy another VM with retained disks.
-func (pr Printer) blockKey(g *group) string {
+func (o describer) blockKey(g *group) string {
 	d := g.effect
+	changes := fmt.Sprint(g.changeLines())
 	switch {
 	case g.guest == "":
 		return ""
 	case d != nil && d.Chain:
-		return d.Word + leadingStep(g.steps, d).GetReason() + pr.changeLines(g)
+		return d.Word + leadingStep(g.steps, d).GetReason() + changes
 	case slices.ContainsFunc(g.steps, action.Destroys):
 		return ""
 	case d != nil:
-		return d.Word + pr.changeLines(g)
+		return d.Word + changes
 	case len(g.changes) > 0:
-		return pr.changeLines(g)
+		return changes
 	}
-	return fmt.Sprint(pr.noteLines(g))
+	return fmt.Sprint(o.noteLines(g))
 }
 
-func (pr Printer) showBlock(b block) {
-	first := b[0]
-	pr.Println(b.heading(pr.Columns))
+// entries describes the groups, one entry for each block.
+func (o describer) entries(all []*group) (entries []Entry) {
+	for _, b := range o.blocks(all) {
+		entries = append(entries, Entry{Heading: b.heading(), Lines: o.blockLines(b)})
+	}
+	return entries
+}
 
-	before := pr.changeLines(first)
-	after := ""
+func (o describer) blockLines(b block) []Line {
+	first := b[0]
+	linesOf := o.stepLines
+	if d := first.effect; d != nil && d.Chain {
+		linesOf = o.chainLines
+	}
+
+	before := first.changeLines()
+	after := b.mergeLines(linesOf)
 	followBoot := first.has(homelabv1.Action_ACTION_CREATE) && first.onlySetsUp()
 	if followBoot || first.changesLast {
-		before, after = "", before
+		before, after = after, before
 	}
-
-	fmt.Fprint(pr.Out, before)
-	if d := first.effect; d != nil && d.Chain {
-		pr.showSlots(b, pr.chainLines)
-	} else {
-		pr.showSlots(b, pr.stepLines)
-	}
-	fmt.Fprint(pr.Out, after)
-	pr.showLosses(b)
-	pr.showSlots(b, pr.noteLines)
+	return slices.Concat(before, after, b.lossLines(), b.mergeLines(o.noteLines))
 }
 
 // heading names the guests of a block with their hosts.
-func (b block) heading(columns int) string {
+func (b block) heading() []string {
 	first := b[0]
 	if len(b) == 1 {
-		name := subjectName(first.guest, first.host, first.steps)
+		name := SubjectName(first.guest, first.host, first.steps)
 		if first.host == "" || name == first.host {
-			return name
+			return []string{name}
 		}
-		return name + "  on " + first.host
+		return []string{name + "  on " + first.host}
 	}
 
 	oneHost := !slices.ContainsFunc(b, func(g *group) bool { return g.host != first.host })
@@ -140,16 +143,7 @@ func (b block) heading(columns int) string {
 	if b.isSequential() {
 		items = append(items, "(one at a time, in this order)")
 	}
-
-	var rows []string
-	for _, item := range items {
-		if n := len(rows) - 1; n >= 0 && len(rows[n])+1+len(item) <= columns {
-			rows[n] += " " + item
-		} else {
-			rows = append(rows, item)
-		}
-	}
-	return strings.Join(rows, "\n")
+	return items
 }
 
 // isSequential reports whether each guest is interrupted only after the last step of the guest before it.
@@ -192,8 +186,8 @@ func (b block) slots(linesOf func(*group) []line) []slot {
 	return slots
 }
 
-// showSlots prints each different text of a slot once, with its guests unless all have it.
-func (pr Printer) showSlots(b block, linesOf func(*group) []line) {
+// mergeLines returns each different text of a slot once, with its guests unless all have it.
+func (b block) mergeLines(linesOf func(*group) []line) (merged []Line) {
 	for _, s := range b.slots(linesOf) {
 		var texts []line
 		guests := map[line][]string{}
@@ -213,9 +207,10 @@ func (pr Printer) showSlots(b block, linesOf func(*group) []line) {
 				l.mark = strings.Repeat(" ", len(l.mark))
 				l.word = ""
 			}
-			pr.showLine(l)
+			merged = append(merged, l.finished())
 		}
 	}
+	return merged
 }
 
 // prefix names the guests that a line is for, or the others if those are far fewer. It returns "" for all guests.
@@ -238,49 +233,50 @@ func (b block) prefix(guests []string) string {
 	return "all but " + human.Enumerate(others) + ": "
 }
 
-func (pr Printer) showLine(l line) {
+// finished returns the line as a screen gets it.
+func (l line) finished() Line {
 	switch {
 	case l.topic == ofLoss:
-		pr.printSentence(" ", "", l.colour, "", l.text)
+		return Line{Mark: " ", Tone: l.tone, Aside: l.text, AsideTone: l.tone}
 	case l.topic >= ofSteps:
-		pr.Printf("      %s\n", pr.WrapBeside(l.text, l.why, "", 6, 8))
+		return Line{Form: Link, Text: l.text, Aside: l.why}
 	case l.mark == "":
-		pr.Printf("      %-11s %s\n", l.word, pr.WrapBeside(l.text, l.lost, terminal.Red, 18, 18))
-	default:
-		pr.printSentence(l.mark, l.word, l.colour, l.text, l.lost)
+		return Line{Form: Step, Word: l.word, Text: l.text, Aside: l.lost, AsideTone: Danger}
 	}
+	return Line{Mark: l.mark, Word: l.word, Tone: l.tone, Text: l.text, Aside: l.lost, AsideTone: l.tone}
 }
 
-// showLosses prints everything that the steps of a block destroy, one item on each line.
-func (pr Printer) showLosses(b block) {
+// lossLines returns everything that the steps of a block destroy, one item on each line.
+func (b block) lossLines() (lines []Line) {
 	mark := "!"
 	word := "destroys"
 	for _, g := range b {
 		for _, s := range g.steps {
 			for _, loss := range action.Losses(s) {
-				pr.printSentence(mark, word, terminal.Red, b.prefix([]string{g.guest})+loss, "")
+				lines = append(lines, Line{Mark: mark, Word: word, Tone: Danger, Text: b.prefix([]string{g.guest}) + loss})
 				mark = " "
 				word = ""
 			}
 		}
 	}
+	return lines
 }
 
 // omitsStep reports whether a printed plan omits a step, because the guest's effect implies it.
-func (pr Printer) omitsStep(g *group, s *homelabv1.Step) bool {
+func (o describer) omitsStep(g *group, s *homelabv1.Step) bool {
 	switch {
-	case pr.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), action.Destroys(s):
+	case o.verbose, !action.Of(s.GetAction()).Routine, s == leadingStep(g.steps, g.effect), action.Destroys(s):
 		return false
 	case s.GetAction() == homelabv1.Action_ACTION_START: // after other effects, the VM might as well stay stopped
 		return g.effect == words.Restart || g.effect == words.Recreate || g.effect == creation
 	case s.GetAction() == homelabv1.Action_ACTION_JOIN: // a real join changes the cluster
-		return !g.effect.Chain && slices.ContainsFunc(g.steps, staysInCluster)
+		return !g.effect.Chain && slices.ContainsFunc(g.steps, StaysInCluster)
 	}
 	return true
 }
 
 // stepLines returns the steps of a guest in the order of execution. The step that leads its effect has the mark.
-func (pr Printer) stepLines(g *group) []line {
+func (o describer) stepLines(g *group) []line {
 	d := g.effect
 	if d == nil {
 		return nil
@@ -289,7 +285,7 @@ func (pr Printer) stepLines(g *group) []line {
 	var lines []line
 	first := slices.Index(g.steps, leadingStep(g.steps, d))
 	for i, s := range g.steps {
-		if pr.omitsStep(g, s) {
+		if o.omitsStep(g, s) {
 			continue
 		}
 
@@ -303,7 +299,7 @@ func (pr Printer) stepLines(g *group) []line {
 		if i == first {
 			l.mark = d.Mark
 			l.word = d.Word
-			l.colour = colourOf(d)
+			l.tone = toneOf(d)
 			l.text = g.reason(d)
 		}
 		lines = append(lines, l)
@@ -312,11 +308,11 @@ func (pr Printer) stepLines(g *group) []line {
 }
 
 // noteLines returns the notes of a guest that a plan shows.
-func (pr Printer) noteLines(g *group) []line {
+func (o describer) noteLines(g *group) []line {
 	var lines []line
 	for _, n := range g.notes {
 		if style, ok := NoteStyles[n.GetKind()]; ok {
-			lines = append(lines, line{mark: style.mark, word: style.Word, colour: style.colour, text: pr.noteText(n)})
+			lines = append(lines, line{mark: style.mark, word: style.Word, tone: style.tone, text: o.noteText(n)})
 		}
 	}
 	return lines

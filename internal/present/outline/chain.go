@@ -1,12 +1,12 @@
-package show
+package outline
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/homeiac/homelab/cli/terminal"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/present/words"
@@ -27,32 +27,32 @@ const (
 )
 
 // chainLines returns all lines of a guest whose effect has a chain.
-func (pr Printer) chainLines(g *group) []line {
+func (o describer) chainLines(g *group) []line {
 	d := g.effect
-	lines := []line{{mark: d.Mark, word: d.Word, colour: colourOf(d), text: leadingStep(g.steps, d).GetReason()}}
+	lines := []line{{mark: d.Mark, word: d.Word, tone: toneOf(d), text: leadingStep(g.steps, d).GetReason()}}
 	add := func(about topic, text string) {
 		if text != "" {
-			lines = append(lines, line{mark: " ", colour: colourOf(d), topic: about, text: text})
+			lines = append(lines, line{mark: " ", tone: toneOf(d), topic: about, text: text})
 		}
 	}
 
 	add(ofLoss, chainLossText(g))
 	add(ofSystemDisk, retentionText(g))
-	if pr.summarizes(g) {
+	if o.summarizes(g) {
 		add(ofDataDisks, keptDisksText(g))
-		add(ofQuorum, firstStepWith(g.steps, homelabv1.Action_ACTION_LEAVE).GetQuorum())
+		add(ofQuorum, FirstStepWith(g.steps, homelabv1.Action_ACTION_LEAVE).GetQuorum())
 	}
-	return append(lines, pr.linkLines(g)...)
+	return append(lines, o.linkLines(g)...)
 }
 
 // summarizes reports whether the outcome for a guest's disks stands in place of the usual steps of its chain.
-func (pr Printer) summarizes(g *group) bool {
-	return !pr.verbose && g.vmDestruction() != nil
+func (o describer) summarizes(g *group) bool {
+	return !o.verbose && g.vmDestruction() != nil
 }
 
 // vmDestruction returns the step that destroys the VM of a recreated or deleted guest, or nil.
 func (g *group) vmDestruction() *homelabv1.Step {
-	s := firstStepWith(g.steps, homelabv1.Action_ACTION_DESTROY)
+	s := FirstStepWith(g.steps, homelabv1.Action_ACTION_DESTROY)
 	if g.effect == words.Recreate || g.effect == words.Delete && s.GetDestroys() {
 		return s
 	}
@@ -67,35 +67,35 @@ func (g *group) isUsual(s *homelabv1.Step) bool {
 	case homelabv1.Action_ACTION_CREATE:
 		return s.GetHost() == g.host
 	case homelabv1.Action_ACTION_DETACH: // a disk that the Spec no longer has stays in the placeholder VM
-		return g.effect == words.Delete || slices.Equal(s.GetSlots(), firstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots())
+		return g.effect == words.Delete || slices.Equal(s.GetSlots(), FirstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots())
 	}
 	return true
 }
 
 // keptDisksText names the data disks that outlast the guest's VM, or returns "".
 func keptDisksText(g *group) string {
-	slots := firstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots()
+	slots := FirstStepWith(g.steps, homelabv1.Action_ACTION_ATTACH).GetSlots()
 	outcome := "keep their files"
 	if g.effect == words.Delete {
-		slots = firstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()
+		slots = FirstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()
 		outcome = "are retained"
 	}
 
-	if len(slots) == 0 || losesData(g.steps) {
+	if len(slots) == 0 || LosesData(g.steps) {
 		return ""
 	}
 	return "the data disks (" + strings.Join(slots, ", ") + ") " + outcome
 }
 
 // linkLines returns the steps of a chain, with a reason where that is worth showing.
-func (pr Printer) linkLines(g *group) []line {
+func (o describer) linkLines(g *group) []line {
 	d := g.effect
-	lines, after := pr.unlinkedLines(g)
+	lines, after := o.unlinkedLines(g)
 	told := leadingStep(g.steps, d)
 	steps := g.steps
 
 	boot := slices.IndexFunc(steps, func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_BOOT })
-	if boot >= 0 && firstStepWith(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
+	if boot >= 0 && FirstStepWith(steps[boot:], homelabv1.Action_ACTION_HALT) != nil { // the guest must run before its k3s can stop
 		var texts []string
 		for _, s := range steps[:boot+1] {
 			if isInChain(s.GetAction()) {
@@ -106,21 +106,21 @@ func (pr Printer) linkLines(g *group) []line {
 		steps = steps[boot+1:]
 	}
 
-	summarized := pr.summarizes(g)
+	summarized := o.summarizes(g)
 	for i, link := range chainLinks {
 		l := line{topic: ofSteps + 1 + topic(i)}
 		var texts []string
 		for _, s := range steps {
 			do := s.GetAction()
-			if !slices.Contains(link.actions, do) || pr.omitsStep(g, s) || summarized && g.isUsual(s) {
+			if !slices.Contains(link.actions, do) || o.omitsStep(g, s) || summarized && g.isUsual(s) {
 				continue
 			}
 
-			text := stepPhrase(s, d == words.Delete && !losesData(g.steps))
+			text := stepPhrase(s, d == words.Delete && !LosesData(g.steps))
 			if do == homelabv1.Action_ACTION_CREATE && s.GetHost() != g.host {
 				text = "recreate it on " + s.GetHost() + " with the same VMID and MAC"
 			}
-			if len(texts) > 0 && d != words.Undo && isAttach(s) && slices.Equal(s.GetSlots(), firstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
+			if len(texts) > 0 && d != words.Undo && isAttach(s) && slices.Equal(s.GetSlots(), FirstStepWith(g.steps, homelabv1.Action_ACTION_DETACH).GetSlots()) {
 				text = "then to the new VM"
 			}
 			texts = append(texts, text)
@@ -140,13 +140,13 @@ func (pr Printer) linkLines(g *group) []line {
 
 // unlinkedLines returns a line for each step that no link covers, before or after the chain. A plan hides only
 // routine steps, because any other step may destroy data.
-func (pr Printer) unlinkedLines(g *group) (before, after []line) {
+func (o describer) unlinkedLines(g *group) (before, after []line) {
 	lines := &before
 	for _, s := range g.steps {
 		switch {
 		case isInChain(s.GetAction()):
 			lines = &after
-		case !pr.omitsStep(g, s):
+		case !o.omitsStep(g, s):
 			*lines = append(*lines, line{topic: ofSteps, text: action.Name(s.GetAction()), why: s.GetReason()})
 		}
 	}
@@ -173,7 +173,7 @@ func chainLossText(g *group) string {
 		parts = append(parts, fmt.Sprintf("destroys VM %d and its system disk", s.GetVmid()))
 	}
 
-	if losesData(g.steps) {
+	if LosesData(g.steps) {
 		parts = append(parts, "destroys the data disks")
 	}
 	if g.byName {
@@ -189,7 +189,7 @@ func retentionText(g *group) string {
 		return ""
 	}
 
-	text := "the old system disk is retained until " + terminal.FormatDate(s.GetKept().GetUntil().AsTime(), false)
+	text := "the old system disk is retained until " + s.GetKept().GetUntil().AsTime().Local().Format(time.DateOnly)
 	if len(s.GetKept().GetClaims()) > 0 {
 		text += " at least"
 	}

@@ -1,13 +1,13 @@
-package show
+package outline
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -83,8 +83,8 @@ func blocksGuest(n *homelabv1.Note) bool {
 	return true
 }
 
-// mergeNotes returns each different text of the notes once, after the names of its subjects.
-func mergeNotes(notes []*homelabv1.Note, subjectOf func(*homelabv1.Note) string) (merged []string) {
+// MergeNotes returns each different text of the notes once, after the names of its subjects.
+func MergeNotes(notes []*homelabv1.Note, subjectOf func(*homelabv1.Note) string) (merged []string) {
 	var texts []string
 	subjects := map[string][]string{}
 	for _, n := range generalizeNotes(notes) {
@@ -103,15 +103,6 @@ func mergeNotes(notes []*homelabv1.Note, subjectOf func(*homelabv1.Note) string)
 	return merged
 }
 
-func guestOrHost(n *homelabv1.Note) string { return cmp.Or(n.GetGuest(), n.GetHost()) }
-
-// showNotes prints the notes of a run.
-func (pr Printer) showNotes(notes []*homelabv1.Note) {
-	for _, text := range mergeNotes(notes, guestOrHost) {
-		pr.Println(pr.Wrap(text, 2))
-	}
-}
-
 // countBlockedUnchanged counts the guests that are noted as unchanged, and that another note blocks. A summary counts
 // them only as blocked.
 func countBlockedUnchanged(notes []*homelabv1.Note) (count int) {
@@ -128,4 +119,31 @@ func countBlockedUnchanged(notes []*homelabv1.Note) (count int) {
 		}
 	}
 	return count
+}
+
+// noteText returns the text of a note, with the end of its wait if it has one.
+func (o describer) noteText(n *homelabv1.Note) string {
+	if o.brief && n.GetCause() == homelabv1.Cause_CAUSE_STANDING {
+		return human.FirstLine(n.GetText())
+	}
+	if n.GetUntil() == nil {
+		return n.GetText()
+	}
+	return strings.TrimSuffix(n.GetText(), ".") + "; until " + words.FormatFuture(n.GetUntil().AsTime(), o.now)
+}
+
+// noteStyle is how a note's kind is shown.
+type noteStyle struct {
+	mark, Word string
+	tone       Tone
+}
+
+// NoteStyles holds the style of each kind of note. Unchanged guests have no style, because they are only counted.
+var NoteStyles = map[homelabv1.NoteKind]noteStyle{
+	homelabv1.NoteKind_NOTE_KIND_SKIPPED: {"-", "skipped", Caution},
+	homelabv1.NoteKind_NOTE_KIND_REFUSED: {"!", "refused", Danger},
+	homelabv1.NoteKind_NOTE_KIND_BUSY:    {"-", "busy", Caution},
+	homelabv1.NoteKind_NOTE_KIND_INFO:    {" ", "note", Plain},
+	homelabv1.NoteKind_NOTE_KIND_WARNING: {"!", "warning", Caution},
+	homelabv1.NoteKind_NOTE_KIND_WAITING: {"-", "waiting", Caution},
 }
