@@ -58,7 +58,7 @@ func (b *browser) startsGuest() {
 	b.awaitText("2 of 3 servers healthy, 2 needed")
 	b.mustBeAccessible("problem", "/")
 
-	b.click("Show plan")
+	b.click("Recreate it, as set by onUnhealthy")
 	b.awaitText("To confirm, type k3s-2")
 	b.mustBeAccessible("problem-plan", "/plan?do=apply")
 	b.click("Start k3s-2 instead")
@@ -117,7 +117,7 @@ func (b *browser) drainsHost() {
 	b.open("/")
 	b.awaitText("pve2 is drained")
 	b.mustBeAccessible("drained-home", "/")
-	b.click("Undrain it")
+	b.click("Start its guests")
 	b.click("Undrain pve2")
 	b.awaitText("Run 6 done")
 }
@@ -225,7 +225,7 @@ func (b *browser) showsLostQuorum() {
 	b.mustBeAccessible("no-quorum-cluster", "/cluster")
 	b.mustBeAccessible("no-quorum-guest", "/guests/k3s-1")
 
-	b.click("Start them")
+	b.click("Start the servers")
 	b.click("Start k3s-1 and k3s-2")
 	b.awaitText("Run 2 done")
 	b.tabShows("Everything is healthy", "icon.svg")

@@ -14,6 +14,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -162,18 +163,40 @@ func (s *site) handlePause(w http.ResponseWriter, r *http.Request) {
 	s.showResult(w, r, err, "/")
 }
 
-// handleResume ends a pause, or retries a guest whose repair is suspended.
+// handleResume ends a pause, allows another repair, or dismisses a problem.
 func (s *site) handleResume(w http.ResponseWriter, r *http.Request) {
 	if !s.parseAdminForm(w, r) {
 		return
 	}
 	guest := r.PostForm.Get("guest")
-	_, err := s.Client.Resume(r.Context(), &controllerv1.ResumeRequest{Guest: guest})
+	err := s.checkResumeOffered(r.Context(), problem.ID(r.Form.Get("problem")), guest)
+	if err == nil {
+		_, err = s.Client.Resume(r.Context(), &controllerv1.ResumeRequest{Guest: guest})
+	}
+
 	page := "/"
 	if guest != "" {
 		page = guestPage(guest)
 	}
 	s.showResult(w, r, err, page)
+}
+
+// checkResumeOffered fails unless the problem still has that button. The call Resume acts on whatever it finds, so the button of an old
+// page could dismiss another problem without a question.
+func (s *site) checkResumeOffered(ctx context.Context, id problem.ID, guest string) error {
+	status, err := s.Client.Status(ctx, &controllerv1.StatusRequest{})
+	if err != nil {
+		return err
+	}
+
+	fleet := judgeStatus(status, s.Now())
+	resumes := func(b *button) bool { return b != nil && b.Post != "" && b.Guest == guest }
+	for _, p := range fleet.problems {
+		if p.ID() == id && slices.ContainsFunc(fleet.buttonsFor(p), resumes) {
+			return nil
+		}
+	}
+	return errdefs.Errorf(errdefs.ErrRefused, "This problem has ended or changed since the page was loaded.")
 }
 
 // showResult shows err, or redirects to the page that shows the change.

@@ -101,7 +101,7 @@ func newClusterView(r *report, admin bool, now time.Time) *clusterView {
 		}
 	}
 
-	v.Problems = problemRows(r.problems.AboutCluster(r.GetGuests()), admin, now)
+	v.Problems = r.problemRows(r.problems.AboutCluster(r.GetGuests()), admin, now)
 	return v
 }
 

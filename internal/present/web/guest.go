@@ -112,7 +112,7 @@ func (s *site) buildGuestView(r *http.Request, fleet *report) (any, error) {
 func newGuestView(r *report, name string, admin bool, now time.Time) *guestView {
 	g := r.guest(name)
 	v := &guestView{
-		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.stale, Problems: problemRows(r.problemsOfGuest(name), admin, now),
+		Name: name, Host: g.GetHost(), State: r.stateOf(nil, "not in the Spec", false), Old: r.stale, Problems: r.problemRows(r.problemsOfGuest(name), admin, now),
 		Retained: retainedDiskRows(r, func(k *homelabv1.KeptDisk) bool { return k.GetGuest() == name }, now),
 	}
 	if g == nil {

@@ -79,7 +79,7 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 	}
 
 	v.Panels = newPanels(r, admin, now)
-	v.Problems = problemRows(r.problems, admin, now)
+	v.Problems = r.problemRows(r.problems, admin, now)
 	if len(v.Problems) > 0 && v.Problems[0].Title == v.Headline.Word {
 		v.Problems[0].Title = ""
 	}

@@ -78,7 +78,7 @@ func newHostView(r *report, h *homelabv1.HostStatus, admin bool, now time.Time) 
 		}
 		return p.Subject.Host == name || slices.ContainsFunc(o.GetStorages(), isSubject)
 	}
-	v.Problems = problemRows(r.problems.About(concernsHost), admin, now)
+	v.Problems = r.problemRows(r.problems.About(concernsHost), admin, now)
 
 	switch {
 	case !problem.IsReachable(h):

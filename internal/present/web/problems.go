@@ -23,7 +23,7 @@ type problemRow struct {
 // fixRow is a fix, and for an admin the button that does its first step.
 type fixRow struct {
 	remediation.Fix
-	Do *link
+	Do *button
 }
 
 // link leads to a page. With Post, it is a button that acts at once.
@@ -44,12 +44,22 @@ func withSpecParam(href, spec string) string {
 	return href + "?spec=" + url.QueryEscape(spec)
 }
 
-func problemRows(list problem.List, admin bool, now time.Time) []problemRow {
+func (r *report) problemRows(list problem.List, admin bool, now time.Time) []problemRow {
+	newRow := func(p problem.Problem) problemRow {
+		row := newProblemRow(p, now)
+		if admin {
+			for i, b := range r.buttonsFor(p) {
+				row.Fixes[i].Do = b
+			}
+		}
+		return row
+	}
+
 	var rows []problemRow
 	for _, e := range list.Entries() {
-		row := newProblemRow(e.Problem, admin, now)
+		row := newRow(e.Problem)
 		for _, p := range e.Below {
-			below := newProblemRow(p, admin, now)
+			below := newRow(p)
 			if below.Age == row.Age {
 				below.Age = ""
 			}
@@ -60,14 +70,10 @@ func problemRows(list problem.List, admin bool, now time.Time) []problemRow {
 	return rows
 }
 
-func newProblemRow(p problem.Problem, admin bool, now time.Time) problemRow {
+func newProblemRow(p problem.Problem, now time.Time) problemRow {
 	row := problemRow{Kind: p.Kind, Severity: p.Severity, Class: classOf(p), Title: p.Title, Href: pageOf(p.Subject, p.Spec), Detail: p.Detail, Age: formatAge(p.Since, now)}
 	for _, f := range p.Fixes() {
-		fix := fixRow{Fix: f.Explained()}
-		if admin {
-			fix.Do = buttonFor(f)
-		}
-		row.Fixes = append(row.Fixes, fix)
+		row.Fixes = append(row.Fixes, fixRow{Fix: f.Explained()})
 	}
 	return row
 }
@@ -96,29 +102,4 @@ func pageOf(s problem.Subject, spec string) string {
 		return hostPage(s.Host)
 	}
 	return ""
-}
-
-// buttonFor returns the button that carries out the first step of a fix, or nil if that can only be typed.
-func buttonFor(w remediation.Fix) *link {
-	do := operationOf(w.Command)
-	names := w.Names()
-	switch {
-	case w.Command == remediation.Resume && len(names) > 0 && strings.Contains(names[0], "/"): // one click must not give up a workload
-		return nil
-	case w.Command == remediation.Resume && len(names) > 0:
-		return &link{Text: "Resume repair", Post: "/resume", Guest: names[0]}
-	case w.Command == remediation.Resume:
-		return &link{Text: "Resume", Post: "/resume"}
-	case w.Command == remediation.Snapshots:
-		return &link{Text: "Choose a snapshot", Href: withSpecParam("/snapshots", w.Spec)}
-	case do == "", len(names) < len(w.Args): // no page has its flags
-		return nil
-	}
-
-	l := planButton(do, names...)
-	l.Href = withSpecParam(l.Href, w.Spec)
-	if len(names) > 1 {
-		l.Text = "Start them"
-	}
-	return &l
 }

@@ -18,7 +18,6 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -83,22 +82,12 @@ func TestLostQuorumIsOneRedHeadline(t *testing.T) {
 	if n := strings.Count(content, "Kubernetes is down"); n != 1 {
 		t.Errorf("the headline is there %d times", n)
 	}
-	wantTexts(t, content, `<span class="state bad">Kubernetes is down`, `href="/plan?do=start&amp;guest=k3s-1&amp;guest=k3s-2">Start them`)
+	wantTexts(t, content, `<span class="state bad">Kubernetes is down`, `href="/plan?do=start&amp;guest=k3s-1&amp;guest=k3s-2">Start its servers`)
 
 	for _, path := range []string{"/", "/cluster", "/guests/k3s-3", "/hosts/pve3", "/runs", "/audit"} {
 		page := getPage(t, server, path, http.StatusOK)
 		wantTexts(t, page, "<title>Kubernetes is down - ", "icon-critical.svg")
 		wantNoTexts(t, page, "state warn", "was cut off")
-	}
-}
-
-func TestEachActionOfAProblemHasAButton(t *testing.T) {
-	for _, a := range []remediation.Command{
-		remediation.Apply, remediation.Start, remediation.Restart, remediation.Recreate, remediation.Resume, remediation.Undrain, remediation.Snapshot, remediation.Snapshots, remediation.Restore, remediation.Defrag,
-	} {
-		if b := buttonFor(a.To("", "x")); b == nil || b.Text == "" {
-			t.Errorf("button for %s = %v, want one with a text", a, b)
-		}
 	}
 }
 
@@ -180,12 +169,6 @@ func TestOldDataAreNeverCalledHealthy(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestButtonsNeverContinueWithoutAWorkload(t *testing.T) {
-	if button := buttonFor(workload.ToContinueWithout("home/shop")); button != nil {
-		t.Errorf("button = %+v, want none", button)
 	}
 }
 

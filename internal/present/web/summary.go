@@ -25,7 +25,7 @@ func newSummary(r *report, now time.Time) summary {
 	h := r.problems.Headline()
 	s := summary{Headline: state{h.Text, severityClasses[h.Severity]}, Icon: icons[h.Severity], Loud: h.Severity > problem.Info}
 	if r.stale {
-		row := newProblemRow(r.problems[0], false, now)
+		row := newProblemRow(r.problems[0], now)
 		s.Old = &row
 		s.Since = formatTime(r.problems[0].Since, now)
 		s.Icon = "icon-old.svg"
