@@ -24,8 +24,9 @@ type runOutput struct {
 	plan        *homelabv1.Plan // of the current phase; nil until the controller has planned a later phase
 	shown       *homelabv1.Plan // the plan of the current phase as it was printed; nil if it was not
 	// previewed is set when the confirmed plan has shown all steps of the current phase.
-	previewed bool
-	summary   *homelabv1.Summary // of the current phase; nil until it has ended
+	previewed   bool
+	summary     *homelabv1.Summary // of the current phase; nil until it has ended
+	movesGuests bool               // an earlier phase was part of a move through the backup storage
 	// tried are the repairs that earlier phases tried without success, by guest.
 	tried map[string][]string
 	// earlier is the summary of the first earlier phase that left something undone, which no later phase repeats.
@@ -208,6 +209,7 @@ func (o *runOutput) switchPlan(p *homelabv1.Plan) {
 
 func (o *runOutput) startNextPhase() {
 	ended := o.plan
+	o.movesGuests = o.movesGuests || action.MovesGuests(ended)
 	if preview := ended.GetNext().GetPreview(); len(preview.GetSteps()) > 0 {
 		o.shown = preview
 	}
@@ -223,10 +225,10 @@ func (o *runOutput) startNextPhase() {
 		showPhaseHeading(o.printer.Terminal, "\nNext: Spec "+ended.GetNext().GetSpecs()[0])
 		o.previewed = true
 		o.keepResult()
-	case action.MovesGuests(ended):
+	case o.movesGuests:
 		o.previewed = true
 		if o.summary.GetFailed() > 0 {
-			showPhaseHeading(o.printer.Terminal, "\nThe move has failed, so "+ended.GetNext().GetMoving()+" is started again")
+			showPhaseHeading(o.printer.Terminal, "\nThe move has failed. Starting the guest again")
 			o.keepResult()
 		}
 	case len(action.RestoredGuests(ended)) > 0:
@@ -249,7 +251,7 @@ func (o *runOutput) startNextPhase() {
 	}
 
 	o.summary = nil
-	if o.tried == nil && o.maintenance == nil { // the totals of a repair or an update cover all its phases
+	if o.tried == nil && o.maintenance == nil && !o.movesGuests { // the totals of a repair, an update or a move cover all its phases
 		o.start = o.printer.Now()
 	}
 	o.followPlan(nil)

@@ -38,7 +38,8 @@ type persistentVolumeDoc struct {
 	Files    string           `json:"files,omitempty"` // where the files are, if that is known
 	Coverage string           `json:"coverage"`
 	Reason   string           `json:"reason"`
-	Backup   *volumeBackupDoc `json:"backup"` // null unless the coverage is backed-up
+	Backup   *volumeBackupDoc `json:"backup"`             // null unless the coverage is backed-up
+	Storages []string         `json:"storages,omitempty"` // all that have a backup
 	Test     *volumeTestDoc   `json:"test,omitempty"`
 }
 
@@ -67,6 +68,9 @@ func volumesJSON(volumes []*homelabv1.VolumeStatus) (docs []persistentVolumeDoc)
 				Archive: a.GetVolid(), Storage: parse.Storage(a.GetVolid()), SameHost: b.GetSameHost(), Encrypted: a.GetEncrypted(),
 				At: terminal.TimeOrNull(a.GetAt().AsTime()), ListedAt: terminal.TimeOrNull(b.GetListed().AsTime()),
 			}
+		}
+		for _, a := range words.NewestPerStorage(v) {
+			doc.Storages = append(doc.Storages, parse.Storage(a.GetVolid()))
 		}
 		docs = append(docs, doc)
 	}

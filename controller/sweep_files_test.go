@@ -207,7 +207,10 @@ func (a sweptAgent) BackUpGuest(req *agentv1.BackUpGuestRequest, _ agentv1.Agent
 	guest := req.GetIdentity().GetGuest()
 	s := &homelabv1.Step{Id: "back_up/" + guest, Action: homelabv1.Action_ACTION_BACK_UP, Host: a.Name, Guest: guest}
 	return a.swept.runAround(s, func() error {
-		a.f.withLock(func() { a.swept.files.manual++ })
+		a.f.withLock(func() {
+			a.swept.files.manual++
+			a.saveForMove(req)
+		})
 		return nil
 	})
 }

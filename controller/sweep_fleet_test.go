@@ -47,6 +47,7 @@ type sweptFleet struct {
 	stallLeft       time.Duration
 	lostQuorum      bool
 	files           sweptFiles
+	move            *sweptMoves // nil unless the hosts are standalone
 }
 
 // newSweptFleet returns hosts with one running guest each.
@@ -215,7 +216,10 @@ func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*
 	}
 	if err == nil && a.swept.quickStart {
 		addQuickStartFacts(resp.GetObservation())
-		a.f.withLock(func() { a.swept.files.addFacts(resp.GetObservation()) })
+		a.f.withLock(func() {
+			a.swept.files.addFacts(resp.GetObservation())
+			a.addMoveFacts(resp.GetObservation())
+		})
 	}
 	return resp, err
 }
@@ -346,6 +350,11 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 
 	vm := a.vms[req.GetWant().GetIdentity().GetVmid()]
 	result = &agentv1.StepResult{}
+	if a.executeMoveStep(req, vm) {
+		f.results[key] = result
+		return result, nil
+	}
+
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_MOUNT: // the records have the mounts
 	case homelabv1.Action_ACTION_LABEL:

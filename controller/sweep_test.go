@@ -110,6 +110,7 @@ var sweptCommands = []sweptCommand{
 	{hosts: 1, quickStart: true, line: "volumes test worker-1", prepare: withTestedAndNewerBackup},
 	{hosts: 1, quickStart: true, line: "apply -f homelab.yaml", prepare: withLostWorker},
 	{hosts: 1, quickStart: true, line: "backup create worker-1", prepare: withBackupStorage},
+	sweptMove,
 }
 
 type sweepFault string
@@ -325,6 +326,7 @@ func (r *sweptRun) check(clean *sweptRun) {
 
 	r.finishFileRestore(clean)
 	r.recover()
+	r.finishMove()
 	withData := min(r.command.hosts-1, 1)
 	if r.command.quickStart {
 		withData = len(r.command.guests()) - r.lost

@@ -92,6 +92,9 @@ func (pr Printer) showSection(s outline.Section, more string) {
 	} else if s.Summary != "" {
 		pr.Printf("\n%s\n", pr.Wrap(s.Summary, 0)+more)
 	}
+	if s.Moves != "" {
+		pr.Println(pr.Wrap(s.Moves, 0))
+	}
 	if s.Recreations != "" {
 		pr.Printf("\n%s\n", pr.Paint(terminal.Red, pr.Wrap(s.Recreations, 0)))
 	}

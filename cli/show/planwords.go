@@ -31,7 +31,7 @@ func actionInfo(s *homelabv1.Step) action.Info {
 		i.Phase = "renaming"
 		i.Done = words.Rename.PastTense
 	}
-	if action.VariantOf(s) == action.ReclaimVM {
+	if action.VariantOf(s) == action.ReclaimVM && !action.IsOfMove(s) {
 		i.Phase = "repairing"
 		i.Done = words.Reclaim.PastTense
 	}

@@ -91,6 +91,10 @@ func (sr *stageRun) reportOutage(w fleet.State) {
 		}
 	}
 
+	if rec := w.Guests[sr.moving]; sr.moving != "" && fleet.VMOf(w.Hosts[rec.Host], rec).GetPower() != homelabv1.Power_POWER_RUNNING {
+		guests = append(guests, sr.moving)
+	}
+
 	if op.Reboot() != nil {
 		finish = remediation.Undrain.To("when "+op.Host+" is running, to start its guests", op.Host)
 		host := w.Hosts[op.Host]

@@ -60,6 +60,7 @@ type stageRun struct {
 	run         *run
 
 	down   []outage // what restartStopped could not bring back
+	moving string   // the guest that the plan leaves stopped for its move
 	copies *fileCopies
 }
 
@@ -135,6 +136,7 @@ func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 	sr.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
 	rpc.AddAuditTargets(ctx, AuditTargets(p)...)
 	sr.recorder.reportPlan(p)
+	sr.moving = p.GetNext().GetMoving()
 	if !isLocked || slices.ContainsFunc(p.GetSteps(), action.IsLong) {
 		return sr.runUnlocked(ctx, w, p), nil
 	}

@@ -52,7 +52,7 @@ func summarizeDecisions(decided []*decide.Decision, steps []*homelabv1.Step) []*
 func addDecision(sum *homelabv1.Decision, d *decide.Decision) {
 	kind, whole := dominantKinds[d.Kind]
 	switch {
-	case whole:
+	case whole && d.MoveTo == nil:
 		sum.Kind = kind
 	case sum.GetKind() != homelabv1.DecisionKind_DECISION_KIND_ACTION:
 	case sum.GetAction() == homelabv1.Action_ACTION_LEAVE && d.Joins():

@@ -144,7 +144,7 @@ func (a *Adviser) repairFixes(g *assess.Guest) (fixes []remediation.Fix) {
 	leftInRun := g.Want.IsK3sNode() && life.Stop == records.StoppedForRestart && life.Membership == records.NotJoined
 
 	switch {
-	case g.Restored():
+	case g.HasOldData():
 		return []remediation.Fix{remediation.Apply.To("to put the restored VMs into service")}
 	case g.Off() && g.Want.IsK3sNode() && g.NeverBooted() && a.st.UnfinishedRestore() != "":
 		fixes = append(fixes, remediation.Apply.To("to continue the restore"))

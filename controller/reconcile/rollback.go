@@ -56,7 +56,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 func (t *goalTracker) rollBackMove(ended request.Stage, event goal.Event) *request.Stage {
 	guest := t.moving
 	t.moving = ""
-	if ended.Spec.Guests[guest].IsStandby() {
+	if event.Kind == goal.Succeed || ended.Spec.Guests[guest].IsStandby() {
 		return nil
 	}
 

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -41,7 +42,7 @@ type goalTracker struct {
 func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (string, error) {
 	own := w.Specs.Own
 	t.visited = append(t.visited, own.ID)
-	t.moving = p.GetNext().GetMoving()
+	t.moving = cmp.Or(p.GetNext().GetMoving(), t.moving)
 	switch {
 	case stage.IsLater() && t.IsStored() && slices.ContainsFunc(p.GetSteps(), action.IsLong):
 		return "", t.storeStage(ctx, stage, p)
@@ -86,6 +87,13 @@ func (t *goalTracker) IsCancelled() (bool, error) {
 
 // Advance stores and returns the stage that follows a run.
 func (t *goalTracker) Advance(res engine.Result) *request.Stage {
+	startsMoved := func(s *homelabv1.Step) bool {
+		return s.GetAction() == homelabv1.Action_ACTION_START && s.GetGuest() == t.moving
+	}
+	if slices.ContainsFunc(res.Succeeded, startsMoved) {
+		t.moving = ""
+	}
+
 	next := t.nextStage(res)
 	if next == nil {
 		t.last = &res

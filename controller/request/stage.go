@@ -70,9 +70,6 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 
 	switch restored := action.RestoredGuests(p); {
 	case action.MovesGuests(p):
-		if slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.ReclaimVM && action.IsOfMove(s) }) {
-			next.Options.Restored = append(slices.Clone(req.Options.Restored), p.GetNext().GetMoving())
-		}
 		next.Options.Escalate = req.Options.Escalate
 		next.AllPhases = true
 		return next, true

@@ -553,10 +553,10 @@ var Keys = []Key{
 	},
 	{
 		Path: "backups.folder", Form: textForm("path on a host", "/mnt/pve/nas/homelab", hostPathPattern),
-		Description: "folder on a network share or a USB disk. It must contain the file `.homelab-backups`", Change: Live,
+		Description: "folder on a share or a USB disk, for homelab's own backups and no volume. It must contain the file `.homelab-backups`", Change: Live,
 		How: "existing backups are not moved",
 	},
-	{Path: "backups.s3", Form: section, Description: "S3 bucket"},
+	{Path: "backups.s3", Form: section, Description: "S3 bucket for homelab's own backups and no volume"},
 	{
 		Path:        "backups.s3.url",
 		Form:        textForm("server, bucket and folder", "https://s3.example.org/bucket/homelab", bucketPattern).required(),
@@ -570,7 +570,7 @@ var Keys = []Key{
 	},
 	{
 		Path: "backups.keep", Form: numberForm(1, 1000).withDefault("14"),
-		Description: "each destination keeps this many recent backups, plus one backup per day for this many days",
+		Description: "each destination keeps this many of homelab's own backups, plus one per day for this many days. It concerns no volume",
 		Change:      Live, How: "at the next backup",
 	},
 }

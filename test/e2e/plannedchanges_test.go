@@ -9,10 +9,12 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// plannedChangesInLab returns the page, with what the lab offers in place of a second network and a shell on a host.
-func plannedChangesInLab(l *lab) []guidePart {
+// plannedCommandsInLab puts what the lab offers in place of a second network and a shell on a host.
+func plannedCommandsInLab(l *lab) *strings.Replacer {
 	fault := "hl-lab fault --dir " + l.dir
-	inLab := strings.NewReplacer(
+	restartController := fault + " controller-kill controller-1; " + fault + " controller-start controller-1 " + l.path("pki/controller-controller-1") +
+		`; for i in $(seq 180); do [ "$(hlctl hosts | grep -c online)" = 2 ] && break; sleep 1; done`
+	return strings.NewReplacer(
 		// The new subnet is the upper half of the lab's own, which no other lab uses.
 		"198.51.100.0/24", l.net+".128/25",
 		"198.51.100.20-198.51.100.49", l.net+".130-"+l.net+".149",
@@ -21,12 +23,15 @@ func plannedChangesInLab(l *lab) []guidePart {
 		"hosts remove pve3", "hosts remove pve3 --no-ssh --yes",
 		"ssh root@192.0.2.11 qm", "ssh -F .ssh/config root@192.0.2.11 qm",
 		"recover root@192.0.2.12 --replace", "recover root@192.0.2.201 --hosts 192.0.2.12 --replace --no-ssh --yes",
-		"ssh root@192.0.2.11 systemctl disable --now hl-controller",
-		fault+" controller-kill controller-1; "+fault+" controller-start controller-1 "+l.path("pki/controller-controller-1")+
-			`; for i in $(seq 180); do [ "$(hlctl hosts | grep -c online)" = 2 ] && break; sleep 1; done`,
+		"ssh root@192.0.2.11 systemctl disable --now hl-controller", restartController,
+		"hlctl hosts remove pve1", restartController+"; hlctl hosts remove pve1 --no-ssh --yes",
 	)
+}
 
-	parts := partsOfPage(l.t, "planned-changes.md")
+// plannedChangesInLab returns the page, without the section that has a test of its own.
+func plannedChangesInLab(l *lab) []guidePart {
+	inLab := plannedCommandsInLab(l)
+	_, parts := splitSection(partsOfPage(l.t, "planned-changes.md"), replaceHostHeading)
 	for i := range parts {
 		parts[i].code = inLab.Replace(parts[i].code)
 	}

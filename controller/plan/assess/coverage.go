@@ -160,6 +160,8 @@ func judgeCoverage(st *State, v records.Volume, s *homelabv1.VolumeStatus) archi
 	for _, b := range found.proven {
 		s.Archives = append(s.Archives, &homelabv1.ArchiveTime{Volid: b.GetArchive().GetVolid(), At: b.GetArchive().GetAt()})
 	}
+	// Standalone hosts each list the same NAS.
+	s.Archives = slices.CompactFunc(s.Archives, func(a, b *homelabv1.ArchiveTime) bool { return a.GetVolid() == b.GetVolid() })
 
 	switch {
 	case len(found.proven) > 0:

@@ -72,7 +72,7 @@ func (st *State) kinshipWithoutMarker(a *homelabv1.Archive, vm lineage, afterCre
 // readMarker returns the guest that an archive's marker names, and whether this fleet has written that marker.
 func (st *State) readMarker(a *homelabv1.Archive) (guest string, owner inventory.Ownership) {
 	m, _ := mark.Parse(a.GetMark())
-	if _, retired := mark.GuestOfRetired(m.Guest); retired {
+	if mark.IsRetired(a.GetMark()) {
 		return m.Guest, inventory.Ownership{Why: "it was retired"}
 	}
 	return m.Guest, st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: a.GetVmid(), Uuid: a.GetUuid(), Mark: a.GetMark()}, m.Guest)

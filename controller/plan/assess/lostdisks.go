@@ -93,7 +93,7 @@ func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 		return ""
 	}
 
-	if at.Lost && g.Lost != nil { // a person has given up that VM with its host
+	if (at.Lost && g.Lost != nil) || mark.IsRetired(vm.GetMark()) { // a person has given up that VM with its host, or a move has replaced it
 		return ""
 	}
 

@@ -16,21 +16,15 @@ import (
 // During a move through the backup storage, a guest has two VMs with the same uuid. The original is the guest until its marker says
 // retired, and the copy from then on. That marker is one write, so no crash leaves both or neither.
 
-func isRetired(marker string) bool {
-	m, _ := mark.Parse(marker)
-	_, retired := mark.GuestOfRetired(m.Guest)
-	return retired
-}
-
 // findMoveCopies returns the copies whose originals are not known to be retired.
 func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*homelabv1.VirtualMachine]bool {
 	copies := map[*homelabv1.VirtualMachine]bool{}
 	for _, r := range want.Guests {
 		c := r.Move.Copy
-		if c.Host == "" || c.Host == r.Host || isRetired(r.VMIn(hosts[r.Host].Observation).GetMark()) {
+		if c.Host == "" || c.Host == r.Host || mark.IsRetired(r.VMIn(hosts[r.Host].Observation).GetMark()) {
 			continue
 		}
-		if vm := c.VMIn(hosts[c.Host].Observation); vm != nil && !isRetired(vm.GetMark()) {
+		if vm := c.VMIn(hosts[c.Host].Observation); vm != nil && !mark.IsRetired(vm.GetMark()) {
 			copies[vm] = true
 		}
 	}
@@ -40,6 +34,11 @@ func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*home
 // IsMoving reports whether the guest is stopped for its move, and its VM is not retired yet.
 func (g *Guest) IsMoving() bool {
 	return g.Target != nil && g.Situation == Stopped && g.Record.IsStoppedForMove()
+}
+
+// HasJustMoved reports whether a move has restored the guest's VM with all its data, and nobody has started the VM since.
+func (g *Guest) HasJustMoved() bool {
+	return g.Restored() && g.VM.GetLastRestore().AsTime().Equal(g.Record.SettledRestore)
 }
 
 // MoveTag returns the tag of an archive that has all data of a moving guest.
@@ -56,7 +55,7 @@ func (st *State) CopyOf(g *Guest) *Guest {
 	}
 	vm := c.VMIn(h.Obs)
 	m, _ := mark.Parse(vm.GetMark())
-	if vm == nil || isRetired(vm.GetMark()) {
+	if vm == nil || mark.IsRetired(vm.GetMark()) {
 		return nil
 	}
 

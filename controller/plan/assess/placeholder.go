@@ -84,7 +84,7 @@ func (st *State) RetiredVMs() (all []PlaceholderVM) {
 }
 
 // IsRetired reports whether the VM is one of the RetiredVMs.
-func (h PlaceholderVM) IsRetired() bool { return isRetired(h.VM.GetMark()) }
+func (h PlaceholderVM) IsRetired() bool { return mark.IsRetired(h.VM.GetMark()) }
 
 // HasStrandedVolume reports whether a VM that retains disks is empty, while a volume with its VMID is attached to no VM. The
 // volume may be a disk whose move was interrupted, and of which the host agent has no record.

@@ -59,7 +59,7 @@ func (q *Quorum) unrestoredSurvivors() []*Guest {
 // CheckOutvote returns why a restored server must not start: the restored servers could elect a leader without a server that has
 // newer data.
 func (q *Quorum) CheckOutvote(g *Guest) blocker.Reason {
-	if !g.Restored() || !g.HasClusterData() || q.st.Cluster.HasQuorum() || q.st.UnfinishedRestore() != "" {
+	if !g.HasOldData() || !g.HasClusterData() || q.st.Cluster.HasQuorum() || q.st.UnfinishedRestore() != "" {
 		return blocker.Reason{}
 	}
 

@@ -201,7 +201,7 @@ func (st *State) CheckConflict(g *Guest) blocker.Reason {
 			remediation.Adopt.To("to restore the marker", g.Name, "--vmid", fmt.Sprint(vm.GetVmid())))
 	}
 	for _, p := range st.Fleet.Used[g.Record.VMID] {
-		if p.Guest != "" && p.Guest != g.Name && p.Guest != g.Want.Was && p.VM.GetUuid() == g.Record.UUID {
+		if p.Guest != "" && p.Guest != g.Name && p.Guest != g.Want.Was && p.VM.GetUuid() == g.Record.UUID && !IsAuxiliaryVM(p.Guest) {
 			return blocker.Refused(fmt.Sprintf("VM %d on %s was renamed to %s, so this guest is not created again", p.VM.GetVmid(), p.Host, p.Guest)).With(
 				remediation.Edit("guests."+g.Name+".was", p.Guest, fmt.Sprintf(`in the Spec, rename it to %s; to keep the name %s, add "was: %[1]s" to it`, p.Guest, g.Name)).Then(remediation.Apply))
 		}

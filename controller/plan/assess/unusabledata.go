@@ -97,7 +97,7 @@ func (st *State) UnusableData(g *Guest) UnusableData {
 	switch {
 	case slices.Contains(c.Rejected, g.Name):
 		return UnusableData{Why: "the node belongs to the cluster that you are discarding", Proven: true}
-	case g.Restored() && g.Want.IsServer() && c.HasQuorum():
+	case g.HasOldData() && g.Want.IsServer() && c.HasQuorum():
 		return UnusableData{Why: "the server was restored from a backup, so its etcd data is older than the cluster's", Proven: true}
 	case c.HasQuorum() && !fact.IsYes(member.GetHealthy()) && st.Quorum.WhyDataMayBeNewer(g) != "":
 		return UnusableData{Why: st.Quorum.WhyDataMayBeNewer(g)}

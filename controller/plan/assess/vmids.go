@@ -142,7 +142,7 @@ func checkVMIDConflict(st *State, claims vmidClaims, g *Guest, vmid int32) block
 		switch {
 		case p.Kind != "qemu":
 			return refuse("VMID %d is used by a container on %s", vmid, p.Host)
-		case (p.Lost || isRetired(p.VM.GetMark())) && g.Host != nil && !g.Host.HasVMID(vmid): // Proxmox allows that in another cluster
+		case (p.Lost || mark.IsRetired(p.VM.GetMark())) && g.Host != nil && !g.Host.HasVMID(vmid): // Proxmox allows that in another cluster
 		case p.Lost:
 			return refuse("VMID %d is still used by a VM that was lost with %s", vmid, p.Host).With(
 				st.EditKeyFix("guests."+g.Name+".vmid", "give the guest another vmid, or none"), remediation.Manual(fmt.Sprintf("or delete /etc/pve/nodes/%s/qemu-server/%d.conf", p.Host, vmid)))

@@ -25,6 +25,9 @@ func (g *Guest) Restored() bool {
 	return g.Situation == Stopped && g.VM.GetLastStop().GetType() == parse.RestoreTask
 }
 
+// HasOldData is Restored for a VM that lacks what the guest has written since its backup.
+func (g *Guest) HasOldData() bool { return g.Restored() && !g.HasJustMoved() }
+
 // restoreInProgress classifies a guest whose VMID has the stub that Proxmox writes during a restore, and returns "" for any other.
 func restoreInProgress(st *State, g *Guest) (Situation, blocker.Reason) {
 	for _, at := range st.Fleet.Used[cmp.Or(g.Record.VMID, int32(g.Want.VMID))] {

@@ -167,6 +167,8 @@ func decideByHealth(p *planner, g *assess.Guest) need {
 		return need{}
 	case g.Target != nil && r.kind == Nothing && (g.Situation == assess.Booted || g.Situation == assess.Stopped):
 		return decideMove(p, g)
+	case r.kind == Nothing && isInaccessible(g) && movesThroughArchive(p, g):
+		return decideArchiveMove(p, g)
 	case g.Target != nil && r.kind == Start && startsOnTarget(p, g):
 		n := decideMove(p, g)
 		n.restart.start = n.migrate

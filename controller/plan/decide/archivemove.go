@@ -33,8 +33,9 @@ func movesThroughArchive(p *planner, g *assess.Guest) bool {
 
 // decideArchiveMove returns what a guest needs before its move, or says why it stays.
 func decideArchiveMove(p *planner, g *assess.Guest) need {
-	if slices.ContainsFunc(p.Guests, hasJustMoved) { // the checks need that guest, so a later phase makes them
+	if awaitsMovedGuest(p) { // the checks need that guest, so a later phase makes them
 		p.result.Moves = append(p.result.Moves, g.Name)
+		p.block(g, Nothing, blocker.Info("moves to "+g.Target.Name+" in a later phase"))
 		return need{}
 	}
 	if reason := checkArchiveMove(p, g); reason.Blocks() {
@@ -49,9 +50,9 @@ func decideArchiveMove(p *planner, g *assess.Guest) need {
 	return need{}
 }
 
-// hasJustMoved reports whether a guest is about to start on its new host for the first time.
-func hasJustMoved(g *assess.Guest) bool {
-	return g.Restored() && g.Record.MovedFrom != "" && !g.Want.IsStandby()
+// awaitsMovedGuest reports whether a guest has moved, and is still to be started.
+func awaitsMovedGuest(p *planner) bool {
+	return slices.ContainsFunc(p.Guests, func(g *assess.Guest) bool { return g.HasJustMoved() && !g.Want.IsStandby() })
 }
 
 // checkArchiveMove returns why a guest must not be stopped for its move.
@@ -70,11 +71,19 @@ func checkArchiveMove(p *planner, g *assess.Guest) blocker.Reason {
 	if len(g.Disks().Lacking()) > 0 {
 		f.Refuse("the VM lacks its data disk %s", strings.Join(g.Disks().Lacking(), ", "))
 	}
-
-	if g.NotStopped() {
-		f.Add(checkUnrequestedRestart(p, g, MoveOut, StopsVM))
-	}
+	f.Add(checkMoveOut(p, g))
 	return cmp.Or(p.policy.checkPostponed(newMoveOut(g)), f.Reason())
+}
+
+// checkMoveOut returns why a guest must not be down for its move now.
+func checkMoveOut(p *planner, g *assess.Guest) blocker.Reason {
+	switch {
+	case !g.NotStopped():
+		return checkChangeable(p, g)
+	case isInaccessible(g):
+		return cmp.Or(checkChangeable(p, g), checkInterruption(p, g, MoveOut, StopsVM))
+	}
+	return checkUnrequestedRestart(p, g, MoveOut, StopsVM)
 }
 
 // checkMoveCanGoOn returns the reasons against a move that count in all its phases.

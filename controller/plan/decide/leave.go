@@ -319,7 +319,7 @@ func setAside(p *planner, g *assess.Guest, cause Cause) blocker.Reason {
 	assess.CheckK3sFiles(p.State, g, &f)
 	d.Starts = g.Situation == assess.Stopped
 	if d.Starts {
-		d.HoldsK3s = g.Want.IsServer() && (g.Restored() || p.Quorum.WhyDataMayBeNewer(g) != "")
+		d.HoldsK3s = g.Want.IsServer() && (g.HasOldData() || p.Quorum.WhyDataMayBeNewer(g) != "")
 		f.Add(checkDisksUsable(g))
 		d.Return, reason = retainedDisks(p, g)
 		f.Add(reason)

@@ -157,9 +157,9 @@ func (l *ledger) boots(g *assess.Guest) bool {
 
 func (l *ledger) joins(g *assess.Guest) bool { return l.lastDecision(g, (*Decision).Joins) != nil }
 
-// endsWithJoin reports whether the guest's latest decision is its join.
+// endsWithJoin reports whether the guest's latest decision is its join, apart from the labels that follow a join.
 func (l *ledger) endsWithJoin(g *assess.Guest) bool {
-	d := l.lastDecision(g, func(*Decision) bool { return true })
+	d := l.lastDecision(g, func(d *Decision) bool { return d.Kind != Label })
 	return d != nil && d.Joins()
 }
 

@@ -116,7 +116,7 @@ func uncordonNodes(p *planner) {
 		}
 		l, _ := checkLeave(p, g)
 		ready := fact.IsYes(l.Node.GetReady()) && !p.actsOn(g) && !p.isBlocked(g)
-		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate)
+		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate, SetAside) // those get a new Node
 		if ready || comesBack || healsCordon(p, g) {
 			uncordonLeftover(p, g, Uncordon)
 		}

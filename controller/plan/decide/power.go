@@ -36,13 +36,18 @@ func wakeGuest(p *planner, g *assess.Guest, kind Kind, cause Cause, reason strin
 // decideBoot reports whether the plan waits for the guest's boot. The agent cannot see the boot of an adopted guest
 // whose machine-id and SSH host keys were never read, so for such a guest it records a blocked Boot.
 func decideBoot(p *planner, g *assess.Guest) bool {
-	neverEntered := g.Record.UUID == g.VM.GetUuid() && g.Record.MachineID == "" && len(g.Record.HostKeys) == 0
-	if !neverEntered || !g.Adopted() || g.Want.IsK3sNode() {
+	if !isInaccessible(g) {
 		return true
 	}
 	p.block(g, Boot, blocker.Info("homelab cannot run commands in this guest, and can only start and stop it").With(
 		remediation.Manual("to allow commands, install and start qemu-guest-agent in the guest").Then(remediation.Adopt, g.Name)))
 	return false
+}
+
+// isInaccessible reports whether a guest is an adopted VM in which no command has ever run.
+func isInaccessible(g *assess.Guest) bool {
+	neverEntered := g.Record.UUID == g.VM.GetUuid() && g.Record.MachineID == "" && len(g.Record.HostKeys) == 0
+	return neverEntered && g.Adopted() && !g.Want.IsK3sNode()
 }
 
 // awaitBoot waits for a running VM that has not booted yet. A slow boot never leads to a reset or a destruction.

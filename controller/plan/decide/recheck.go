@@ -167,8 +167,10 @@ func recheck(p *planner, g *assess.Guest, s *homelabv1.Step) blocker.Reason {
 	switch {
 	case s.GetAction() == homelabv1.Action_ACTION_RESTART && fact.IsYes(p.EtcdMember(g).GetHealthy()):
 		return cmp.Or(checkChangeable(p, g), checkInterruption(p, g, RestartK3s, RestartsK3s))
-	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull(), action.IsOfMove(s) && !g.NotStopped():
+	case check == action.MayChange, action.LiveOnly(s.GetChanges()), s.GetEtcdFull():
 		return checkChangeable(p, g)
+	case action.IsOfMove(s):
+		return checkMoveOut(p, g)
 	case check == action.MayMigrate && g.Target != nil:
 		return recheckMigration(p, g) // a migration destroys nothing
 	case s.GetRestarts() && action.Of(s.GetAction()).NeedsPlaceholder: // its VM is stopped

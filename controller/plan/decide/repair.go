@@ -263,7 +263,7 @@ func isK3sStarting(p *planner, g *assess.Guest) bool {
 // checkStillInCluster refuses to start a stopped server that was removed from the cluster, or whose data is from a backup while
 // the cluster may be running.
 func checkStillInCluster(p *planner, g *assess.Guest) blocker.Reason {
-	if g.Restored() && g.HasClusterData() && p.ClusterExists && !p.Quorum.TooFewRun {
+	if g.HasOldData() && g.HasClusterData() && p.ClusterExists && !p.Quorum.TooFewRun {
 		return blocker.Refused("not started: this server was restored from a backup, and its old etcd data must not reach the cluster").With(
 			remediation.Apply.To("to rejoin it once the cluster responds"))
 	}

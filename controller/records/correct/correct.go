@@ -70,7 +70,7 @@ func markedVMs(want assess.Desired, seen assess.Observed) (all []records.MarkedV
 	for _, host := range want.Spec.HostNames() {
 		for _, vm := range currentObservation(seen.Hosts[host]).GetVms() {
 			m, err := mark.Parse(vm.GetMark())
-			if err != nil {
+			if err != nil || mark.IsRetired(vm.GetMark()) {
 				continue
 			}
 			if owner := want.VerifyMark(vm, m.Guest); owner.Ours {

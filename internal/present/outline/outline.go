@@ -26,8 +26,8 @@ type Section struct {
 	NewGuests *Table
 	Entries   []Entry
 	Summary   string
-	// Recreations announces the guests that are recreated afterwards.
-	Recreations string
+	// Recreations and Moves announce the guests that are recreated, or that move, afterwards.
+	Recreations, Moves string
 
 	// IsStage is true for the sections of an update or a reboot. Only the last one has a Summary.
 	IsStage bool
@@ -139,6 +139,7 @@ func (o describer) describePhase(p *homelabv1.Plan) Section {
 
 	c := CountNotes(p)
 	changesNothing := len(p.GetSteps()) == 0 && !p.GetForgetsCluster() && p.GetDrain() == nil
+	s.Moves = words.LaterMoves(p)
 	s.IsIdle = changesNothing && c.Skipped+c.Refused+c.Waiting == 0
 	if s.IsIdle {
 		s.Summary = summarizeIdle(p)

@@ -126,7 +126,7 @@ func OfSteps(steps []*homelabv1.Step) *Effect {
 			return Undo
 		case action.VariantOf(s).Renames():
 			return Rename
-		case action.VariantOf(s) == action.ReclaimVM:
+		case action.VariantOf(s) == action.ReclaimVM && !action.IsOfMove(s):
 			return Reclaim
 		}
 	}

@@ -3,6 +3,7 @@ package words
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
@@ -52,6 +53,18 @@ func NextPhase(p *homelabv1.Plan) string {
 		return "After restoring access, apply continues with"
 	}
 	return "After the rename, apply continues with"
+}
+
+// LaterMoves announces the moves that follow p, or returns "".
+func LaterMoves(p *homelabv1.Plan) string {
+	guests := p.GetNext().GetMoves()
+	if moving := p.GetNext().GetMoving(); moving != "" && !slices.Contains(guests, moving) {
+		guests = append([]string{moving}, guests...)
+	}
+	if len(guests) == 0 {
+		return ""
+	}
+	return "After that, apply moves " + strings.Join(guests, ", then ") + "."
 }
 
 // LaterRecreations announces the guests that are recreated after p, or returns "".

@@ -33,6 +33,18 @@ func ageAndStorage(b *homelabv1.VolumeBackup, now time.Time) string {
 	return text
 }
 
+// NewestPerStorage returns the newest backup of a volume on each storage that has one, newest first.
+func NewestPerStorage(v *homelabv1.VolumeStatus) (newest []*homelabv1.ArchiveTime) {
+	seen := map[string]bool{}
+	for _, a := range v.GetArchives() {
+		if storage := parse.Storage(a.GetVolid()); !seen[storage] {
+			seen[storage] = true
+			newest = append(newest, a)
+		}
+	}
+	return newest
+}
+
 // recentReading is the age up to which a reading counts as current.
 const recentReading = time.Minute
 
@@ -50,8 +62,10 @@ func VolumeRemarks(v *homelabv1.VolumeStatus, now time.Time) string {
 	if v.GetAwaitsBackup() {
 		remarks = append(remarks, "a backup job will save it")
 	}
-	if v.GetOffHost() != nil {
-		remarks = append(remarks, "another backup is from "+ageAndStorage(v.GetOffHost(), now))
+	for _, a := range NewestPerStorage(v) {
+		if storage := parse.Storage(a.GetVolid()); storage != parse.Storage(b.GetArchive().GetVolid()) {
+			remarks = append(remarks, "another backup is from "+human.Span(now.Sub(a.GetAt().AsTime()))+" ago on "+storage)
+		}
 	}
 	if server := b.GetUnlocatedServer(); server != "" {
 		remarks = append(remarks, "it is unknown whether "+server+" runs on "+v.GetHost())

@@ -86,3 +86,9 @@ func GuestOfRetired(name string) (guest string, ok bool) {
 
 // RetiredVMName returns the name that a retired VM has in Proxmox.
 func RetiredVMName(guest string) string { return "old-" + guest }
+
+// IsRetired reports whether the text of a mark says retired. Such a VM has the uuid of its guest, and often the VMID too.
+func IsRetired(text string) bool {
+	m, _ := Parse(text)
+	return strings.HasPrefix(m.Guest, retiredPrefix)
+}

@@ -1,0 +1,80 @@
+package controller
+
+import (
+	"strings"
+	"testing"
+
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+func TestMoveIsCheckedBeforeItsStop(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptMove)
+	withGuestsToMove(f)
+	eachVM := func(change func(*homelabv1.VirtualMachine)) func(*homelabv1.Observation) {
+		return func(o *homelabv1.Observation) {
+			for _, vm := range o.GetVms() {
+				change(vm)
+			}
+		}
+	}
+
+	for _, c := range []struct {
+		host   string
+		change func(*homelabv1.Observation)
+		code   int
+		want   string
+	}{
+		{"pve2", func(o *homelabv1.Observation) { o.Storages = o.Storages[:1] }, 3, "pve2 has no storage nas for backups"},
+		{"pve2", func(o *homelabv1.Observation) { o.Storages[1].Source = "nas/other" }, 3, "not known to see the same archives"},
+		{"pve2", func(o *homelabv1.Observation) { o.Storages[0].FreeBytes = 1 << 20 }, 3, "storage local of pve2: 2 GiB needed"},
+		{"pve1", func(o *homelabv1.Observation) { o.Storages[1].FreeBytes = 1 << 20 }, 3, "would no longer fit on nas"},
+		{"pve2", func(o *homelabv1.Observation) { o.Bridges[0].Name = "vmbr7" }, 3, "vmbr0"},
+		{"pve1", func(o *homelabv1.Observation) {
+			o.BackupJobs = append(o.BackupJobs, &homelabv1.BackupJob{Id: "mine", All: true, Storage: "nas"})
+		}, 3, "the job mine on pve1 would go on saving the old VM"},
+		{"pve1", eachVM(func(vm *homelabv1.VirtualMachine) {
+			vm.Drives = append(vm.Drives, &homelabv1.Drive{Slot: "sata0", Volid: "/dev/sdb"})
+		}), 3, "is a device or file of pve1"},
+		{"pve1", eachVM(func(vm *homelabv1.VirtualMachine) {
+			vm.Hardware = &homelabv1.Hardware{DataDisks: []*homelabv1.Disk{{Slot: "scsi5", Backup: homelabv1.Backup_BACKUP_EXCLUDE}}}
+		}), 3, "to give that disk up: hlctl apply"},
+		{"pve1", eachVM(func(vm *homelabv1.VirtualMachine) { vm.Snapshots = []string{"before"} }), 2, "left behind on pve1: the VM snapshot before"},
+	} {
+		f.withLock(func() {
+			f.move.change = func(o *homelabv1.Observation) {
+				if o.GetHost() == c.host {
+					c.change(o)
+				}
+			}
+		})
+
+		code, out := f.hlctl(t.Context(), "plan", "-f", "homelab.yaml")
+		out = strings.Join(strings.Fields(out), " ")
+		expect.Contains(t, out, c.want)
+		expect.Equal(t, "exit code of "+out, code, c.code)
+		expect.Equal(t, "moves in "+out, strings.Contains(out, "After that, apply moves"), c.code == 2)
+	}
+}
+
+func TestFailedBackupOfAMoveIsNotReplacedByAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptMove)
+	withGuestsToMove(f)
+	f.mustRun("backup create")
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if s.GetAction() == homelabv1.Action_ACTION_BACK_UP {
+			return nil // Proxmox reports a success, but the storage has no new archive
+		}
+		return do()
+	}))
+
+	code, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	expect.Equal(t, "exit code of "+out, code, 1)
+	expect.Contains(t, out, "has not had its effect")
+	expect.Absent(t, out, "VM restored")
+	f.eachVM(func(vm *fakeVM) {
+		expect.Equal(t, vm.name+" runs", vm.power == homelabv1.Power_POWER_RUNNING, !vm.template)
+	})
+}
