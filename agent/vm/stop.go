@@ -16,6 +16,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -71,6 +72,10 @@ func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 		return step.Done(true, "shut down VM %d", id.GetVmid()), nil
 	}
 
+	if action.IsOfMove(req.GetStep()) { // a move must lose no write
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "%s does not move, because %s\n%v", id.GetGuest(), why,
+			remediation.Stop.To("to power it off, which may lose its last writes", id.GetGuest()).Then(remediation.Apply))
+	}
 	if err := s.cutPower(ctx, id, e); err != nil {
 		return nil, err
 	}
