@@ -61,6 +61,9 @@ func (sc statusScreen) show() {
 	if resp.GetRun() != 0 {
 		sc.term.Printf("%s run %d is in progress   hlctl runs follow\n", sc.term.Paint(terminal.Yellow, "-"), resp.GetRun())
 	}
+	if doubt := problem.WhyNotHealthy(resp, sc.problems); doubt != "" {
+		sc.term.Printf("%s %s\n", sc.term.Paint(terminal.Dim, "-"), sc.term.Wrap(doubt, 2))
+	}
 	showProblems(sc.term, sc.problems)
 	sc.showOverview()
 	sc.showFleet()
@@ -89,10 +92,15 @@ func (sc statusScreen) showOverview() {
 		updates = problem.NoUpdatesText(sc.status)
 	}
 
+	backups := words.Backups(specs, sc.term.Now())
+	for _, gap := range problem.BackupGaps(sc.status) {
+		backups += "\n" + gap.Text() + "\n" + gap.Fix.String()
+	}
+
 	const indent = len("applications  ")
 	sc.term.Println()
 	for _, row := range []struct{ label, text string }{
-		{"applications", words.Applications(specs)}, {"backups", words.Backups(specs, sc.term.Now())}, {"updates", updates},
+		{"applications", words.Applications(specs)}, {"backups", backups}, {"updates", updates},
 	} {
 		if row.text != "" {
 			sc.term.Printf("%-*s%s\n", indent, row.label, sc.term.Wrap(row.text, indent))

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -58,4 +59,9 @@ func (c *ClusterCheck) ApplicationStatuses() (all []*homelabv1.Application) {
 		all = append(all, status)
 	}
 	return all
+}
+
+// AwaitsApplication reports whether an application has no Ready pod, and is still within its grace period.
+func (c *ClusterCheck) AwaitsApplication() bool {
+	return slices.ContainsFunc(c.Applications, func(a Application) bool { return workload.LacksReadyPod(a.Seen) && a.Down < workload.ReadyGrace })
 }

@@ -17,6 +17,7 @@ type activity struct {
 	run         int64 // the latest run under the fleet's lock, or 0
 	unlockedRun int64 // the latest run without that lock, or 0
 	guests      map[string]bool
+	lastEnd     time.Time // of the run that has ended last
 }
 
 // activitySince returns what runs have done since a time. A run that ended during an observation still explains what was
@@ -52,6 +53,10 @@ func (w *Watcher) activitySince(ctx context.Context, since time.Time) (activity,
 	for i, r := range latest {
 		works := isActive[r.GetRun()] || (held && i == 0 && r.GetNextRun() != 0)
 		ended := r.GetEnded().AsTime()
+		if ended.After(a.lastEnd) {
+			a.lastEnd = ended
+		}
+
 		justEnded := ended.After(since) && !ended.After(w.fleet.Now())
 		earlierPart := a.run != 0 && r.GetNextRun() == a.run
 		if works || justEnded || earlierPart {

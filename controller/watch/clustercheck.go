@@ -2,13 +2,14 @@ package watch
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/rpc"
-	"github.com/homeiac/homelab/internal/present/problem"
-	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 // These are the intervals at which an idle fleet reads the inside of its clusters.
@@ -17,20 +18,92 @@ const (
 	dataEvery   = time.Hour
 )
 
-// watchClusters checks the clusters of the last views when that is due. It runs beside the other checks, so that it delays no repair.
+// watchClusters checks the clusters of the published status when that is due. It runs beside the other checks, so that it delays no repair.
 func (w *Watcher) watchClusters(ctx context.Context) error {
-	for sleep.For(ctx, w.ObserveEvery) {
-		if views := w.probed.Load(); views != nil && problem.LockedRun(w.Latest()) == 0 {
-			w.checkClusters(ctx, *views, addOnsEvery, dataEvery)
+	tick := time.NewTicker(w.ObserveEvery)
+	defer tick.Stop()
+
+	var views []view
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case views = <-w.published:
+		case <-tick.C:
+		}
+
+		if w.noteSituations(ctx, views) {
+			w.checkClusters(ctx, views, addOnsEvery, dataEvery)
 		}
 	}
-	return nil
+}
+
+// offerViews hands views to watchClusters, in place of any that it has not taken yet.
+func (w *Watcher) offerViews(views []view) {
+	select {
+	case <-w.published:
+	default:
+	}
+	select {
+	case w.published <- views:
+	default:
+	}
+}
+
+// noteSituations makes the check of a cluster due if a node has changed or a run has ended. It returns false during a run.
+func (w *Watcher) noteSituations(ctx context.Context, views []view) bool {
+	runs, err := w.activitySince(ctx, w.fleet.Now())
+	if err != nil || runs.run != 0 {
+		return false
+	}
+
+	for _, v := range views {
+		if v.hasCluster() {
+			w.fleet.NoteSituation(ctx, &v.state, fmt.Sprint(runs.lastEnd, v.describeNodes()))
+		}
+	}
+	return true
+}
+
+func (v *view) hasCluster() bool { return v.spec.Complete != nil && v.spec.Complete.K3s != nil }
+
+// describeNodes returns a text that changes with the power of a guest, and with the readiness or the cordon of a Node.
+func (v *view) describeNodes() []string {
+	var all []string
+	for name, g := range v.spec.Complete.Guests {
+		if !g.IsK3sNode() {
+			continue
+		}
+
+		host := v.state.Hosts[v.state.Guests[name].Host]
+		all = append(all, fmt.Sprint(name, fleet.IsReachable(host), fleet.VMOf(host, v.state.Guests[name]).GetPower()))
+		for _, n := range host.Probes[name].GetK3S().GetNodes().GetNodes() {
+			all = append(all, fmt.Sprint(n.GetName(), fact.IsYes(n.GetReady()), n.GetCordoned()))
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// refreshApplications updates the applications of the views if their check is due.
+func (w *Watcher) refreshApplications(ctx context.Context, views []view) {
+	ctx, cancel := context.WithTimeout(ctx, workloadsTimeout)
+	defer cancel()
+	if !w.noteSituations(ctx, views) {
+		return
+	}
+
+	for i := range views {
+		if v := &views[i]; v.hasCluster() {
+			w.fleet.CheckAddOns(ctx, v.spec.Complete, &v.state, addOnsEvery)
+		}
+	}
 }
 
 // checkClusters reports whether the places with data have changed in a cluster.
 func (w *Watcher) checkClusters(ctx context.Context, views []view, addOnsAge, dataAge time.Duration) (changed bool) {
 	for _, v := range views {
-		if sp := v.spec.Complete; sp != nil && sp.K3s != nil {
+		if sp := v.spec.Complete; v.hasCluster() {
 			w.fleet.CheckAddOns(ctx, sp, &v.state, addOnsAge)
 			changed = w.fleet.ReadWorkloadData(ctx, sp, &v.state, dataAge) || changed
 		}
@@ -40,7 +113,7 @@ func (w *Watcher) checkClusters(ctx context.Context, views []view, addOnsAge, da
 
 // FullStatus is a fresh Status that also reads what is otherwise read rarely: the inside of the clusters, and the backup storages.
 func (w *Watcher) FullStatus(ctx context.Context) (*controllerv1.StatusResponse, error) {
-	views, _, err := w.observeStatus(ctx, rpc.ProbeGuests)
+	views, _, err := w.observeStatus(ctx, rpc.ProbeGuests, false)
 	if err == nil && w.checkClusters(ctx, views, 0, 0) {
 		_, err = w.Status(ctx, rpc.ProbeGuests) // the guests show the disks of the new folders
 	}

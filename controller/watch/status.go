@@ -35,14 +35,15 @@ type view struct {
 
 // Status returns the status of the fleet, and publishes it.
 func (w *Watcher) Status(ctx context.Context, depth rpc.Depth) (*controllerv1.StatusResponse, error) {
-	_, s, err := w.observeStatus(ctx, depth)
+	_, s, err := w.observeStatus(ctx, depth, depth == rpc.ProbeGuests)
 	return s, err
 }
 
 // Latest returns the status that was published last, or nil before the first check. Nobody may change it.
 func (w *Watcher) Latest() *controllerv1.StatusResponse { return w.latest.Load() }
 
-func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth) ([]view, *controllerv1.StatusResponse, error) {
+// observeStatus builds and publishes a status. With withApplications, it waits for a check of the applications that is due.
+func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth, withApplications bool) ([]view, *controllerv1.StatusResponse, error) {
 	set, err := w.fleet.Specs(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -60,6 +61,9 @@ func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth) ([]view, *
 	if err != nil {
 		return nil, nil, err
 	}
+	if withApplications {
+		w.refreshApplications(ctx, views)
+	}
 
 	s, err := w.buildStatus(ctx, set, views, began)
 	if err != nil {
@@ -74,6 +78,7 @@ func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth) ([]view, *
 	w.firstSeen.update(s, w.fleet.Now())
 	if probeGuests || w.latest.Load() != nil { // before the first check, the guests are unknown
 		w.latest.Store(s)
+		w.offerViews(views)
 		w.hooks.Published()
 	}
 	return views, s, nil

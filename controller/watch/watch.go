@@ -51,7 +51,7 @@ type Watcher struct {
 	hooks      Hooks
 
 	firstSeen firstSeen
-	probed    atomic.Pointer[[]view] // of the last check in the background
+	published chan []view // those of latest, until watchClusters takes them
 	latest    atomic.Pointer[controllerv1.StatusResponse]
 
 	mu     sync.Mutex
@@ -62,7 +62,7 @@ type Watcher struct {
 func New(f *fleet.Fleet, r *reconcile.Reconciler, g fleet.Gossip, version string, hooks Hooks) *Watcher {
 	return &Watcher{
 		ObserveEvery: 10 * time.Second, CheckEvery: 30 * time.Second, fleet: f, reconciler: r, gossip: g, version: version, hooks: hooks,
-		newest: map[store.SpecID]knownSnapshot{},
+		newest: map[store.SpecID]knownSnapshot{}, published: make(chan []view, 1),
 	}
 }
 
@@ -147,11 +147,10 @@ func (w *Watcher) Check(ctx context.Context) error {
 }
 
 func (w *Watcher) check(ctx context.Context) ([]view, error) {
-	views, s, err := w.observeStatus(ctx, rpc.ProbeGuests)
+	views, s, err := w.observeStatus(ctx, rpc.ProbeGuests, false)
 	if err != nil {
 		return nil, err
 	}
-	w.probed.Store(&views)
 	w.hooks.Checked(ctx, s, w.guestsToHeal(views, s))
 	if err := w.fleet.SampleStorages(ctx); err != nil && ctx.Err() == nil {
 		w.fleet.Log.Warn("use of the storages not stored", "error", err)

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -21,6 +22,14 @@ func TestVolumesAndNodeSettingsAreNeverLostSilently(t *testing.T) {
 
 	l.stage("lost volumes are reported", lostVolumesAreReported)
 	l.stage("a reinstallation keeps everything", reinstallationKeepsEverything)
+}
+
+// problemsAsJSON returns the problems of the status. Its other parts also name the claims that have no backup.
+func (l *lab) problemsAsJSON() string {
+	l.t.Helper()
+	var status struct{ Problems json.RawMessage }
+	expect.NoError(l.t, "json.Unmarshal", json.Unmarshal([]byte(l.hlctl("status", "-o", "json").stdout), &status))
+	return string(status.Problems)
 }
 
 // addVolume creates the claim apps/NAME, with the file data in its folder on a node.
@@ -95,7 +104,7 @@ guests:
 		orphanedDiskIsReused(&reader{l: l, dir: g.dir, timeout: g.timeout})
 		l.mustAnswer("worker", "cat "+folder+"/data", "rows")
 		l.mustSay(l.hlctl("volumes"), 0, "apps/photos")
-		expect.Absent(l.t, l.hlctl("status").stdout, "apps/photos")
+		expect.Absent(l.t, l.problemsAsJSON(), "apps/photos")
 		l.mustChangeNothing(g.dir + "/homelab.yaml")
 	})
 	l.stage("a deleted ISO file fails doctor", func(l *lab) {
@@ -155,9 +164,7 @@ func lostVolumesAreReported(l *lab) {
 
 	l.mustSay(l.hlctl("status"), 0, "/srv/late (was apps/late)")
 	l.inGuest("k3s-2", "rm -r /srv/late")
-	if r := l.hlctl("status"); strings.Contains(r.stdout, "apps/") {
-		l.t.Errorf("the folder is gone: %v", r)
-	}
+	expect.Absent(l.t, l.problemsAsJSON(), "apps/")
 
 	l.inGuest("k3s-1", `echo '{kind: Deployment, metadata: {name: db, namespace: apps},
   spec: {template: {spec: {volumes: [{persistentVolumeClaim: {claimName: early}}]}}}}' | k3s kubectl create -f -`)
@@ -166,9 +173,7 @@ func lostVolumesAreReported(l *lab) {
 	l.mustSay(l.hlctl("status"), 0, "Claim apps/early cannot reach its files", "on the old system disk: hlctl guests undo k3s-2")
 
 	l.inGuest("k3s-1", "k3s kubectl -n apps delete pvc early --wait=false")
-	if r := l.hlctl("status"); strings.Contains(r.stdout, "apps/early") {
-		l.t.Errorf("the claim is gone: %v", r)
-	}
+	expect.Absent(l.t, l.problemsAsJSON(), "apps/early")
 	l.inGuest("k3s-1", "k3s kubectl -n apps delete deployment db")
 }
 

@@ -2350,6 +2350,8 @@ type HostStatus struct {
 	OtherRoot bool `protobuf:"varint,15,opt,name=other_root,json=otherRoot,proto3" json:"other_root,omitempty"`
 	// Whether its agent answers, but has another version than the controller. The state is then agent-gone.
 	OtherVersion bool `protobuf:"varint,16,opt,name=other_version,json=otherVersion,proto3" json:"other_version,omitempty"`
+	// Whether the guests have not been probed since the controller started, or since the host was last unreachable.
+	GuestsUnchecked bool `protobuf:"varint,17,opt,name=guests_unchecked,json=guestsUnchecked,proto3" json:"guests_unchecked,omitempty"`
 	// When the certificate that the agent shows has expired, by the controller's clock; unset if it has not.
 	CertificateExpired *timestamppb.Timestamp `protobuf:"bytes,450,opt,name=certificate_expired,json=certificateExpired,proto3" json:"certificate_expired,omitempty"`
 	// The outcome of its last update or reboot; unset if it had none.
@@ -2496,6 +2498,13 @@ func (x *HostStatus) GetOtherRoot() bool {
 func (x *HostStatus) GetOtherVersion() bool {
 	if x != nil {
 		return x.OtherVersion
+	}
+	return false
+}
+
+func (x *HostStatus) GetGuestsUnchecked() bool {
+	if x != nil {
+		return x.GuestsUnchecked
 	}
 	return false
 }
@@ -2912,7 +2921,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x10\n" +
 	"\x03run\x18\x03 \x01(\x03R\x03run\x12\x1f\n" +
 	"\vactive_runs\x18\x04 \x03(\x03R\n" +
-	"activeRuns\"\xd1\x06\n" +
+	"activeRuns\"\xfc\x06\n" +
 	"\n" +
 	"HostStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
@@ -2933,7 +2942,8 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\x05spare\x18\x0e \x01(\bR\x05spare\x12\x1d\n" +
 	"\n" +
 	"other_root\x18\x0f \x01(\bR\totherRoot\x12#\n" +
-	"\rother_version\x18\x10 \x01(\bR\fotherVersion\x12L\n" +
+	"\rother_version\x18\x10 \x01(\bR\fotherVersion\x12)\n" +
+	"\x10guests_unchecked\x18\x11 \x01(\bR\x0fguestsUnchecked\x12L\n" +
 	"\x13certificate_expired\x18\xc2\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x12certificateExpired\x12:\n" +
 	"\vmaintenance\x18\xd4\x02 \x01(\v2\x17.homelab.v1.MaintenanceR\vmaintenance\x1a@\n" +
 	"\x12StorageGrowthEntry\x12\x10\n" +

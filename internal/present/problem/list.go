@@ -176,38 +176,3 @@ func mergeAcrossGuests[T any](items []T, problemOf func(*T) *Problem) []T {
 	}
 	return merged
 }
-
-// Headline is the state of a fleet in a few words.
-type Headline struct {
-	Text     string
-	Severity Severity
-}
-
-// Headline sums the list up. It names the worst problem if there is only one, or if the whole fleet or cluster has it.
-func (l List) Headline() Headline {
-	worst := l.Worst()
-	if worst == None {
-		return Headline{"Everything is healthy", None}
-	}
-	entries := slices.DeleteFunc(l.Entries(), func(e Entry) bool { return worst > Info && e.Severity == Info })
-	first := entries[0]
-	switch whole := first.Subject.Type == Cluster || first.Subject.Type == Controller; {
-	case worst == Info:
-		return Headline{quietHeadline(entries), Info}
-	case len(entries) == 1, whole && first.Severity == Critical:
-		return Headline{first.Title, worst}
-	}
-	return Headline{countWithNoun(len(entries), "problem"), worst}
-}
-
-// quietHeadline sums up entries of which none is a fault.
-func quietHeadline(entries []Entry) string {
-	for _, kind := range []Kind{NoSpec, GuestBusy, ClusterDown, GuestStarting, GuestAbsent} {
-		for _, e := range entries {
-			if e.Kind == kind {
-				return e.Title
-			}
-		}
-	}
-	return "Nothing is broken"
-}

@@ -20,9 +20,10 @@ var (
 
 // voters holds why the guests that count in the quorum do not vote. The controller counts them.
 type voters struct {
-	faults   []*Problem // the unintended reasons
-	expected []*Problem // the intended reasons, and boots
-	standby  []string   // stopped because the Spec says so
+	faults    []*Problem // the unintended reasons
+	expected  []*Problem // the intended reasons, and boots
+	standby   []string   // stopped because the Spec says so
+	unchecked bool       // a voter has not been probed yet
 }
 
 func (j *judge) voters() (v voters) {
@@ -31,6 +32,7 @@ func (j *judge) voters() (v voters) {
 			continue
 		}
 
+		v.unchecked = v.unchecked || IsUnchecked(g, j.hosts[g.GetHost()])
 		p := j.ofGuest[g.GetName()]
 		host := j.ofHost[g.GetHost()]
 		if !IsReachable(j.hosts[g.GetHost()]) {
@@ -108,6 +110,10 @@ func (j *judge) judgeOutage(c *controllerv1.ClusterStatus, v voters) *Problem {
 		p = j.addNoQuorum(c, v)
 	case !unreachable:
 		return nil
+	case v.unchecked:
+		p = j.add(ClusterUnknown, wholeCluster, remediation.Status.To("to check it now"), "Kubernetes has not been checked yet")
+		p.Severity = Info
+		return p
 	case !api && len(c.GetUnmanagedServers()) > 0 && n.GetUnseen() > 0:
 		p = j.add(ClusterUnknown, wholeCluster, hlctlFix("to see why", "k3s logs"), "The state of Kubernetes is unknown")
 		p.Detail = fmt.Sprintf("no server of the Spec responds, and %d of the %d servers are outside the Spec (%s)",

@@ -25,6 +25,7 @@ type clusterView struct {
 	Nodes    []nodeRow
 	Problems []problemRow
 	Volumes  []volumeRow
+	Gaps     []problem.BackupGap
 	Reading  string // the age of Volumes; empty if they are current
 	Snapshot string
 	Etcd     string // the size of its database; empty if it is not known
@@ -39,6 +40,7 @@ func (s *site) buildClusterView(r *http.Request, fleet *report) (any, error) {
 	chosen := fleet.ofSpec(r.URL.Query().Get("spec"))
 	v := newClusterView(chosen, s.Admin, s.Now())
 	v.Volumes = volumeRows(chosen.GetCluster().GetVolumes(), s.Now())
+	v.Gaps = problem.BackupGapsAmong(chosen.StatusResponse, chosen.GetCluster().GetVolumes())
 	v.Reading = words.VolumeReading(chosen.GetCluster(), s.Now())
 	v.Spec = chosen.specName()
 	if v.Spec != "" {

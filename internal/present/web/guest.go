@@ -11,6 +11,7 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -28,6 +29,7 @@ type guestView struct {
 	Facts      []pair
 	Retained   []retainedDiskRow
 	Volumes    []volumeRow
+	Gaps       []problem.BackupGap
 	// Old is set if the controller does not answer. Then there is no history, and no comparison.
 	Old     bool
 	Health  *healthPlot
@@ -122,6 +124,7 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 	v.State = r.guestState(g)
 	v.Facts = guestFacts(g)
 	v.Volumes = volumeRows(g.GetVolumes(), now)
+	v.Gaps = problem.BackupGapsAmong(r.ofSpec(r.specOf[name]).StatusResponse, g.GetVolumes())
 	if g.GetVmid() != 0 && g.GetPower() != homelabv1.Power_POWER_ABSENT {
 		v.Proxmox = proxmoxPage(r.hosts[g.GetHost()], fmt.Sprint("qemu/", g.GetVmid()))
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 )
@@ -97,11 +98,15 @@ func facts(r *report) []string {
 	for _, g := range inSpecs {
 		guests[r.health(g)]++
 	}
+	unchecked := countIf(inSpecs, func(g *controllerv1.GuestStatus) bool { return problem.IsUnchecked(g, r.hosts[g.GetHost()]) })
 	off := guests["stopped"] + guests["standby"] + guests["disabled"]
 
-	all := []string{
-		fmt.Sprintf("%s of %s online", formatNumber(online), countWithNoun(enabled, "host")),
-		fmt.Sprintf("%s of %s healthy", formatNumber(guests["healthy"]), countWithNoun(len(inSpecs)-off, "guest")),
+	all := []string{fmt.Sprintf("%s of %s online", formatNumber(online), countWithNoun(enabled, "host"))}
+	if judged := len(inSpecs) - off - unchecked; judged > 0 || unchecked == 0 {
+		all = append(all, fmt.Sprintf("%s of %s healthy", formatNumber(guests["healthy"]), countWithNoun(judged, "guest")))
+	}
+	if unchecked > 0 {
+		all = append(all, countWithNoun(unchecked, "guest")+" not checked yet")
 	}
 	if off > 0 {
 		all = append(all, formatNumber(off)+" off on purpose")

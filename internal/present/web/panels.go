@@ -20,6 +20,7 @@ const maxPanelRows = 8
 type panel struct {
 	ID, Title, Summary string
 	Rows, Folded       []panelRow
+	Gaps               []problem.BackupGap
 	Buttons            []link
 }
 
@@ -38,7 +39,10 @@ func newPanels(r *report, admin bool, now time.Time) (all []panel) {
 	if text := words.Applications(specs); text != "" {
 		all = append(all, newPanel("applications", "Applications", text, applicationRows(r)))
 	}
-	return append(all, newPanel("backups", "Backups", words.Backups(specs, now), backupRows(r, now)), newUpdatesPanel(r, admin))
+
+	backups := newPanel("backups", "Backups", words.Backups(specs, now), backupRows(r, now))
+	backups.Gaps = problem.BackupGaps(r.StatusResponse)
+	return append(all, backups, newUpdatesPanel(r, admin))
 }
 
 // newPanel puts the rows first that need attention, so that none of them is folded in favour of a healthy one.

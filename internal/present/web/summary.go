@@ -22,7 +22,7 @@ var icons = map[problem.Severity]string{
 }
 
 func newSummary(r *report, now time.Time) summary {
-	h := r.problems.Headline()
+	h := problem.HeadlineOf(r.StatusResponse, r.problems)
 	s := summary{Headline: state{h.Text, severityClasses[h.Severity]}, Icon: icons[h.Severity], Loud: h.Severity > problem.Info}
 	if r.stale {
 		row := newProblemRow(r.problems[0], now)

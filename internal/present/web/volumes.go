@@ -4,6 +4,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
@@ -18,7 +19,9 @@ func volumeRows(volumes []*homelabv1.VolumeStatus, now time.Time) (rows []volume
 	for _, v := range volumes {
 		backup := state{words.Backup(v, now), idle}
 		switch {
-		case v.GetCoverage() == homelabv1.Coverage_COVERAGE_NONE, v.GetStopped(), v.GetAge().GetOverdue(), v.GetBackup().GetSameHost() && v.GetOffHost() == nil:
+		case v.GetSelection() == homelabv1.BackupSelection_BACKUP_SELECTION_EXCLUDED && !v.GetStopped():
+			backup.Word += " (excluded in the Spec)"
+		case v.GetCoverage() == homelabv1.Coverage_COVERAGE_NONE, v.GetStopped(), v.GetAge().GetOverdue(), problem.IsOnlyOnItsHost(v):
 			backup.Class = warn
 		case v.GetCoverage() == homelabv1.Coverage_COVERAGE_BACKED_UP:
 			backup.Class = good
