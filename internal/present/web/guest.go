@@ -35,6 +35,8 @@ type guestView struct {
 	Health  *healthPlot
 	History []historyRow
 	Differs []difference
+	// Unseen is set if the guest's host agent does not answer. No action can work then.
+	Unseen bool
 	// Compared is why the settings could not be compared with the Spec; empty when they were.
 	Compared string
 }
@@ -65,7 +67,8 @@ type retainedDiskRow struct {
 
 // OffersUndo reports whether the planner accepts an undo, or was not asked. The button only leads to the plan.
 func (v *guestView) OffersUndo() bool {
-	return slices.ContainsFunc(v.Retained, func(k retainedDiskRow) bool { return len(k.Fixes) == 0 || k.Fixes[0].IsPlain(remediation.Undo) })
+	isOffered := func(k retainedDiskRow) bool { return len(k.Fixes) == 0 || k.Fixes[0].IsPlain(remediation.Undo) }
+	return !v.Unseen && slices.ContainsFunc(v.Retained, isOffered)
 }
 
 func retainedDiskRows(r *report, keep func(*homelabv1.KeptDisk) bool, now time.Time) []retainedDiskRow {
@@ -131,7 +134,14 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 	if !r.stale {
 		_, v.Evidence, _ = strings.Cut(g.GetReason(), "\n")
 	}
-	if admin && !r.stale {
+	if g.GetHost() != "" && r.isUnseen(g) {
+		v.Unseen = true
+		v.Compared = "the host agent on " + g.GetHost() + " does not respond"
+	}
+	if r.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_SILENT && !r.hosts[g.GetHost()].GetWebAnswers() {
+		v.Proxmox = ""
+	}
+	if admin && !r.stale && !v.Unseen {
 		v.Actions = guestActions(g)
 	}
 	return v

@@ -97,13 +97,16 @@ func classOf(p problem.Problem) string {
 	return severityClasses[p.Severity]
 }
 
+// kindWords turns the stable name of a kind into the words of the screens.
+var kindWords = strings.NewReplacer("-", " ", "silent", "unreachable")
+
 // problemState names a problem next to its guest, host or cluster: guest-stopped is "stopped".
 func problemState(p problem.Problem) state {
 	word := string(p.Kind)
 	for _, subject := range []problem.SubjectType{problem.Guest, problem.Host, problem.Cluster} {
 		word = strings.TrimPrefix(word, string(subject)+"-")
 	}
-	return state{strings.ReplaceAll(word, "-", " "), classOf(p)}
+	return state{kindWords.Replace(word), classOf(p)}
 }
 
 // stateOf returns the state of a thing with these problems, of which the first is the worst. Without a problem, the
@@ -121,7 +124,8 @@ func (r *report) stateOf(problems problem.List, word string, works bool) state {
 }
 
 func (r *report) hostState(h *homelabv1.HostStatus) state {
-	return r.stateOf(r.ofHost[h.GetName()], enumWord(h.GetState(), "HOST_STATE_"), h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE)
+	word := words.HostState(enumWord(h.GetState(), "HOST_STATE_"))
+	return r.stateOf(r.ofHost[h.GetName()], word, h.GetState() == homelabv1.HostState_HOST_STATE_ONLINE)
 }
 
 func (r *report) guestState(g *controllerv1.GuestStatus) state {
