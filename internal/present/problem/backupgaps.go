@@ -52,15 +52,18 @@ func BackupGapsAmong(s *controllerv1.StatusResponse, volumes []*homelabv1.Volume
 // explainMissingBackup returns why a volume has no known backup, and the next step. storage is the Spec's backups.storage.
 func explainMissingBackup(v *homelabv1.VolumeStatus, storage string) (string, remediation.Fix) {
 	reason := human.FirstLine(v.GetReason())
+	checkAgain := hlctlFix("to check the guests and the backup storages again", "volumes")
 	switch {
 	case v.GetCoverage() == homelabv1.Coverage_COVERAGE_NOT_CHECKED:
 		return "the files are on no disk of a guest, so Proxmox does not back them up", remediation.Manual("make sure that another tool backs them up")
 	case v.GetCoverage() != homelabv1.Coverage_COVERAGE_NONE:
-		return reason, hlctlFix("to check the guests and the backup storages again", "volumes")
+		return reason, checkAgain
 	case v.GetLost() || words.IsSetAside(v):
 		return words.Whereabouts(v), hlctlFix("to see each volume", "volumes")
 	case v.GetSelection() == homelabv1.BackupSelection_BACKUP_SELECTION_SELECTED:
 		return cmp.Or(reason, "selected by a backup job, but in no backup yet"), awaitJobFix
+	case v.GetSelection() != homelabv1.BackupSelection_BACKUP_SELECTION_NOT_SELECTED:
+		return cmp.Or(reason, "in no backup, and the backup jobs of its host are unknown"), checkAgain
 	case storage != "":
 		return cmp.Or(reason, "selected by no backup job"), remediation.Plan.To("to see what the Spec's backup job lacks")
 	case reason != "":

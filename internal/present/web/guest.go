@@ -138,9 +138,6 @@ func newGuestView(r *report, name string, admin bool, now time.Time) *guestView 
 		v.Unseen = true
 		v.Compared = "the host agent on " + g.GetHost() + " does not respond"
 	}
-	if r.hosts[g.GetHost()].GetState() == homelabv1.HostState_HOST_STATE_SILENT && !r.hosts[g.GetHost()].GetWebAnswers() {
-		v.Proxmox = ""
-	}
 	if admin && !r.stale && !v.Unseen {
 		v.Actions = guestActions(g)
 	}

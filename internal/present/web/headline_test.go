@@ -31,8 +31,14 @@ func TestHeadlineIsNeverGreenerThanThePage(t *testing.T) {
 		"the applications are unknown": {
 			func(c *controllerv1.ClusterStatus, _ *application, _ *volume) { c.AddOnsUnknown = "timeout" }, "The state of the applications is unknown", nil,
 		},
+		"the jobs are unknown": {
+			func(_ *controllerv1.ClusterStatus, _ *application, v *volume) { v.Coverage = none }, noBackup, []string{"the backup jobs of its host are unknown"},
+		},
 		"no job": {
-			func(_ *controllerv1.ClusterStatus, _ *application, v *volume) { v.Coverage = none },
+			func(_ *controllerv1.ClusterStatus, _ *application, v *volume) {
+				v.Coverage = none
+				v.Selection = homelabv1.BackupSelection_BACKUP_SELECTION_NOT_SELECTED
+			},
 			noBackup, []string{"apps/data: selected by no backup job", "set backups.storage in the Spec"},
 		},
 		"a job that has not run": {

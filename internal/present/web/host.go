@@ -212,11 +212,12 @@ func otherVMs(r *report, h *homelabv1.HostStatus) []otherVM {
 }
 
 // proxmoxPage returns the address of a resource, such as qemu/201, in a host's web interface. It is empty if the
-// host's address is not known. The fragment has the format of pve-manager's StateProvider.js: its version, the server
+// host is off, or its address is not known. The fragment has the format of pve-manager's StateProvider.js: its version, the server
 // view, the resource, and the tasks as the lower tab.
 func proxmoxPage(h *homelabv1.HostStatus, resource string) string {
 	address, _, err := net.SplitHostPort(h.GetAddress())
-	if err != nil {
+	isOff := h.GetState() == homelabv1.HostState_HOST_STATE_SILENT && !h.GetWebAnswers()
+	if err != nil || isOff {
 		return ""
 	}
 	return "https://" + net.JoinHostPort(address, "8006") + "/#v1:0:=" + url.QueryEscape(resource) + ":4"
