@@ -47,7 +47,7 @@ func (a *fakeAgent) CheckCluster(_ context.Context, req *agentv1.CheckClusterReq
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
 
-	resp := &agentv1.CheckClusterResponse{}
+	resp := &agentv1.CheckClusterResponse{Applications: a.f.apps.applications}
 	if req.GetManifestErrorsWithin() != nil {
 		resp.Faults = a.f.apps.rejections
 	}

@@ -25,6 +25,7 @@ type fakePods struct {
 	pods         []*workload.Pod
 	budgets      []workload.Budget
 	rejections   []*homelabv1.AddOnFault
+	applications []*homelabv1.Application
 	unreachable  bool
 	reads        int
 	hostPaths    []*homelabv1.HostPathData

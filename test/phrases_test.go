@@ -23,6 +23,7 @@ var firstExpectedArgument = map[string]int{
 
 // assembledPhrases are put together while the product runs. Each has the parts that must occur in the product's source.
 var assembledPhrases = map[string][]string{
+	"Finish the remaining work", "Start its guests", "Start the servers", // buttons, from the purposes of fixes
 	"B free":                    {"free"},
 	"GiB live":                  {"live"},
 	"GiB on local":              {"on"},

@@ -23,7 +23,9 @@ func (pr Printer) Verbose(on bool) Printer { return Printer{Terminal: pr.Termina
 // markWidth is the column at which a sentence begins after its mark and word.
 const markWidth = 16
 
-var toneColours = map[outline.Tone]string{outline.Quiet: terminal.Dim, outline.Good: terminal.Green, outline.Caution: terminal.Yellow, outline.Danger: terminal.Red}
+var toneColours = map[outline.Tone]string{
+	outline.Quiet: terminal.Dim, outline.Good: terminal.Green, outline.Caution: terminal.Yellow, outline.Danger: terminal.Red,
+}
 
 // ShowPlan prints a plan grouped by guest, with the reasons and with what it leaves alone. It ends with a summary,
 // followed by next.

@@ -15,6 +15,7 @@ import (
 func TestApplicationsAreReadAgainAfterAChange(t *testing.T) {
 	now := fleettest.Noon
 	crashing := &homelabv1.Application{Wanted: 1}
+	down := records.Application{Seen: crashing, Down: workload.ReadyGrace}
 	for name, c := range map[string]struct {
 		asked, changed time.Duration // ago
 		application    records.Application
@@ -26,7 +27,7 @@ func TestApplicationsAreReadAgainAfterAChange(t *testing.T) {
 		"just read after a change":         {asked: time.Second, changed: 2 * time.Second},
 		"pods may still follow the change": {asked: 10 * time.Second, changed: 30 * time.Second, due: true},
 		"an application may be starting":   {asked: 10 * time.Second, changed: time.Hour, application: records.Application{Seen: crashing}, due: true},
-		"an application stays down":        {asked: 10 * time.Second, changed: time.Hour, application: records.Application{Seen: crashing, Down: workload.ReadyGrace}},
+		"an application stays down":        {asked: 10 * time.Second, changed: time.Hour, application: down},
 	} {
 		check := trackedCheck{addOnsAsked: now.Add(-c.asked), changed: now.Add(-c.changed)}
 		check.Applications = []records.Application{c.application}

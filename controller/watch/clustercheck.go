@@ -29,11 +29,11 @@ func (w *Watcher) watchClusters(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case views = <-w.published:
+			w.refreshApplications(ctx, slices.Clone(views))
 		case <-tick.C:
-		}
-
-		if w.noteSituations(ctx, views) {
-			w.checkClusters(ctx, views, addOnsEvery, dataEvery)
+			if len(views) > 0 && w.noteSituations(ctx, views) {
+				w.checkClusters(ctx, views, addOnsEvery, dataEvery)
+			}
 		}
 	}
 }
@@ -87,8 +87,6 @@ func (v *view) describeNodes() []string {
 
 // refreshApplications updates the applications of the views if their check is due.
 func (w *Watcher) refreshApplications(ctx context.Context, views []view) {
-	ctx, cancel := context.WithTimeout(ctx, workloadsTimeout)
-	defer cancel()
 	if !w.noteSituations(ctx, views) {
 		return
 	}

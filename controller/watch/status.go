@@ -62,7 +62,9 @@ func (w *Watcher) observeStatus(ctx context.Context, depth rpc.Depth, withApplic
 		return nil, nil, err
 	}
 	if withApplications {
-		w.refreshApplications(ctx, views)
+		reading, cancel := context.WithTimeout(ctx, workloadsTimeout)
+		w.refreshApplications(reading, views)
+		cancel()
 	}
 
 	s, err := w.buildStatus(ctx, set, views, began)

@@ -131,6 +131,7 @@ func (b *browser) dismissesStoppedBackups() {
 // awaitButtons waits until the problem of a kind shows these buttons, in this order.
 func (b *browser) awaitButtons(kind, labels string) {
 	b.t.Helper()
-	script := fmt.Sprintf(`[...document.querySelectorAll("[data-kind=%s] :is(.button, button)")].filter(e => e.checkVisibility()).map(e => e.innerText).join(", ")`, kind)
+	script := fmt.Sprintf(`[...document.querySelectorAll("[data-kind=%s] :is(.button, button)")]
+		.filter(e => e.checkVisibility()).map(e => e.innerText).join(", ")`, kind)
 	b.awaitScript(script, "^"+regexp.QuoteMeta(labels)+"$")
 }

@@ -46,8 +46,8 @@ var chainLinks = []struct{ actions, tells []homelabv1.Action }{
 	{actionList(homelabv1.Action_ACTION_DETACH, homelabv1.Action_ACTION_ATTACH), nil},
 	{actionList(homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_CREATE), nil},
 	{
-		actionList(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE,
-			homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_VERIFY),
+		actionList(homelabv1.Action_ACTION_START, homelabv1.Action_ACTION_BOOT, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_INIT,
+			homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN, homelabv1.Action_ACTION_VERIFY),
 		actionList(homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN),
 	},
 	{actionList(homelabv1.Action_ACTION_SOAK), actionList(homelabv1.Action_ACTION_SOAK)},

@@ -71,7 +71,8 @@ func (g *group) has(actions ...homelabv1.Action) bool {
 // the change interrupts.
 func (g *group) changeLines() (lines []Line) {
 	for i, c := range g.changes {
-		l := Line{Form: Setting, Mark: " ", Tone: toneOf(changing), Text: action.ChangeText(c), Aside: words.Cost(c, words.StopsVM(g.steps, g.guest)), AsideTone: Quiet}
+		cost := words.Cost(c, words.StopsVM(g.steps, g.guest))
+		l := Line{Form: Setting, Mark: " ", Tone: toneOf(changing), Text: action.ChangeText(c), Aside: cost, AsideTone: Quiet}
 		if i == 0 {
 			l.Mark = changing.Mark
 			l.Word = changing.Word

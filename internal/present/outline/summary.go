@@ -73,7 +73,8 @@ func summaryPart(d *words.Effect, n int) []string {
 		}
 		return []string{fmt.Sprintf(d.Sum, plural(n, what, what+"s"))}
 	}
-	return FormatCounts(LabelledCount{n, cmp.Or(d.Sum, "to "+d.Word)})
+	return FormatCounts(
+		LabelledCount{n, cmp.Or(d.Sum, "to "+d.Word)})
 }
 
 // CountNotes counts the notes of a plan by kind.
@@ -102,7 +103,9 @@ type Counts struct {
 }
 
 func (c Counts) summaryParts() []string {
-	return FormatCounts(LabelledCount{c.Unchanged - c.alsoBlocked, "unchanged"}, LabelledCount{c.Waiting, "waiting"}, LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"})
+	return FormatCounts(LabelledCount{c.Unchanged - c.alsoBlocked, "unchanged"}, LabelledCount{c.Waiting, "waiting"},
+		LabelledCount{c.Skipped, "skipped"}, LabelledCount{c.Refused, "refused"},
+	)
 }
 
 // LabelledCount is a count with its label.

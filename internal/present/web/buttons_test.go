@@ -80,11 +80,13 @@ func TestButtonsOfProblemsThatResumeEnds(t *testing.T) {
 		"failed update of named machines": {
 			failGoal(remediation.Update.To(finish, "k3s-1", "pve1")), "Finish the remaining work /plan?do=update-named&machine=k3s-1&machine=pve1, " + leave,
 		},
-		"failed reboot":        {failGoal(remediation.RebootHost.To(finish, "pve1")), "Finish the remaining work /plan?do=reboot&machine=pve1, " + leave},
-		"failed drain":         {failGoal(remediation.Drain.To(finish, "pve1")), "Finish the remaining work /plan?do=drain&host=pve1, " + leave},
-		"a cure with a flag":   {failGoal(remediation.Update.To(finish, "--no-restart")), ""},
-		"failed update, pause": {func(s *controllerv1.StatusResponse) { failUpdate(s); s.Paused = "x" }, "Finish the remaining work /plan?do=update-hosts, Allow changes again"},
-		"suspended repair":     {func(s *controllerv1.StatusResponse) { stopGuest(s.Guests[0]); s.Guests[0].Parked = "x" }, "Allow another attempt"},
+		"failed reboot":      {failGoal(remediation.RebootHost.To(finish, "pve1")), "Finish the remaining work /plan?do=reboot&machine=pve1, " + leave},
+		"failed drain":       {failGoal(remediation.Drain.To(finish, "pve1")), "Finish the remaining work /plan?do=drain&host=pve1, " + leave},
+		"a cure with a flag": {failGoal(remediation.Update.To(finish, "--no-restart")), ""},
+		"failed update, pause": {
+			func(s *controllerv1.StatusResponse) { failUpdate(s); s.Paused = "x" }, "Finish the remaining work /plan?do=update-hosts, Allow changes again",
+		},
+		"suspended repair": {func(s *controllerv1.StatusResponse) { stopGuest(s.Guests[0]); s.Guests[0].Parked = "x" }, "Allow another attempt"},
 	} {
 		status := fleetOf(3, 3)
 		c.cause(status)
