@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
@@ -129,7 +130,7 @@ func TestAuditMarksRunOfKilledControllerAsInterrupted(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, "pve1")
 	c := f.startController()
-	end, err := c.api.BeginAudit(context.Background(), "admin@admin-1", "apply", "apply homelab.yaml", nil)
+	end, err := c.api.BeginAudit(context.Background(), store.AuditEntry{Who: "admin@admin-1", Method: "apply", What: "apply homelab.yaml"})
 	if err != nil {
 		t.Fatal(err)
 	}

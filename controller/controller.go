@@ -162,8 +162,9 @@ func newController(cfg Config, version string, log *slog.Logger, creds *rpc.Cred
 	c.engine = engine.New(c.Fleet, c.planner, c.handleRunEnd)
 	c.reconciler = reconcile.New(c.Fleet, c.planner, c.engine, reconcile.Hooks{
 		ControllerAlive: c.controllerAlive,
-		Audit: func(ctx context.Context, by string, targets []string) (func(rpc.Outcome), error) {
-			return c.api.BeginAudit(ctx, creds.Identity().String(), by, "", targets)
+		Audit: func(ctx context.Context, a store.AuditEntry) (func(rpc.Outcome), error) {
+			a.Who = creds.Identity().String()
+			return c.api.BeginAudit(ctx, a)
 		},
 	})
 

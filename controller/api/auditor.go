@@ -2,13 +2,16 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/store"
+	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
@@ -27,7 +30,11 @@ func (s *Service) Auditor() *rpc.Auditor {
 		Begin: func(ctx context.Context, call rpc.Call) (func(rpc.Outcome), error) {
 			what, on := describeRequest(call.Request)
 			on = append(on, auditTargets("spec", rpc.SpecOf(ctx))...)
-			return s.BeginAudit(ctx, call.Caller.String(), methodName(call.Method), what, on)
+			a := store.AuditEntry{Who: call.Caller.String(), Method: methodName(call.Method), What: what, On: on}
+			if apply, ok := call.Request.(*controllerv1.ApplyRequest); ok && checkGoalID(apply.GetGoalId()) == nil {
+				a.Goal = apply.GetGoalId()
+			}
+			return s.BeginAudit(ctx, a)
 		},
 		Denied: func(call rpc.Call, err error, n int) {
 			now := s.Fleet.Now().UTC()
@@ -42,10 +49,10 @@ func (s *Service) Auditor() *rpc.Auditor {
 
 // BeginAudit records the start of an action. If it returns an error, the action must not start. The returned
 // function records the result.
-func (s *Service) BeginAudit(ctx context.Context, who, method, what string, on []string) (func(rpc.Outcome), error) {
-	a := store.AuditEntry{
-		Time: s.Fleet.Now().UTC(), Who: who, Method: method, What: what, On: on, Result: store.ResultRunning, Count: 1,
-	}
+func (s *Service) BeginAudit(ctx context.Context, a store.AuditEntry) (func(rpc.Outcome), error) {
+	a.Time = s.Fleet.Now().UTC()
+	a.Result = store.ResultRunning
+	a.Count = 1
 	n, err := s.Fleet.Store.Audit.Append(ctx, a)
 	if err != nil {
 		return nil, fmt.Errorf("nothing was done, because the audit log cannot be written: %w", err)
@@ -63,6 +70,9 @@ func (s *Service) BeginAudit(ctx context.Context, who, method, what string, on [
 			a.Text = truncateText(errorText(o.Err), maxAuditText)
 		case o.Result != "":
 			a.Result = o.Result
+		}
+		if a.Goal != "" && errors.Is(o.Err, engine.ErrShutdown) {
+			a.Result = store.ResultInterrupted // the goal has not failed
 		}
 		for _, thing := range o.Targets {
 			if !slices.Contains(a.On, thing) {

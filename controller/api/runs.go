@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -34,7 +37,29 @@ func (s *Service) ListRuns(ctx context.Context, req *controllerv1.ListRunsReques
 			r.Progress = human.Join(": ", last.GetGuest(), human.FirstLine(cmp.Or(last.GetText(), last.GetPhase())))
 		}
 	}
+	s.markUnfinishedGoals(ctx, runs...)
 	return &controllerv1.ListRunsResponse{Runs: runs}, nil
+}
+
+// markUnfinishedGoals sets GoalContinues in the records of runs.
+func (s *Service) markUnfinishedGoals(ctx context.Context, runs ...*controllerv1.RunRecord) {
+	isUnfinished := s.unfinishedGoals(ctx)
+	for _, r := range runs {
+		r.GoalContinues = (r.GetState() == store.StateInterrupted || r.GetNextRun() != 0) && isUnfinished(r.GetGoalId())
+	}
+}
+
+// unfinishedGoals returns a function that reports whether a goal still runs, or waits to be resumed. It reads the store at most once.
+// If that fails, no goal counts as unfinished.
+func (s *Service) unfinishedGoals(ctx context.Context) func(id string) bool {
+	read := sync.OnceValues(func() (*specs.Set, error) { return s.Fleet.Specs(ctx) })
+	return func(id string) bool {
+		if id == "" {
+			return false
+		}
+		set, err := read()
+		return err == nil && slices.ContainsFunc(set.All, func(one *specs.Spec) bool { return one.Goal != nil && one.Goal.ID == id })
+	}
 }
 
 // chooseRun returns the latest run. To follow, it prefers a person's active run, and then any active run.
@@ -103,6 +128,7 @@ func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream co
 	if err != nil {
 		return nil, err
 	}
+	s.markUnfinishedGoals(ctx, record)
 	return record, stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: record}})
 }
 

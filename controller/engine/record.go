@@ -64,6 +64,9 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 		Run: rc.req.Run, By: rc.req.By, What: what, Started: timestamppb.New(rc.began), State: store.StateRunning,
 		Selftest: rc.req.IsSelftest(), GoalId: rc.req.GoalID, Routine: rc.req.Options.Op.IsRoutine(),
 	}
+	if op := rc.req.Options.Op; op != nil && op.Maintenance != nil {
+		record.Title = op.Maintenance.Title
+	}
 	if record.GetRun() == 0 {
 		if record.Run, err = f.Store.Runs.Reserve(ctx); err != nil {
 			return err

@@ -22,7 +22,7 @@ type Hooks struct {
 	// ControllerAlive reports whether the named controller still runs.
 	ControllerAlive func(ctx context.Context, name string) bool
 	// Audit records the start of a run that no person asked for. The returned function records its end.
-	Audit func(ctx context.Context, by string, targets []string) (end func(rpc.Outcome), err error)
+	Audit func(ctx context.Context, a store.AuditEntry) (end func(rpc.Outcome), err error)
 }
 
 // Reconciler starts the runs of one controller.

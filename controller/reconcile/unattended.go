@@ -25,7 +25,7 @@ func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spe
 // runAudited runs a stage and those that follow it. p is its expected plan, for the audit log.
 func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Plan, first request.Stage) error {
 	ctx, outcome := rpc.WithAuditNotes(ctx)
-	endAudit, err := r.hooks.Audit(ctx, by, engine.AuditTargets(p))
+	endAudit, err := r.hooks.Audit(ctx, store.AuditEntry{Method: by, On: engine.AuditTargets(p), Goal: first.GoalID, Resumes: first.Resumed})
 	if err != nil {
 		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
 		return err

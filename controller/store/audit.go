@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // keepAuditEntries is how many entries the audit log keeps. It is a count, not an age, because a clock that is
@@ -37,6 +38,9 @@ type AuditEntry struct {
 	Text       string    `json:"text,omitempty"`
 	Count      int       `json:"count"`
 	Controller string    `json:"controller"`
+	// Goal is the id of the goal that the call has started. With Resumes, the controller has continued that goal after a restart.
+	Goal    string `json:"goal,omitempty"`
+	Resumes bool   `json:"resumes,omitempty"`
 }
 
 const (
@@ -137,7 +141,7 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 }
 
 // Latest returns at most limit entries, newest first. If set, since and by (a name, or role@name) filter the
-// entries.
+// entries. An interrupted call whose goal was resumed has the outcome of that goal.
 func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by string) ([]AuditEntry, error) {
 	values, _, err := t.db.list(ctx, trailPrefix, newestFirst)
 	if err != nil {
@@ -145,6 +149,7 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 	}
 
 	var acts []AuditEntry
+	outcomes := map[string]AuditEntry{} // the latest resumption of each goal
 	for _, v := range values {
 		if len(acts) >= limit {
 			break
@@ -152,6 +157,15 @@ func (t *AuditTable) Latest(ctx context.Context, limit int, since time.Time, by 
 		a, err := decode[AuditEntry](v)
 		if err != nil {
 			return nil, err
+		}
+
+		switch outcome, wasResumed := outcomes[a.Goal]; {
+		case wasResumed && a.Result == ResultInterrupted:
+			a.Ended = outcome.Ended
+			a.Result = outcome.Result
+			a.Text = human.Join("; ", "continued after a restart of the controller", outcome.Text)
+		case !wasResumed && a.Resumes:
+			outcomes[a.Goal] = a
 		}
 
 		_, name, _ := strings.Cut(a.Who, "@")

@@ -3871,7 +3871,11 @@ type RunRecord struct {
 	// Whether it is an unattended test or pruning. Such runs have a history of their own, and notify nobody.
 	Routine bool `protobuf:"varint,1040,opt,name=routine,proto3" json:"routine,omitempty"`
 	// What an active run has reported last. Only ListRuns sets it.
-	Progress      string `protobuf:"bytes,1041,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress string `protobuf:"bytes,1041,opt,name=progress,proto3" json:"progress,omitempty"`
+	// What the run does as a phase of an update or a reboot (Download the updates); empty for other runs.
+	Title string `protobuf:"bytes,1200,opt,name=title,proto3" json:"title,omitempty"`
+	// Whether the run has ended before its goal has. It is not stored, and is set only if the run was interrupted or has a next_run.
+	GoalContinues bool `protobuf:"varint,1201,opt,name=goal_continues,json=goalContinues,proto3" json:"goal_continues,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4002,6 +4006,20 @@ func (x *RunRecord) GetProgress() string {
 		return x.Progress
 	}
 	return ""
+}
+
+func (x *RunRecord) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *RunRecord) GetGoalContinues() bool {
+	if x != nil {
+		return x.GoalContinues
+	}
+	return false
 }
 
 // ListRunsRequest asks for the latest runs.
@@ -9098,7 +9116,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xa8\x03\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\xe7\x03\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -9114,7 +9132,9 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x06result\x18\xdc\x01 \x01(\tR\x06result\x12\x1b\n" +
 	"\bselftest\x18\xfa\x01 \x01(\bR\bselftest\x12\x19\n" +
 	"\aroutine\x18\x90\b \x01(\bR\aroutine\x12\x1b\n" +
-	"\bprogress\x18\x91\b \x01(\tR\bprogress\"'\n" +
+	"\bprogress\x18\x91\b \x01(\tR\bprogress\x12\x15\n" +
+	"\x05title\x18\xb0\t \x01(\tR\x05title\x12&\n" +
+	"\x0egoal_continues\x18\xb1\t \x01(\bR\rgoalContinues\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
