@@ -92,7 +92,7 @@ func (b *browser) showsEachPage() {
 
 	pages := map[string]string{
 		"home": "/", "host": "/hosts/pve3", "guest": "/guests/k3s-3", "logs": "/guests/k3s-3/logs", "runs": "/runs", "run": "/runs/3",
-		"commands": "/runs/3?step=create%2Fpve3%2Fk3s-3", "cluster": "/cluster", "snapshots": "/snapshots", "images": "/images",
+		"commands": "/runs/3?step=3%2Fcreate%2Fpve3%2Fk3s-3", "cluster": "/cluster", "snapshots": "/snapshots", "images": "/images",
 		"certificates": "/certificates", "audit": "/audit", "plan": "/plan?do=recreate&guest=k3s-1", "plan-drain": "/plan?do=drain&host=pve2",
 	}
 	for _, name := range slices.Sorted(maps.Keys(pages)) {
@@ -136,9 +136,8 @@ func (b *browser) restoresSnapshot() {
 	b.mustBeAccessible("healthy-plan-restore", evaluate[string](b, "location.pathname + location.search"))
 	b.do(chromedp.SendKeys(chromedp.ID("typed-0"), evaluate[string](b, `document.querySelector("label[for=typed-0] strong").textContent`)))
 	b.do(chromedp.Click(chromedp.Search(`//button[starts-with(., "Restore snapshot")]`)))
-	b.awaitText("The next phase is run 9")
-	b.click("run 9")
-	b.awaitText("Run 9 done")
+	b.awaitText("Run 8 done")
+	b.awaitText("Phase 2 done")
 	b.l.mustBeHealthy(guestNames(3)...)
 }
 

@@ -184,7 +184,7 @@ func (p *Portal) siteOf(s store.Session) (http.Handler, error) {
 		_ = conn.Close()
 	}}
 	open.Handler = web.New(ctx, web.Options{
-		Client: controllerv1.NewControllerServiceClient(conn), Who: id.String(), Admin: id.Role == pki.RoleAdmin, Log: p.log, Now: p.now,
+		Client: controllerv1.NewControllerServiceClient(conn), Who: id.String(), Admin: id.Role == pki.RoleAdmin, Invited: true, Log: p.log, Now: p.now,
 	})
 	p.open[s.ID] = open
 	return open, nil

@@ -23,6 +23,10 @@ func goalRuns() []*controllerv1.RunRecord {
 	return []*controllerv1.RunRecord{{Run: 8, State: stateRunning, GoalId: "G"}, {Run: 7, State: stateDone, GoalId: "G", NextRun: 8}}
 }
 
+func (*goalController) ListRuns(context.Context, *controllerv1.ListRunsRequest, ...grpc.CallOption) (*controllerv1.ListRunsResponse, error) {
+	return &controllerv1.ListRunsResponse{Runs: goalRuns()}, nil
+}
+
 func (*goalController) FollowRun(_ context.Context, req *controllerv1.FollowRunRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[controllerv1.FollowRunResponse], error) {
 	last := &controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Record{Record: goalRuns()[8-req.GetRun()]}}
 	return &fakeStream[controllerv1.FollowRunResponse]{left: []*controllerv1.FollowRunResponse{last}}, nil
@@ -62,7 +66,7 @@ func TestRenameIsOneGoalThatPageCanFollowAndStop(t *testing.T) {
 	post("/apply", url.Values{"typed": {"k3s-2"}})
 	g.wantGoal(t)
 
-	shows("/runs/7", `The next phase is <a href="/runs/8">`)
+	shows("/runs/7", `Run 7 <span class="state busy">running`, `Phase 1 <span class="state good">done`, `Phase 2 <span class="state busy">running`)
 	shows("/runs/8", `name="goal" value="G"`, "Stop after current steps")
 	post("/runs/8/stop", url.Values{"goal": {"G"}})
 	if g.stopped != "G" {

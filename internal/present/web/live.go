@@ -49,7 +49,7 @@ func (s *site) streamUpdates(w http.ResponseWriter, r *http.Request, p page) {
 	}
 	senders.Go(func() {
 		follow("summary", func(now snapshot, at time.Time) ([]byte, error) {
-			return s.pages.renderSummary(newSummary(now.report(at), at))
+			return s.pages.renderSummary(s.newPageSummary(now.report(at), at))
 		})
 	})
 	if p.depends != nil {

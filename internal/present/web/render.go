@@ -16,6 +16,7 @@ import (
 
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -36,9 +37,24 @@ type frame struct {
 	Page, Title, Who string
 	Admin            bool
 	Live             bool // whether the content follows the fleet
-	Summary          summary
+	Summary          pageSummary
 	Content          any
 	Error            string
+}
+
+// pageSummary is the summary, and the planned reboot that explains it if the controller or the dashboard stops responding.
+type pageSummary struct {
+	summary
+	Reboot string // a headline; empty if no host is rebooting
+}
+
+func (s *site) newPageSummary(fleet *report, at time.Time) pageSummary {
+	sum := pageSummary{summary: newSummary(fleet, at)}
+	now, _ := s.watch.current()
+	if host := now.phases.rebootingHost(at); host != "" {
+		sum.Reboot = rebootHeadline(host)
+	}
+	return sum
 }
 
 // tab is a link to a page at the top of all pages.
@@ -95,7 +111,7 @@ func (r *renderer) renderMain(f frame) ([]byte, error) {
 }
 
 // renderSummary renders the part above the content.
-func (r *renderer) renderSummary(s summary) ([]byte, error) {
+func (r *renderer) renderSummary(s pageSummary) ([]byte, error) {
 	var out bytes.Buffer
 	err := r.all.ExecuteTemplate(&out, "summary", s)
 	return out.Bytes(), err
@@ -116,7 +132,7 @@ func (r *renderer) renderPage(f frame) ([]byte, error) {
 }
 
 func (s *site) newFrame(fleet *report, name, title string) frame {
-	return frame{Page: name, Title: title, Who: s.Who, Admin: s.Admin, Summary: newSummary(fleet, s.Now())}
+	return frame{Page: name, Title: title, Who: s.Who, Admin: s.Admin, Summary: s.newPageSummary(fleet, s.Now())}
 }
 
 // buildFrame builds the content of a page, and returns the HTTP status. An error replaces the content.
@@ -132,7 +148,7 @@ func (s *site) buildFrame(r *http.Request, p page, fleet *report) (frame, int) {
 	defer cancel()
 	view, err := p.view(r.WithContext(ctx), fleet)
 	if err != nil {
-		f.Error = errorText(err)
+		f.Error = s.explainError(err, f.Summary)
 		return f, httpStatus(err)
 	}
 
@@ -171,8 +187,20 @@ func (s *site) showNotFound(w http.ResponseWriter, r *http.Request) {
 
 func (s *site) showError(w http.ResponseWriter, r *http.Request, title string, err error) {
 	f := s.newFrame(s.watch.recentReport(r.Context()), "", title)
-	f.Error = errorText(err)
+	f.Error = s.explainError(err, f.Summary)
 	s.writeFrame(w, r, f, httpStatus(err))
+}
+
+// explainError returns the text of an error, unless its advice would mislead the reader of a page.
+func (s *site) explainError(err error, sum pageSummary) string {
+	switch code := httpStatus(err); {
+	case code == http.StatusBadGateway && sum.Reboot != "" && sum.Old != nil:
+		return "This page is available again after the reboot."
+	case code == http.StatusForbidden && s.Invited && !s.Admin:
+		return "This browser has access as a viewer, and only admins can do this.\n" +
+			remediation.Dashboard.To("An admin can create a link with that role", "--invite", "admin").String()
+	}
+	return errorText(err)
 }
 
 // errorText returns the message of an error without gRPC's prefix.

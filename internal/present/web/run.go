@@ -1,7 +1,6 @@
 package web
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -32,19 +31,41 @@ func (s *site) buildRunsView(r *http.Request, _ *report) (any, error) {
 	return newRunRows(resp.GetRuns(), s.Now()), nil
 }
 
+// newRunRows returns one row for each confirmation.
 func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
-	rows := make([]runRow, 0, len(records))
-	for _, rec := range records {
-		row := runRow{
-			Run: rec.GetRun(), Href: fmt.Sprint("/runs/", rec.GetRun()), By: rec.GetBy(), At: formatTime(timeOf(rec.GetStarted()), now),
-			State: runState(rec.GetState()), Count: sumText(rec.GetSummary()), What: rec.GetWhat(), Guests: human.Abbreviate(rec.GetGuests(), 3),
-		}
-		if rec.GetEnded() != nil {
-			row.Took = formatDuration(rec.GetEnded().AsTime().Sub(timeOf(rec.GetStarted())))
-		}
-		rows = append(rows, row)
+	var rows []runRow
+	for _, p := range groupPhases(records) {
+		rows = append(rows, newRunRow(p, now))
 	}
 	return rows
+}
+
+func newRunRow(p phases, now time.Time) runRow {
+	first := p[0]
+	row := runRow{
+		Run: first.GetRun(), Href: fmt.Sprint("/runs/", first.GetRun()), By: first.GetBy(), At: formatTime(timeOf(first.GetStarted()), now),
+		State: runState(p.state(now)), What: first.GetWhat(),
+	}
+
+	var guests []string
+	sum := &homelabv1.Summary{}
+	for _, r := range p {
+		guests = append(guests, r.GetGuests()...)
+		sum.Done += r.GetSummary().GetDone()
+		sum.Failed += r.GetSummary().GetFailed()
+		sum.Refused += r.GetSummary().GetRefused()
+		sum.Skipped += r.GetSummary().GetSkipped()
+	}
+	if len(p) == 1 {
+		sum.Unchanged = first.GetSummary().GetUnchanged() // what one phase leaves unchanged, another may change
+	}
+	row.Guests = human.Abbreviate(slices.Compact(slices.Sorted(slices.Values(guests))), 3)
+	row.Count = sumText(sum)
+
+	if row.State.Word != stateRunning {
+		row.Took = formatDuration(timeOf(p.last().GetEnded()).Sub(timeOf(first.GetStarted())))
+	}
+	return row
 }
 
 // sumText returns the counts of a run's steps.
@@ -61,17 +82,26 @@ func sumText(s *homelabv1.Summary) string {
 	return strings.Join(parts, ", ")
 }
 
-// runView is one run with a bar for each step.
+// runView is what one confirmation has started, with a bar for each step.
 type runView struct {
 	runRow
+	Running bool
+	Phases  []phaseView
+	Reboots string // the host that is rebooting; empty for none
+	Stop    bool   // whether this page can stop the run
+	Goal    string // the id of the run's goal; empty for none
+}
+
+// phaseView is one run. Title is empty if it is the only phase.
+type phaseView struct {
+	Run             int64
+	Title           string
+	State           state
 	Running         bool
 	Over, Total, Of int
 	Waits, Slowest  string
 	Groups          []stepGroup
 	Notes           []runNote
-	Stop            bool   // whether this page can stop the run
-	Goal            string // the id of the run's goal; empty for none
-	NextPhase       int64  // the run that continues the goal; 0 for none
 }
 
 func (v *runView) title() string { return fmt.Sprint("Run ", v.Run) }
@@ -92,42 +122,75 @@ type stepRow struct {
 	Shown                             []runCall // the calls, if the user has opened this step
 }
 
-func (s *site) buildRunView(r *http.Request, _ *report) (any, error) {
+func (s *site) buildRunView(r *http.Request, fleet *report) (any, error) {
 	n, err := strconv.ParseInt(r.PathValue("run"), 10, 64)
 	if err != nil || n < 1 {
 		return nil, errdefs.Errorf(errdefs.ErrNotFound, "there is no run %q", r.PathValue("run"))
 	}
-	log, err := s.runLog(r.Context(), n)
+
+	known, _ := s.watch.current()
+	logs := known.phases
+	if !known.isFollowing || !logs.records().has(n) {
+		logs, err = readPhases(r.Context(), s.Client, n, nil)
+	}
+	if err != nil && fleet.stale && known.phases.records().has(n) {
+		logs, err = known.phases, nil
+	}
 	if err != nil {
 		return nil, err
 	}
-	v := newRunView(log, r.URL.Query().Get("step"), s.Now())
-	v.Goal = log.record.GetGoalId()
-	v.NextPhase = log.record.GetNextRun()
-	isOurs := s.started.stopIDOf(n) != ""
+
+	now := s.Now()
+	if fleet.stale && !known.answered.IsZero() {
+		now = known.answered // nobody knows whether the steps have gone on since
+	}
+	v := newRunView(logs, r.URL.Query().Get("step"), now)
+	isOurs := s.started.stopIDOf(v.Run) != ""
 	v.Stop = v.Running && s.Admin && (v.Goal != "" || isOurs)
 	return v, nil
 }
 
-// runLog returns the log of run n: the watcher's copy if it follows that run, or else from the controller.
-func (s *site) runLog(ctx context.Context, n int64) (*runLog, error) {
-	if now, _ := s.watch.current(); now.run != nil && now.run.record.GetRun() == n {
-		return now.run, nil
+func newRunView(logs phaseLogs, open string, now time.Time) *runView {
+	records := logs.records()
+	first := records[0]
+	v := &runView{runRow: newRunRow(records, now), Goal: first.GetGoalId(), Reboots: logs.rebootingHost(now)}
+	v.Running = v.State.Word == stateRunning
+	if v.Running {
+		v.Took = formatDuration(now.Sub(timeOf(first.GetStarted())).Truncate(time.Second))
 	}
-	return readRun(ctx, s.Client, n)
+
+	hasPhases := len(logs) > 1 || first.GetNextRun() != 0 || first.GetTitle() != ""
+	for i, log := range logs {
+		rec := log.record
+		isLast := i == len(logs)-1
+		onlyWaited := !log.hasPlan && rec.GetTitle() != ""
+		if onlyWaited && !isLast && rec.GetTitle() == records[i+1].GetTitle() {
+			continue // the next run is the same phase again
+		}
+
+		st := runState(rec.GetState())
+		awaitsResumption := rec.GetState() == stateInterrupted && rec.GetNextRun() == 0 && (v.Reboots != "" || (isLast && v.Running))
+		if awaitsResumption {
+			st = state{"waiting", busy}
+		}
+
+		phase := newPhaseView(log, st, open, now)
+		if hasPhases {
+			phase.Title = human.Join(": ", fmt.Sprint("Phase ", len(v.Phases)+1), rec.GetTitle())
+		}
+		v.Phases = append(v.Phases, phase)
+	}
+	return v
 }
 
-func newRunView(log *runLog, open string, now time.Time) *runView {
+func newPhaseView(log *runLog, st state, open string, now time.Time) phaseView {
 	rec := log.record
-	v := &runView{
-		runRow: newRunRows([]*controllerv1.RunRecord{rec}, now)[0], Running: rec.GetState() == stateRunning, Waits: log.waits,
+	v := phaseView{
+		Run: rec.GetRun(), State: st, Running: rec.GetState() == stateRunning, Waits: log.waits,
 		Over: log.countEnded(), Total: log.countPlanned(), Notes: log.notes,
 	}
 	v.Of = max(v.Total, 1)
 	begin, end := timeRange(log, now)
-	if v.Running {
-		v.Took = formatDuration(now.Sub(timeOf(rec.GetStarted())).Truncate(time.Second))
-	}
 
 	groups := map[string]int{}
 	var slowest *runStep
@@ -144,8 +207,13 @@ func newRunView(log *runLog, open string, now time.Time) *runView {
 			v.Groups = append(v.Groups, g)
 		}
 
+		row := newStepRow(s, begin, end, now, rec.GetRun(), open)
+		if s.action == homelabv1.Action_ACTION_REBOOT && s.state == stateInterrupted {
+			row.State = st // the reboot itself may have stopped the controller
+			row.Text = ""
+		}
 		g := &v.Groups[groups[s.about]]
-		g.Steps = append(g.Steps, newStepRow(s, begin, end, now, rec.GetRun(), open))
+		g.Steps = append(g.Steps, row)
 		if s.state == stateDone && (slowest == nil || s.end.Sub(s.start) > slowest.end.Sub(slowest.start)) {
 			slowest = &log.steps[i]
 		}
@@ -180,7 +248,7 @@ func timeRange(log *runLog, now time.Time) (begin, end time.Time) {
 }
 
 func newStepRow(s runStep, begin, end, now time.Time, run int64, open string) stepRow {
-	row := stepRow{ID: s.id, Name: s.name, Title: s.title, State: runState(s.state), Calls: len(s.calls)}
+	row := stepRow{ID: fmt.Sprint(run, "/", s.id), Name: s.name, Title: s.title, State: runState(s.state), Calls: len(s.calls)}
 	row.Text, row.More, _ = strings.Cut(s.text, "\n")
 	if s.host != "" && s.host != s.about && s.guest == "" {
 		row.Name += " on " + s.host
@@ -205,8 +273,8 @@ func newStepRow(s runStep, begin, end, now time.Time, run int64, open string) st
 	row.Width = min(max(5, int(1000*until.Sub(s.start)/whole)), 1000-row.X)
 
 	page := fmt.Sprint("/runs/", run)
-	row.Href = page + "?step=" + url.QueryEscape(s.id) + "#calls"
-	if open == s.id {
+	row.Href = page + "?step=" + url.QueryEscape(row.ID) + "#calls"
+	if open == row.ID {
 		row.Shown = slices.Clip(s.calls)
 		row.Href = page
 	}

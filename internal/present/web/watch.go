@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
@@ -40,7 +43,10 @@ type snapshot struct {
 	answered time.Time
 	err      error   // why the latest Status call failed
 	run      *runLog // the latest run that was followed; nil for none
-	seq      int     // rises with each change
+	// phases are the logs of that run and its earlier phases. They are current only while isFollowing is set.
+	phases      phaseLogs
+	isFollowing bool
+	seq         int // rises with each change
 }
 
 // report returns the fleet as it is known at a time. The only problem of old data is that the controller does not respond.
@@ -52,10 +58,16 @@ func (n snapshot) report(at time.Time) *report {
 	if n.err != nil {
 		reason = errorText(n.err)
 	}
-	r := newReport(n.fleet.StatusResponse, problem.OfUnreachableController(reason, n.answered))
+	problems := problem.OfUnreachableController(reason, n.answered)
+	if host := n.phases.rebootingHost(at); host != "" {
+		problems[0].Title = rebootHeadline(host)
+	}
+	r := newReport(n.fleet.StatusResponse, problems)
 	r.stale = true
 	return r
 }
+
+func rebootHeadline(host string) string { return host + " is rebooting" }
 
 func (n snapshot) version() string { return fmt.Sprint(n.seq) }
 
@@ -64,18 +76,20 @@ func (n snapshot) runsVersion() string {
 	if n.run == nil {
 		return ""
 	}
-	return fmt.Sprint(n.run.record.GetRun(), n.run.record.GetState())
+	return fmt.Sprint(n.run.record.GetRun(), n.run.record.GetState(), n.run.record.GetGoalContinues())
 }
 
-// runVersion returns a value that changes with each event of a run, and each second while the run lasts.
+// runVersion returns a value that changes with each event of a run or its other phases, and each second while they last.
 func (n snapshot) runVersion(run string, at time.Time) string {
-	if n.run == nil || fmt.Sprint(n.run.record.GetRun()) != run {
-		return ""
+	records := n.phases.records()
+	number, _ := strconv.ParseInt(run, 10, 64) // no run has the number 0
+	switch {
+	case !records.has(number):
+		return n.runsVersion()
+	case records.state(at) != stateRunning:
+		return n.runsVersion() + " ended"
 	}
-	if n.run.record.GetState() != stateRunning {
-		return n.run.record.GetState()
-	}
-	return fmt.Sprint(n.run.events, at)
+	return fmt.Sprint(n.runsVersion(), n.run.events, at)
 }
 
 // guestVersion returns a value that changes with the state of a guest, and when one of its steps starts or ends.
@@ -265,6 +279,7 @@ func (w *watcher) registerPage() (leave func()) {
 		w.viewers--
 		if w.viewers == 0 {
 			w.stop()
+			w.now.isFollowing = false
 		}
 	}
 }
@@ -280,13 +295,12 @@ func (w *watcher) watchStatus(ctx context.Context) {
 
 // watchRuns follows the run that the pages show.
 func (w *watcher) watchRuns(ctx context.Context) {
-	var ended int64 // the latest run that is known to have ended
+	var shown *controllerv1.RunRecord // the latest record that was followed to its end
 	for {
 		run, err := w.chooseRun(ctx)
-		if err == nil && run != 0 && run != ended {
-			if err = w.followWhileChosen(ctx, run); err == nil {
-				ended = run
-				continue
+		if run != nil && !proto.Equal(run, shown) {
+			if err = w.followWhileChosen(ctx, run.GetRun()); err == nil {
+				shown = run
 			}
 		}
 
@@ -299,15 +313,15 @@ func (w *watcher) watchRuns(ctx context.Context) {
 	}
 }
 
-// chooseRun returns the newest active run, or else the latest run, or 0.
-func (w *watcher) chooseRun(ctx context.Context) (int64, error) {
+// chooseRun returns the newest active run, or else the latest run, or nil.
+func (w *watcher) chooseRun(ctx context.Context) (*controllerv1.RunRecord, error) {
 	resp, err := w.client.ListRuns(ctx, &controllerv1.ListRunsRequest{})
 	runs := resp.GetRuns()
 	if len(runs) == 0 {
-		return 0, err
+		return nil, err
 	}
 	active := slices.IndexFunc(runs, func(r *controllerv1.RunRecord) bool { return r.GetState() == stateRunning })
-	return runs[max(active, 0)].GetRun(), nil
+	return runs[max(active, 0)], nil
 }
 
 // followWhileChosen is followRun, but fails when a newer run begins during a long step.
@@ -316,7 +330,7 @@ func (w *watcher) followWhileChosen(ctx context.Context, run int64) error {
 	defer stop()
 	go func() {
 		for sleep.For(ctx, runsInterval) {
-			if chosen, _ := w.chooseRun(ctx); chosen > run {
+			if chosen, _ := w.chooseRun(ctx); chosen.GetRun() > run {
 				stop()
 			}
 		}
@@ -324,24 +338,31 @@ func (w *watcher) followWhileChosen(ctx context.Context, run int64) error {
 	return w.followRun(ctx, run)
 }
 
-// followRun keeps the log of a run up to date until the run ends.
+// followRun keeps the logs of a run and its earlier phases up to date until the run ends.
 func (w *watcher) followRun(ctx context.Context, run int64) error {
-	log, err := readRun(ctx, w.client, run)
+	before, _ := w.current()
+	logs, err := readPhases(ctx, w.client, run, before.phases)
 	if err != nil {
 		return err
 	}
 
+	earlier := logs[:len(logs)-1]
+	log := logs[len(earlier)]
 	known := log.events
 	tell := func() {
 		shown := log.clone()
-		w.set(func(now *snapshot) { now.run = shown })
+		w.set(func(now *snapshot) {
+			now.run = shown
+			now.phases = append(slices.Clone(earlier), shown)
+			now.isFollowing = w.viewers > 0
+		})
 	}
 	tell()
 	if log.record.GetState() != stateRunning {
 		return nil
 	}
 
-	return forEachEvent(ctx, w.client, run, true, func(part *controllerv1.FollowRunResponse) {
+	return forEachEvent(ctx, w.client, log.record.GetRun(), true, func(part *controllerv1.FollowRunResponse) {
 		if part.GetEvent() != nil && known > 0 {
 			known-- // it is in the log already
 			return

@@ -21,6 +21,8 @@ type Options struct {
 	// Who is the signed-in user: admin@laptop. The pages offer actions only if Admin is set.
 	Who   string
 	Admin bool
+	// Invited is set if the user has access through a link, and not through a certificate.
+	Invited bool
 	// Spec reads the Spec for plan and apply. If it is nil, they use the Spec that was applied last.
 	Spec func() (name string, text []byte, err error)
 	// SSHKeys are the user's public keys, for the guests of a short Spec that names none.

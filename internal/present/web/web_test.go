@@ -224,7 +224,7 @@ func TestEachPageShowsWhatTheControllerSays(t *testing.T) {
 		{"/guests/k3s-2", []string{"k3s-2 is stopped", "https://192.0.2.2:8006/#v1:0:=qemu%2F202:4", "32 GiB on tank", "do=undo", "Start it", "with 1 incident", "UPID:pve2:qmstop", "/runs/7", "2 GiB", "4 GiB", "at the next start", "Recreate"}},
 		{"/runs", []string{"/runs/7", "failed", "recreate guest k3s-2", "1 done, 1 failed", "admin@laptop"}},
 		{"/runs/7", []string{"recreate guest k3s-2", "create", "0:10", "cloud-init failed", "&lt;b&gt;its log&lt;/b&gt;", "1 command"}},
-		{"/runs/7?step=create%2Fpve2%2Fk3s-2", []string{"qm create 202 --name &#39;a b&#39;"}},
+		{"/runs/7?step=7%2Fcreate%2Fpve2%2Fk3s-2", []string{"qm create 202 --name &#39;a b&#39;"}},
 		{"/cluster", []string{"v1.35.0", "etcd quorum needs 2 of 3 servers", "Take a snapshot"}},
 		{"/images", []string{"debian", "fetching", "50 of 100 B"}},
 		{"/certificates", []string{"homelab root", "state warn\">certificate expires"}},

@@ -6,14 +6,17 @@
   // How long the server may be silent, in milliseconds: usually, and after the connection broke.
   const silenceLimit = 8000;
   const brokenLimit = 2500;
+  // How long a planned reboot explains the silence.
+  const rebootLimit = 20 * 60 * 1000;
 
-  const [main, summary, lost, live, icon] = ['main', 'summary', 'lost', 'live', 'icon'].map((id) => document.getElementById(id));
+  const [main, summary, lost, reboot, live, icon] = ['main', 'summary', 'lost', 'reboot', 'live', 'icon'].map((id) => document.getElementById(id));
   const body = document.body;
   const hasLiveContent = 'live' in body.dataset;
   let source;
   let heard = Date.now(); // unlike a timer, this clock also runs while the device sleeps
   let connected = 0; // when the present connection was asked for
   let broken = false;
+  const isLost = () => body.classList.contains('lost');
 
   const show = (html) => Idiomorph.morph(main, html, {
     morphStyle: 'innerHTML',
@@ -35,6 +38,7 @@
     if (hasLiveContent && state.version !== body.dataset.version) location.reload();
     heard = Date.now();
     lost.hidden = true;
+    reboot.hidden = true;
     live.hidden = false;
     body.classList.remove('lost');
     body.classList.toggle('old', 'old' in state);
@@ -46,9 +50,13 @@
     const text = at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString() : at.toLocaleString();
     const time = lost.querySelector('time');
     if (time.textContent !== text) time.textContent = text;
-    lost.hidden = false;
+    // The server of this page may run on the host that is rebooting.
+    const planned = Date.now() - heard < rebootLimit && summary.firstElementChild.dataset.reboot;
+    if (planned && reboot.hidden) reboot.firstElementChild.textContent = planned;
+    reboot.hidden = !planned;
+    lost.hidden = Boolean(planned);
     body.classList.add('old', 'lost');
-    showTab('No connection', lost.querySelector('img').getAttribute('src'));
+    showTab(planned || 'No connection', lost.querySelector('img').getAttribute('src'));
   };
 
   const follow = () => {
@@ -61,7 +69,7 @@
     events.addEventListener('summary', (event) => {
       check(); // after a sleep, this event can be as old as the page
       // A page that was lost stays so until its content is new too.
-      if (source !== events || (!lost.hidden && !hasContent)) return;
+      if (source !== events || (isLost() && !hasContent)) return;
       broken = false;
       showSummary(event.data);
     });
@@ -77,7 +85,7 @@
   const check = () => {
     const now = Date.now();
     if (now - heard < (broken ? brokenLimit : silenceLimit)) return;
-    const wasCurrent = lost.hidden;
+    const wasCurrent = !isLost();
     showLost();
     if (wasCurrent || now - connected > (source.readyState === EventSource.CLOSED ? brokenLimit : 2 * silenceLimit)) follow();
   };
