@@ -46,7 +46,19 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	s.started.confirming.Lock()
+	defer s.started.confirming.Unlock()
+	id := r.PostForm.Get("confirmation")
+	if run := s.started.runOf(id); run != 0 {
+		http.Redirect(w, r, fmt.Sprint("/runs/", run), http.StatusSeeOther)
+		return
+	}
+
 	a, err := parseSelection(r.Form)
+	var current confirmation
+	if err == nil {
+		current, err = s.newConfirmation(r.Context())
+	}
 	var offer proposal
 	if err == nil {
 		// The form cannot be trusted to say which names the plan needs. The digest ties this plan to the one that runs.
@@ -57,8 +69,9 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	if offer.plan.GetDigest() != r.PostForm.Get("digest") {
-		s.showChangedPlan(w, r, a, offer)
+	isStale := id == "" || current.LatestRun != r.PostForm.Get("latest-run")
+	if isStale || offer.plan.GetDigest() != r.PostForm.Get("digest") {
+		s.showChangedPlan(w, r, a, offer, current)
 		return
 	}
 	if names := namesToType(offer.plan); !slices.Equal(names, r.PostForm["typed"]) {
@@ -85,20 +98,22 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 		s.showActionError(w, r, err)
 	case changed != nil:
 		offer.plan = changed
-		s.showChangedPlan(w, r, a, offer)
+		s.showChangedPlan(w, r, a, offer, current)
 	case run == 0:
 		http.Redirect(w, r, "/runs", http.StatusSeeOther)
 	default:
+		s.started.add(id, startedRun{run, req.GetStopId()})
 		http.Redirect(w, r, fmt.Sprint("/runs/", run), http.StatusSeeOther)
 	}
 }
 
 // showChangedPlan shows a plan that is not the one that was confirmed.
-func (s *site) showChangedPlan(w http.ResponseWriter, r *http.Request, a selection, offer proposal) {
+func (s *site) showChangedPlan(w http.ResponseWriter, r *http.Request, a selection, offer proposal, c confirmation) {
 	v := newPlanView(a, offer, s.Now())
 	v.Changed = "Something changed since the plan was made, so nothing was done. Review the updated plan below."
 	f := s.newFrame(s.watch.recentReport(r.Context()), "plan", v.Name)
 	f.Content = v
+	f.Confirmation = c
 	s.writeFrame(w, r, f, http.StatusConflict)
 }
 
@@ -121,8 +136,6 @@ func (s *site) startRun(req *controllerv1.ApplyRequest, spec string) (run int64,
 		}
 		run = part.GetEvent().GetRun()
 	}
-
-	s.started.Store(&startedRun{run, req.GetStopId()})
 	return run, nil, nil
 }
 

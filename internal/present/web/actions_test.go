@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"testing"
 
@@ -18,7 +17,7 @@ import (
 // confirm posts the form of a plan with the digest d1, and returns the status code.
 func confirm(t *testing.T, server *httptest.Server, query string, typed ...string) int {
 	t.Helper()
-	resp, err := server.Client().PostForm(server.URL+"/apply?"+query, url.Values{"digest": {"d1"}, "typed": typed})
+	resp, err := server.Client().PostForm(server.URL+"/apply?"+query, confirmationForm(typed...))
 	if err != nil {
 		t.Fatal(err)
 	}

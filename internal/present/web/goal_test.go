@@ -63,7 +63,7 @@ func TestRenameIsOneGoalThatPageCanFollowAndStop(t *testing.T) {
 	}
 
 	shows("/plan", "After the rename", "the data of claim", "destructive step", "type <strong>k3s-2</strong>")
-	post("/apply", url.Values{"typed": {"k3s-2"}})
+	post("/apply", url.Values{"typed": {"k3s-2"}, "confirmation": {"C"}, "latest-run": {"8-running"}})
 	g.wantGoal(t)
 
 	shows("/runs/7", `Run 7 <span class="state busy">running`, `Phase 1 <span class="state good">done`, `Phase 2 <span class="state busy">running`)

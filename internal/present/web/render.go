@@ -39,6 +39,7 @@ type frame struct {
 	Live             bool // whether the content follows the fleet
 	Summary          pageSummary
 	Content          any
+	Confirmation     confirmation
 	Error            string
 }
 
@@ -146,7 +147,14 @@ func (s *site) buildFrame(r *http.Request, p page, fleet *report) (frame, int) {
 
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
-	view, err := p.view(r.WithContext(ctx), fleet)
+	var view any
+	var err error
+	if p.isConfirmable {
+		f.Confirmation, err = s.newConfirmation(ctx)
+	}
+	if err == nil {
+		view, err = p.view(r.WithContext(ctx), fleet)
+	}
 	if err != nil {
 		f.Error = s.explainError(err, f.Summary)
 		return f, httpStatus(err)

@@ -38,7 +38,7 @@ type site struct {
 	life    context.Context // of the runs that pages started, which outlive their HTTP requests
 	pages   *renderer
 	watch   *watcher
-	started latestRun
+	started startedRuns
 }
 
 //go:embed static
@@ -81,6 +81,8 @@ type page struct {
 	// depends returns a value that changes whenever the content may have changed; nil for static content. A page
 	// that shows ages includes the time at.
 	depends func(r *http.Request, now snapshot, at time.Time) string
+	// isConfirmable is set if the content has the form that confirms a plan.
+	isConfirmable bool
 }
 
 func (s *site) allPages() []page {
@@ -110,6 +112,6 @@ func (s *site) allPages() []page {
 		{path: "/images", name: "images", title: "Images", view: s.buildImagesView, depends: fleet},
 		{path: "/certificates", name: "certificates", title: "Certificates", view: s.buildCertificatesView},
 		{path: "/audit", name: "audit", title: "Audit", view: s.buildAuditView},
-		{path: "/plan", name: "plan", title: "Plan", view: s.buildPlanView},
+		{path: "/plan", name: "plan", title: "Plan", view: s.buildPlanView, isConfirmable: true},
 	}
 }

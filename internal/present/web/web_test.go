@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -295,8 +294,8 @@ func TestRecreationNeedsTypedName(t *testing.T) {
 	server := pagesOf(t, f, true)
 	server.Client().CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	post := func(client *httptest.Server, typed, site string) (code int, leadsTo string) {
-		form := url.Values{"do": {"recreate"}, "guest": {"k3s-2"}, "digest": {"d1"}, "typed": {typed}}
-		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, client.URL+"/apply", strings.NewReader(form.Encode()))
+		form := confirmationForm(typed)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, client.URL+"/apply?do=recreate&guest=k3s-2", strings.NewReader(form.Encode()))
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 		req.Header.Set("Sec-Fetch-Site", site)
 		resp, err := client.Client().Do(req)
