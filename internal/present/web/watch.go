@@ -261,8 +261,8 @@ func mayHaveEnded(problems problem.List) bool {
 	})
 }
 
-// registerPage registers an open page until leave is called. The first page starts the polling.
-func (w *watcher) registerPage() (leave func()) {
+// registerPage registers an open page until leave is called, and returns the number of open pages. The first page starts the polling.
+func (w *watcher) registerPage() (open int, leave func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.viewers++
@@ -273,7 +273,7 @@ func (w *watcher) registerPage() (leave func()) {
 		go w.watchRuns(ctx)
 	}
 
-	return func() {
+	return w.viewers, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.viewers--

@@ -398,3 +398,16 @@ func TestRefusedUndoHasNoButton(t *testing.T) {
 		t.Error("the page offers an undo")
 	}
 }
+
+func TestStreamsLeaveConnectionsForOtherTabs(t *testing.T) {
+	server := pagesOf(t, &fakeController{status: fleetOf(3, 3)}, false)
+	server.Client().Timeout = 10 * time.Second
+	for range maxStreams {
+		resp, err := server.Client().Get(server.URL + "/live/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { resp.Body.Close() })
+	}
+	wantTexts(t, getPage(t, server, "/live/", http.StatusOK), "retry: 500", "event: page id:", "event: summary", "event: pause")
+}

@@ -63,6 +63,7 @@
     if (source) source.close();
     const events = new EventSource(hasLiveContent ? '/live' + location.pathname + location.search : '/live/summary');
     let hasContent = !hasLiveContent;
+    let isPaused = false; // the server has ended the stream on purpose, and the browser asks again
     source = events;
     connected = Date.now();
     events.addEventListener('page', (event) => { show(event.data); hasContent = true; });
@@ -73,8 +74,10 @@
       broken = false;
       showSummary(event.data);
     });
+    events.addEventListener('pause', () => { isPaused = true; });
     events.addEventListener('error', async () => {
-      broken = true;
+      broken = !isPaused;
+      isPaused = false;
       if (events.readyState !== EventSource.CLOSED) return;
       // Only a session that has ended needs a new page. The error page of a proxy would never come back by itself.
       const answer = await fetch('/runs', { method: 'HEAD' }).catch(() => null);
@@ -117,5 +120,10 @@
   setInterval(check, 500);
   document.addEventListener('visibilitychange', check);
   addEventListener('pagehide', () => source.close());
-  addEventListener('pageshow', (event) => { if (event.persisted) { follow(); check(); } });
+  // The browser may have kept this page since before its access ended.
+  addEventListener('pageshow', (event) => {
+    if (!event.persisted) return;
+    body.hidden = true;
+    location.reload();
+  });
 })();
