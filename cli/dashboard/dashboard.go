@@ -98,7 +98,8 @@ func serve(ctx context.Context, env *command.Env, o options) error {
 	if err != nil {
 		return fmt.Errorf("%w\n  choose another port with --port", err)
 	}
-	door := newSessionGuard(listener.Addr().String(), web.New(ctx, pages))
+	checkAccess := func(ctx context.Context) { _, _ = pages.Client.Version(ctx, &controllerv1.VersionRequest{}) }
+	door := newSessionGuard(listener.Addr().String(), calls.access.protect(web.New(ctx, pages), checkAccess))
 	server := &http.Server{Handler: door, ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 

@@ -16,6 +16,7 @@ import (
 // call connects again, because pages may stay open longer than a controller runs.
 type failoverController struct {
 	connect func(context.Context) (*client.Controller, error)
+	access  accessGuard // learns the result of each call
 	mu      sync.Mutex
 	conn    *client.Controller // nil after the controller was lost
 }
@@ -27,6 +28,7 @@ func (a *failoverController) current(ctx context.Context) (*client.Controller, e
 		return a.conn, nil
 	}
 	found, err := a.connect(ctx)
+	a.access.record(err)
 	if err == nil {
 		a.conn = found
 	}
@@ -42,13 +44,16 @@ func (a *failoverController) open(ctx context.Context) error {
 // prove that, because a controller also returns it about hosts. Dropping a working connection would stop the runs
 // that it started.
 func (a *failoverController) dropIfUnreachable(c *client.Controller, err error) error {
+	a.access.record(err)
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		return err
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), client.ProbeTimeout)
 	defer cancel()
-	if _, gone := c.Version(ctx, &controllerv1.VersionRequest{}); gone == nil {
+	_, gone := c.Version(ctx, &controllerv1.VersionRequest{})
+	a.access.record(gone)
+	if gone == nil {
 		return err
 	}
 

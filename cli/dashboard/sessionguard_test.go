@@ -64,4 +64,11 @@ func TestDashboardAdmitsOnlyItsOwnSession(t *testing.T) {
 			t.Errorf("%s: %d %s, want %d", c.name, w.Code, w.Body, c.code)
 		}
 	}
+
+	signOut := httptest.NewRequest(http.MethodPost, "http://"+host+"/sign-out", nil)
+	signOut.Header.Set("Cookie", cookie)
+	d.ServeHTTP(httptest.NewRecorder(), signOut)
+	if w := ask("http://"+host+"/runs", "Cookie", cookie); w.Code != http.StatusForbidden {
+		t.Errorf("after signing out: %d %s, want %d", w.Code, w.Body, http.StatusForbidden)
+	}
 }

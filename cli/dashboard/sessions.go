@@ -96,7 +96,7 @@ func revokeCommand(env *command.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke the access of a browser", Args: cobra.ExactArgs(1),
 		Long: `revoke signs one browser out and closes its pages. A run that was started from that
-browser starts no new steps. To list the IDs: hlctl dashboard sessions`,
+browser continues. To list the IDs: hlctl dashboard sessions`,
 		Example: "  hlctl dashboard revoke 7zq2mfx4kd3a",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := command.Ask(cmd.Context(), env, client.Controller.RevokeSession, &controllerv1.RevokeSessionRequest{Id: args[0]}); err != nil {

@@ -259,7 +259,7 @@ func (b *browser) showsDeadPortal() {
 	if got := b.l.hlctl("dashboard", "revoke", id[1]).exit; got != 0 {
 		b.t.Fatalf("exit code of the revocation = %v, want 0", got)
 	}
-	b.awaitText("No access")
+	b.awaitText("Your access has ended")
 }
 
 func (b *browser) signal(s syscall.Signal) {

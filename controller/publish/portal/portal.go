@@ -221,7 +221,7 @@ func (p *Portal) openSessionIDs() []string {
 	return ids
 }
 
-// closeSessionPages closes the open pages of a session. The runs that they started begin no new step.
+// closeSessionPages closes the open pages of a session. The runs that they started continue.
 func (p *Portal) closeSessionPages(id string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

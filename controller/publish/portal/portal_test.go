@@ -140,15 +140,23 @@ func TestBrowserWithALinkHasAccessUntilItIsRevoked(t *testing.T) {
 	code, text = tablet.request(http.MethodPost, "/pause", nil)
 	expect("a viewer's change", code, http.StatusForbidden, text, "only admins")
 	code, text = tablet.request(http.MethodGet, "/audit", nil)
-	expect("what viewers may not see", code, http.StatusForbidden, text, "only admin may")
+	expect("what viewers may not see", code, http.StatusForbidden, text, "hlctl dashboard --invite admin")
 
 	if _, err := p.RevokeSession(admin, &controllerv1.RevokeSessionRequest{Id: link.GetStatus().GetId()}); err != nil {
 		t.Fatal(err)
 	}
 	code, text = phone.request(http.MethodGet, "/", nil)
-	expect("after it was revoked", code, http.StatusForbidden, text, "ask an admin for a link")
+	expect("after it was revoked", code, http.StatusForbidden, text, "Your access has ended")
 	code, _ = tablet.request(http.MethodGet, "/", nil)
 	expect("the other one", code, http.StatusOK, "", "")
+
+	origin, _ := url.Parse(server.URL)
+	copied := open()
+	copied.Jar.SetCookies(origin, tablet.Jar.Cookies(origin))
+	code, text = tablet.request(http.MethodPost, "/sign-out", nil)
+	expect("signing out", code, http.StatusOK, text, "You are signed out")
+	code, text = copied.request(http.MethodGet, "/", nil)
+	expect("a copy of the cookie", code, http.StatusForbidden, text, "Your access has ended")
 }
 
 func TestLinksNeedTheConfigSection(t *testing.T) {

@@ -143,6 +143,8 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		web.Static().ServeHTTP(w, r)
 	case r.URL.Path == "/invitation":
 		web.Secure(http.HandlerFunc(p.serveInvitation)).ServeHTTP(w, r)
+	case web.IsSignOut(r):
+		web.Secure(http.HandlerFunc(p.signOut)).ServeHTTP(w, r)
 	default:
 		p.servePage(w, r)
 	}
@@ -150,38 +152,61 @@ func (p *Portal) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // servePage serves a page to a browser with a session, and tells any other how to get one.
 func (p *Portal) servePage(w http.ResponseWriter, r *http.Request) {
-	site, err := p.siteOfCookie(r)
+	var site http.Handler
+	s, err := p.sessionOfCookie(r)
+	if err == nil {
+		site, err = p.siteOf(s)
+	}
+
 	switch {
 	case err == nil:
 		site.ServeHTTP(w, r)
-	case errors.Is(err, http.ErrNoCookie), errors.Is(err, errdefs.ErrDenied):
-		invite := remediation.Dashboard.To("Admins create one with", "--invite", "viewer")
-		web.Secure(noAccessHandler("To get access, ask an admin for a link. "+invite.String())).ServeHTTP(w, r)
+	case errors.Is(err, http.ErrNoCookie):
+		noAccessHandler(howToGetAccess()).ServeHTTP(w, r)
+	case errors.Is(err, errdefs.ErrDenied):
+		text := "This browser's access was revoked, or has expired. " + howToGetAccess()
+		web.LoginPage{Title: web.AccessEnded, Text: text}.Handler(http.StatusForbidden).ServeHTTP(w, r)
 	default:
-		// An open page gives up at 403, and tries again after any other error.
-		web.Secure(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			web.ShowLoginPage(w, http.StatusServiceUnavailable, web.LoginPage{Title: "The controller does not respond", Text: "The controller cannot read its sessions. Try again in a moment."})
-		})).ServeHTTP(w, r)
+		page := web.LoginPage{Title: "The controller does not respond", Text: "The controller cannot read its sessions. Try again in a moment."}
+		page.Handler(http.StatusServiceUnavailable).ServeHTTP(w, r)
 	}
 }
 
-// siteOfCookie returns the pages of the session that a request's cookie names.
-func (p *Portal) siteOfCookie(r *http.Request) (http.Handler, error) {
+func howToGetAccess() string {
+	return "To get access, ask an admin for a link. " + remediation.Dashboard.To("Admins create one with", "--invite", "viewer").String()
+}
+
+// signOut ends the session of the browser that asks, so that a copy of its cookie stops working too.
+func (p *Portal) signOut(w http.ResponseWriter, r *http.Request) {
+	s, err := p.sessionOfCookie(r)
+	if err == nil {
+		_, err = p.RevokeSession(r.Context(), &controllerv1.RevokeSessionRequest{Id: s.ID})
+	}
+	switch {
+	case err == nil:
+		p.log.Info("session closed", "session", s.ID, "role", s.Role, "name", s.Name, "from", r.RemoteAddr)
+	case errors.Is(err, http.ErrNoCookie), errors.Is(err, errdefs.ErrDenied), errors.Is(err, errdefs.ErrNotFound): // it has ended before
+	default:
+		page := web.LoginPage{Title: "You are still signed in", Text: "The controller cannot change its sessions.", Action: r.URL.Path, Button: "Try again"}
+		page.Handler(http.StatusServiceUnavailable).ServeHTTP(w, r)
+		return
+	}
+
+	http.SetCookie(w, &http.Cookie{Name: cookieName, Path: "/", MaxAge: -1, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode})
+	web.LoginPage{Title: "You are signed out", Text: howToGetAccess()}.Handler(http.StatusOK).ServeHTTP(w, r)
+}
+
+// sessionOfCookie returns the session that a request's cookie names.
+func (p *Portal) sessionOfCookie(r *http.Request) (store.Session, error) {
 	cookie, err := r.Cookie(cookieName)
 	if err != nil {
-		return nil, err
+		return store.Session{}, err
 	}
-	s, err := p.findSession(r.Context(), cookie.Value, true)
-	if err != nil {
-		return nil, err
-	}
-	return p.siteOf(s)
+	return p.findSession(r.Context(), cookie.Value, true)
 }
 
 func noAccessHandler(text string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		web.ShowLoginPage(w, http.StatusForbidden, web.LoginPage{Title: "No access", Text: text})
-	})
+	return web.LoginPage{Title: "No access", Text: text}.Handler(http.StatusForbidden)
 }
 
 // serveInvitation shows what a link grants, and opens the session when the person agrees. A GET does not use up the
@@ -195,10 +220,10 @@ func (p *Portal) serveInvitation(w http.ResponseWriter, r *http.Request) {
 	}
 
 	if r.Method != http.MethodPost {
-		web.ShowLoginPage(w, http.StatusOK, web.LoginPage{
+		web.LoginPage{
 			Title: "homelab", Text: "This link, made by " + s.By + ", gives this browser access as " + s.Role + " for 90 days.",
 			Action: "/invitation?token=" + url.QueryEscape(token), Button: "Open the dashboard",
-		})
+		}.Handler(http.StatusOK).ServeHTTP(w, r)
 		return
 	}
 

@@ -235,6 +235,14 @@ type otherRootError struct{ error }
 
 func (e otherRootError) Unwrap() error { return e.error }
 
+// refusedCertificateError means that our own certificate is not accepted: it was revoked, or is not valid now.
+type refusedCertificateError struct{ error }
+
+func (e refusedCertificateError) Unwrap() error { return e.error }
+
+// IsCertificateRefused reports whether a call failed because of the caller's certificate, and not the peer's.
+func IsCertificateRefused(err error) bool { return errors.As(err, new(refusedCertificateError)) }
+
 // IsOtherRoot reports whether a call failed because the two sides do not trust the same root.
 func IsOtherRoot(err error) bool { return errors.As(err, new(otherRootError)) }
 
@@ -364,6 +372,7 @@ func (s *clientCreds) ClientHandshake(
 	l := s.c.current()
 	at := raw.RemoteAddr().String()
 	if err := s.c.checkOwnCertificate(l); err != nil {
+		err = refusedCertificateError{err}
 		s.lastError.set(err)
 		return nil, nil, err
 	}
@@ -384,6 +393,7 @@ func (s *clientCreds) ClientHandshake(
 		_ = conn.Close()
 		err = errdefs.Errorf(errdefs.ErrDenied, "%s at %s refuses the certificate %s (%s): %w; %s",
 			s.role, at, s.c.cert, l.id, op.Err, s.c.renewHint())
+		err = refusedCertificateError{err}
 		if op.Err.Error() == alertUnknownCA.Error() { // crypto/tls does not export the type of a received alert
 			err = otherRootError{err}
 		}

@@ -44,8 +44,7 @@ type site struct {
 //go:embed static
 var static embed.FS
 
-// New returns the handler of all pages. When ctx ends, runs that a page started begin no new step, as after Ctrl-C
-// in hlctl apply. Goals continue.
+// New returns the handler of all pages. When ctx ends, open pages get no more updates. The runs that they started continue.
 func New(ctx context.Context, o Options) http.Handler {
 	if o.Now == nil {
 		o.Now = time.Now
