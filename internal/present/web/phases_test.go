@@ -55,6 +55,13 @@ func TestStepOfAnInterruptedRunEndsWithItsLastEvent(t *testing.T) {
 	expect.Equal(t, "step", fmt.Sprint(step.State.Word, " ", step.Took), "interrupted 0:10")
 }
 
+func TestPhaseThatFailsBeforeItsPlanSaysWhy(t *testing.T) {
+	log := &runLog{record: &controllerv1.RunRecord{State: stateFailed}}
+	ended := &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_RUN_ENDED, Text: "pve1 is not back"}
+	log.add(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: ended}})
+	expect.Equal(t, "failure", newRunView(phaseLogs{log}, "", noon).Phases[0].Failure, "pve1 is not back")
+}
+
 func TestPlannedRebootExplainsAnUnreachableController(t *testing.T) {
 	running := &controllerv1.RunRecord{Run: 1, State: stateRunning}
 	reboot := logWithOpenStep("reboot/pve1/", running)

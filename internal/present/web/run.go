@@ -100,6 +100,7 @@ type phaseView struct {
 	Running         bool
 	Over, Total, Of int
 	Waits, Slowest  string
+	Failure         string // why the run has failed before it had a plan
 	Groups          []stepGroup
 	Notes           []runNote
 }
@@ -190,6 +191,9 @@ func newPhaseView(log *runLog, st state, open string, now time.Time) phaseView {
 		Over: log.countEnded(), Total: log.countPlanned(), Notes: log.notes,
 	}
 	v.Of = max(v.Total, 1)
+	if rec.GetState() == stateFailed && !log.hasPlan {
+		v.Failure = log.result
+	}
 	begin, end := timeRange(log, now)
 
 	groups := map[string]int{}
