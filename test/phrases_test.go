@@ -31,7 +31,6 @@ var assembledPhrases = map[string][]string{
 	"Proxmox backups of worker": {"Proxmox backups of"},
 	"Storage local on":          {"Storage %s on"},
 	"The backup in":             {"the backup in"},
-	"The next phase is run":     {"The next phase is"},
 	"Updates of homelab":        {"Updates of"},
 	"and web has failed":        {"The last backup of %s has failed"},
 	"count of node":             {"count of"},

@@ -77,7 +77,7 @@ func (b *browser) followsUpdateThroughReboot() {
 
 	b.l.fault("host-on", "pve1")
 	b.awaitText("Run 3 done")
-	expect.Contains(b.t, evaluate[string](b, "document.body.innerText"), "Phase 1: Download the updates done", "Check the guests of pve1 done")
+	expect.Contains(b.t, evaluate[string](b, "document.body.innerText"), "Download the updates", "Check the guests of pve1")
 	b.mustBeAccessible("update-run", "/runs/3")
 	b.l.eventually("the audit log has the result of the update", func() (bool, string) {
 		log := b.l.hlctl("audit").stdout
