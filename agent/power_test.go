@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -107,6 +108,19 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			expect.None(t, "again: driver's stops", w.hyp.stops)
 		})
 	}
+}
+
+func TestStopOfAMoveNeverCutsPower(t *testing.T) {
+	w := newWorld(t)
+	w.hyp.vms[201] = newRunningVM(w)
+	w.hyp.hangs = true
+	w.startGuestSSH(healthyGuestState().answer)
+	req := w.request(stopStep)
+	req.Step.Target = "pve2"
+
+	_, err := w.runStep(req)
+	expect.Contains(t, fmt.Sprint(err), "does not move", "hlctl guests stop")
+	expect.Absent(t, strings.Join(w.hyp.stops, " "), "stop")
 }
 
 func TestShutdownUsesProxmoxTimeout(t *testing.T) {

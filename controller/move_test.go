@@ -28,7 +28,7 @@ func TestMoveIsCheckedBeforeItsStop(t *testing.T) {
 	}{
 		{"pve2", func(o *homelabv1.Observation) { o.Storages = o.Storages[:1] }, 3, "pve2 has no storage nas for backups"},
 		{"pve2", func(o *homelabv1.Observation) { o.Storages[1].Source = "nas/other" }, 3, "not known to see the same archives"},
-		{"pve2", func(o *homelabv1.Observation) { o.Storages[0].FreeBytes = 1 << 20 }, 3, "storage local of pve2: 2 GiB needed"},
+		{"pve1", eachVM(func(vm *homelabv1.VirtualMachine) { vm.Drives[0].SizeBytes = 1 << 40 }), 3, "storage local of pve2: 1 TiB needed"},
 		{"pve1", func(o *homelabv1.Observation) { o.Storages[1].FreeBytes = 1 << 20 }, 3, "would no longer fit on nas"},
 		{"pve2", func(o *homelabv1.Observation) { o.Bridges[0].Name = "vmbr7" }, 3, "vmbr0"},
 		{"pve1", func(o *homelabv1.Observation) {

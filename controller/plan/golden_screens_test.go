@@ -33,6 +33,10 @@ func (*onePlanController) Status(context.Context, *controllerv1.StatusRequest, .
 	return &controllerv1.StatusResponse{}, nil
 }
 
+func (*onePlanController) ListRuns(context.Context, *controllerv1.ListRunsRequest, ...grpc.CallOption) (*controllerv1.ListRunsResponse, error) {
+	return &controllerv1.ListRunsResponse{}, nil
+}
+
 func (c *onePlanController) Plan(context.Context, *controllerv1.PlanRequest, ...grpc.CallOption) (*controllerv1.PlanResponse, error) {
 	return &controllerv1.PlanResponse{Plan: c.plan}, nil
 }

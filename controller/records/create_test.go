@@ -66,7 +66,8 @@ func TestRecreationKeepsOrClearsEachFieldOfTheRecord(t *testing.T) {
 }
 
 func TestFieldsThatOutliveAVMKeepTheirJSONKeys(t *testing.T) {
-	const stored = `{"holder":{"vmid":250},"keeper":{"vmid":251},"keptHostKeys":{"1":["k"]},"keptSystems":{"1":{}},"etcdMembers":["m"],"oldNode":{},"backupTest":{"good":"a"}}`
+	const stored = `{"holder":{"vmid":250},"keeper":{"vmid":251},"keptHostKeys":{"1":["k"]},"keptSystems":{"1":{}},"etcdMembers":["m"],"oldNode":{},` +
+		`"backupTest":{"good":"a"},"move":{"copy":{"vmid":201}}}`
 	var rec Guest
 	if err := json.Unmarshal([]byte(stored), &rec); err != nil {
 		t.Fatal(err)

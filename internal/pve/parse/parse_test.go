@@ -234,7 +234,10 @@ cephfs: ceph
 		{Name: "local", Type: "dir", Thin: true, Path: "/var/lib/vz", Content: []string{"iso", "vztmpl", "images", "snippets"}},
 		{Name: "local-zfs", Type: "zfspool", Thin: true, Pool: "rpool/data", Content: []string{"images", "rootdir"}},
 		{Name: "local-lvm", Type: "lvmthin", Thin: true, VG: "pve", ThinPool: "data", Content: []string{"images", "rootdir"}, Nodes: []string{"pve1", "pve2"}},
-		{Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true, Server: "10.0.0.9", Servers: []string{"10.0.0.9"}, Shared: true},
+		{
+			Name: "backup", Type: "nfs", Thin: true, Path: "/mnt/pve/backup", Content: []string{"images"}, Disabled: true,
+			Server: "10.0.0.9", Servers: []string{"10.0.0.9"}, Export: "/x", Shared: true,
+		},
 		{Name: "usb", Type: "dir", Thin: true, Path: "/mnt/usb", MountPoint: "/mnt/usb", Content: []string{"images", "rootdir"}, Shared: true,
 			Folders: map[string]string{"images": "disks", "iso": "isos"}},
 		{Name: "thick", Type: "lvm", VG: "data", Content: []string{"images"}},
