@@ -23,12 +23,14 @@ var firstExpectedArgument = map[string]int{
 
 // assembledPhrases are put together while the product runs. Each has the parts that must occur in the product's source.
 var assembledPhrases = map[string][]string{
-	"Finish the remaining work", "Start its guests", "Start the servers", // buttons, from the purposes of fixes
 	"B free":                    {"free"},
+	"Finish the remaining work": {"to finish the remaining work"},
 	"GiB live":                  {"live"},
 	"GiB on local":              {"on"},
 	"It has a new system disk":  {"has a new system disk"},
 	"Proxmox backups of worker": {"Proxmox backups of"},
+	"Start its guests":          {"to start its guests"},
+	"Start the servers":         {"to start the servers"},
 	"Storage local on":          {"Storage %s on"},
 	"The backup in":             {"the backup in"},
 	"Updates of homelab":        {"Updates of"},
