@@ -78,3 +78,20 @@ func TestFailedBackupOfAMoveIsNotReplacedByAnEarlierOne(t *testing.T) {
 		expect.Equal(t, vm.name+" runs", vm.power == homelabv1.Power_POWER_RUNNING, !vm.template)
 	})
 }
+
+func TestSecondApplyLeavesARunningMoveAlone(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptMove)
+	withGuestsToMove(f)
+	var second string
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if s.GetId() == "back_up/worker-2" {
+			_, second = f.hlctlBesideRuns(t.Context(), confirmed(sweptMove.line)...)
+		}
+		return do()
+	}))
+
+	f.mustRun(sweptMove.line + " --yes")
+	expect.Contains(t, second, "is in progress", "the move of worker-2 must end first")
+	expect.Equal(t, "faults", strings.Join(f.findMoveFaults(), "; "), "")
+}

@@ -82,19 +82,18 @@ func (sr *stageRun) runUnlocked(ctx context.Context, w fleet.State, p *homelabv1
 	if sr.life.Err() != nil {
 		<-ctx.Done() // the steps learn of a shutdown first
 	}
-	if ctx.Err() != nil {
-		var next *request.Stage
-		if MayRollBack(ctx) {
-			next = sr.goal.Cancel(*sr.req)
-		}
-		sr.completeRun(ctx, w, sr.interruption(ctx), next)
-		return next
+
+	var next *request.Stage
+	var interrupted error
+	if ctx.Err() == nil {
+		next = sr.goal.Advance(sr.result(w, p, sr.progress.hasDoneAll(p)))
+	} else if interrupted = sr.interruption(ctx); MayRollBack(ctx) {
+		next = sr.goal.Cancel(*sr.req)
 	}
-	next := sr.goal.Advance(sr.result(w, p, sr.progress.hasDoneAll(p)))
 	if next != nil && !next.Options.Op.BeginsUnlocked() {
 		next.Before = &w.Stored
 	}
-	sr.completeRun(ctx, w, nil, next)
+	sr.completeRun(ctx, w, interrupted, next)
 	return next
 }
 

@@ -57,6 +57,11 @@ func awaitsMovedGuest(p *planner) bool {
 
 // checkArchiveMove returns why a guest must not be stopped for its move.
 func checkArchiveMove(p *planner, g *assess.Guest) blocker.Reason {
+	for _, other := range p.Guests {
+		if other.Target != nil && other.Record.IsStoppedForMove() && other.Blocked.Blocks() {
+			return blocker.Skipped("the move of " + other.Name + " must end first")
+		}
+	}
 	if reason := checkMoveCanGoOn(p, g); reason.Blocks() {
 		return reason
 	}
