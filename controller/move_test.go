@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"bytes"
+	"os"
 	"strings"
 	"testing"
 
@@ -94,4 +96,19 @@ func TestSecondApplyLeavesARunningMoveAlone(t *testing.T) {
 	f.mustRun(sweptMove.line + " --yes")
 	expect.Contains(t, second, "is in progress", "the move of worker-2 must end first")
 	expect.Equal(t, "faults", strings.Join(f.findMoveFaults(), "; "), "")
+}
+
+func TestMovedServerKeepsItsEtcdMember(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptMove)
+	withGuestsToMove(f)
+	moved := bytes.Replace(must(os.ReadFile(f.Path("homelab.yaml"))), []byte("count: 1"), []byte("count: 3"), 1)
+	f.Write("homelab.yaml", bytes.Replace(moved, []byte("[pve2]"), []byte("[pve1, pve2]"), 1))
+	f.mustRun(sweptMove.line + " --yes")
+
+	f.Write("homelab.yaml", moved)
+	code, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	expect.Equal(t, "exit code of "+out, code, 0)
+	expect.Contains(t, out, "then server-1")
+	expect.Absent(t, out, "left the cluster")
 }

@@ -119,7 +119,9 @@ func (a sweptAgent) executeMoveStep(req *agentv1.RunRequest, vm *fakeVM) (done b
 		restored.disks = maps.Clone(restored.disks)
 		restored.restored = timestamppb.New(f.clock.now())
 		a.vms[s.GetVmid()] = &restored
-		f.move.onboot[&restored] = !s.GetVmRestore().GetStaysOff()
+		if !s.GetVmRestore().GetStaysOff() {
+			f.move.faults = append(f.move.faults, "the copy of "+restored.name+" would start with its host")
+		}
 	case homelabv1.Action_ACTION_RETIRE:
 		a.retire(req, vm)
 	case homelabv1.Action_ACTION_ADOPT:

@@ -539,7 +539,7 @@ func TestLatestStopTask(t *testing.T) {
 	now := parse.EndedTasks([]byte(task("qmstart", 8, "OK") + task("qmstart", 9, "start failed: QEMU exited with code 1") +
 		task("qmsuspend", 6, "WARNINGS: 1") + task("vzdump", 5, "OK") + task("qmshutdown", 5, "VM quit/powerdown failed - got timeout")))
 	last = parse.LastStops(old, now)
-	expect.Equal(t, "VMs with a start, even a failed one", slices.Sorted(maps.Keys(parse.LastStarts(old, now))), []int32{8, 9})
+	expect.Equal(t, "VMs with a start, even a failed one", fmt.Sprint(slices.Sorted(maps.Keys(parse.LastStarts(old, now)))), "[8 9]")
 
 	var got []string
 	for _, id := range []int32{5, 6, 7, 8, 9} {
