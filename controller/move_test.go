@@ -2,10 +2,12 @@ package controller
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -111,4 +113,20 @@ func TestMovedServerKeepsItsEtcdMember(t *testing.T) {
 	expect.Equal(t, "exit code of "+out, code, 0)
 	expect.Contains(t, out, "then server-1")
 	expect.Absent(t, out, "left the cluster")
+}
+
+func TestFailedRestoreOfAMoveLeavesNoRecordOfACopy(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptMove)
+	withGuestsToMove(f)
+	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
+		if s.GetAction() == homelabv1.Action_ACTION_RESTORE_VM {
+			return errors.New("exit status 255")
+		}
+		return do()
+	}))
+
+	_, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	expect.Contains(t, out, "The move has failed. Starting the guest again.")
+	expect.Equal(t, "copy", must(f.c.Store.Guests.All(t.Context()))["worker-2"].Move.Copy, records.MoveCopy{})
 }

@@ -52,8 +52,8 @@ func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agen
 	}
 	if s.GetVmRestore() != nil {
 		req.Want = d.run.prepareVMRestore(ctx, s)
-		if action.IsOfMove(s) {
-			return req, d.guests.write(ctx, records.RecordMoveCopy(s))
+		if action.IsOfMove(s) || d.guests.get(s.GetGuest()).Move.Copy.Host != "" {
+			return req, d.guests.write(ctx, records.RecordVMRestore(s))
 		}
 		return req, nil
 	}

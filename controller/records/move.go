@@ -1,7 +1,11 @@
 package records
 
 import (
+	"slices"
+
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
+	"github.com/homeiac/homelab/internal/fact"
 )
 
 // Move is what is known of a guest's move through the backup storage.
@@ -31,11 +35,26 @@ func (c MoveCopy) VMIn(o *homelabv1.Observation) *homelabv1.VirtualMachine {
 // IsStoppedForMove reports whether a move has stopped the guest, and the guest was not seen running since.
 func (r Guest) IsStoppedForMove() bool { return r.StoppedByHomelab && r.Move.ID != "" }
 
-// RecordMoveCopy returns what must be stored before the restore of a move.
-func RecordMoveCopy(s *homelabv1.Step) Write {
+// RecordVMRestore returns what must be stored before the restore of a VM. A lost VM may take the place where a move has left no copy.
+func RecordVMRestore(s *homelabv1.Step) Write {
 	return Update(s.GetGuest(), func(rec *Guest) {
-		rec.Move.Copy = MoveCopy{Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(), Tag: s.GetMoveTag()}
+		switch c := rec.Move.Copy; {
+		case action.IsOfMove(s):
+			rec.Move.Copy = MoveCopy{Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(), Tag: s.GetMoveTag()}
+		case c.Host == s.GetHost() && c.VMID == s.GetVmid():
+			rec.Move.Copy = MoveCopy{}
+		}
 	})
+}
+
+// forgetMissingCopy forgets a copy whose restore has failed, so that no later VM in its place is taken for it.
+func (r *Guest) forgetMissingCopy(hosts map[string]*homelabv1.Observation) {
+	o := hosts[r.Move.Copy.Host]
+	hasVMID := slices.ContainsFunc(o.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == r.Move.Copy.VMID })
+	mayRestore := slices.ContainsFunc(o.GetSteps(), (*homelabv1.StepInFlight).GetLong)
+	if fact.IsYes(o.GetVmsKnown()) && !hasVMID && !mayRestore {
+		r.Move.Copy = MoveCopy{}
+	}
 }
 
 // recordRetirement records that the copy has replaced the guest's VM, or else that the copy was given up.

@@ -199,6 +199,8 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 		if action.IsOfMove(s) {
 			rec.endMove(r.VM(s))
 		}
+	case homelabv1.Action_ACTION_START:
+		rec.forgetMissingCopy(r.hosts)
 	case homelabv1.Action_ACTION_STOP:
 		if !r.Recreates(guest) && !r.Purges(guest) {
 			rec.StoppedByHomelab = true
