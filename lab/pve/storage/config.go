@@ -150,6 +150,12 @@ func (r *Storages) WriteMounts() error {
 		return err
 	}
 
+	unlock, err := node.LockFile(r.Path("proc/.mounts.lock")) // pvestatd must not write back a mount that a fault has just removed
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
 	text := "/dev/root / ext4 rw 0 0\n"
 	for _, s := range list {
 		if _, err := os.Lstat(r.Path(s.baseDir())); err == nil && (s.Type == "nfs" || s.Type == "cifs") {
