@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/gotify"
 	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 
@@ -75,8 +74,6 @@ func (s service) send(text string, critical bool) error {
 
 	text = s.shorten(text)
 	switch to := sender.(type) {
-	case *gotify.Service:
-		err = sendToGotify(to, text)
 	case *ntfy.Service:
 		err = sendToNtfy(to, text)
 	default:
@@ -103,25 +100,6 @@ func (s service) urlWithPriority(critical bool) string {
 		return s.url + "&" + parameter
 	}
 	return s.url + "?" + parameter
-}
-
-// sendToGotify is the library's Send without its check of the token, which refuses the tokens of Gotify 3.
-func sendToGotify(to *gotify.Service, text string) error {
-	cfg := to.Config
-	cfg.Path = strings.TrimSuffix(cfg.Path, "/") // the library adds another slash
-	address, err := new(gotify.DefaultURLBuilder).BuildURL(cfg)
-	if err != nil {
-		return err
-	}
-
-	headers := http.Header{}
-	if cfg.UseHeader {
-		headers.Set("X-Gotify-Key", cfg.Token)
-	}
-
-	date, _ := new(gotify.DefaultValidator).ValidateDate(cfg.Date) // Gotify uses its own clock in place of an invalid date
-	message := new(gotify.DefaultPayloadBuilder).PrepareRequest(text, cfg, cfg.Extras, date)
-	return new(gotify.DefaultSender).SendRequest(to.GetHTTPClient(), address, message, headers)
 }
 
 // sendToNtfy sends with a client like the library's own, which cannot be given checkRedirect.
