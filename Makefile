@@ -12,15 +12,15 @@ export GOFLAGS := $(GOFLAGS) -trimpath -tags=grpcnotrace
 # Add the programs that make test-deps installs. Mosquitto is in /usr/sbin.
 export PATH := $(BIN)/deps/bin:$(PATH):/usr/sbin
 
-BUF_VERSION                := v1.75.0
+BUF_VERSION                := v1.76.0
 PROTOC_GEN_GO_VERSION      := v1.36.12
 PROTOC_GEN_GO_GRPC_VERSION := v1.6.2
-GOLANGCI_LINT_VERSION      := v2.15.0
-NFPM_VERSION               := v2.45.2
+GOLANGCI_LINT_VERSION      := v2.16.0
+NFPM_VERSION               := v2.49.1
 CYCLONEDX_GOMOD_VERSION    := v1.10.0
 DEADCODE_VERSION           := v0.54.0
 GOTESTSUM_VERSION          := v1.13.0
-GOVULNCHECK_VERSION        := v1.10.0
+GOVULNCHECK_VERSION        := v1.11.0
 CRICTL_VERSION             := v1.34.0
 LOCAL_PATH_VERSION         := v0.0.37
 

@@ -24,7 +24,7 @@ import (
 
 const (
 	// packager is the program that makes the package, in the Makefile's version.
-	packager = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2"
+	packager = "github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1"
 	// buildTimeout bounds the downloads and the compilation together, on a slow line and a slow machine.
 	buildTimeout = time.Hour
 	// goErrorLines is how many lines of a failed go command are shown.
