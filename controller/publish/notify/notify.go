@@ -8,7 +8,6 @@ package notify
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -276,23 +275,12 @@ func (n *Notifier) changeNotices(ctx context.Context, st Notices, change func(*s
 	return true
 }
 
-// send sends one text. The library cannot be interrupted, so send abandons it after a timeout, or when ctx ends.
+// send sends one text, which begins with the name of the fleet.
 func (n *Notifier) send(ctx context.Context, to service, text string, critical bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-
-	done := make(chan error, 1)
-	go func() { done <- to.send(n.Fleet+": "+text, critical) }()
-
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(sendTimeout):
-		return fmt.Errorf("%s: timed out, so the message may not have arrived", to.kind)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return to.send(ctx, n.Fleet+": "+text, critical)
 }
 
 // Test sends a test message to each service, and returns the results. Each invalid URL of the configuration counts as a failure.

@@ -244,14 +244,14 @@ func TestErrorsContainNoSecrets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err = s.send("x", false); err == nil || !strings.Contains(err.Error(), "refused") {
+		if err = s.send(t.Context(), "x", false); err == nil || !strings.Contains(err.Error(), "refused") {
 			t.Errorf("send by %s = %v, want a refused connection", s.kind, err)
 		}
 		wantNoSecret(t, err)
 	}
 
 	// These services have a fixed server, which the test does not contact.
-	for _, u := range []string{"telegram://110201543:hunter2@telegram?chats=secret-chat", "discord://hunter2@secret-hook"} {
+	for _, u := range []string{"telegram://110201543:hunter2@telegram?chats=secret-chat", "discord://hunter2@123"} {
 		s, err := newService(u)
 		if err != nil {
 			t.Fatal(err)

@@ -1,25 +1,19 @@
 package notify
 
 import (
-	"crypto/tls"
+	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
-	"github.com/nicholas-fedor/shoutrrr/pkg/services/push/ntfy"
 	"github.com/nicholas-fedor/shoutrrr/pkg/types"
 
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-const (
-	sendTimeout = 10 * time.Second
-	// maxRedirects is the limit of net/http, which a CheckRedirect function replaces.
-	maxRedirects = 10
-)
+const sendTimeout = 10 * time.Second
 
 // priorities has the query parameter that sets a message's priority, for each service that has one.
 var priorities = map[string]struct{ usual, critical string }{
@@ -32,7 +26,7 @@ var priorities = map[string]struct{ usual, critical string }{
 
 // maxBytes has the length of the longest message for each service that refuses a longer one. The values leave room for a title.
 var maxBytes = map[string]int{
-	"pushover": 1024, "discord": 2000, "signal": 2000, "bark": 3000,
+	"pushover": 1024, "twilio": 1500, "discord": 2000, "signal": 2000, "bark": 3000,
 	"ntfy": 4000, "telegram": 4000, "slack": 4000, "googlechat": 4000, "lark": 4000, "wecom": 4000, "mattermost": 4000, "rocketchat": 4000, "zulip": 4000,
 	"generic": 4000, // it may be a self-hosted ntfy
 }
@@ -47,68 +41,48 @@ func (s service) shorten(text string) string {
 	return strings.ToValidUTF8(text[:limit-len(end)], "") + end
 }
 
-// The library sends webhooks with the default client, and accepts no other.
-func init() { http.DefaultClient.CheckRedirect = checkRedirect }
+// send sends a text, and gives up after sendTimeout. The error does not contain the URL or a part of it.
+func (s service) send(ctx context.Context, text string, critical bool) error {
+	return s.sendOver(ctx, network{transport: s.newTransport()}, text, critical)
+}
 
-// checkRedirect refuses a redirect that drops the request's body. Otherwise a login page would count as a delivery.
-func checkRedirect(next *http.Request, via []*http.Request) error {
+func (s service) sendOver(ctx context.Context, over network, text string, critical bool) error {
+	to := s.target()
+	to.setPriority(critical)
+
+	// The library gets no logger, because its logs name hosts, topics and recipients.
+	options := types.SenderOptions{HTTPClient: newClient(over.transport, to.restore), DialContext: over.dial, Timeout: sendTimeout}
+	sender, err := router.NewWithOptions(nil, options, to.String())
+	if err != nil {
+		return s.redactError(err)
+	}
+	defer sender.Close() // MQTT would stay connected
+
+	err = sender.SendContext(ctx, s.shorten(text), nil)[0]
+	if withService, ok := errors.AsType[*types.TargetError](err); ok {
+		err = withService.Err
+	}
+
 	switch {
-	case via[0].ContentLength != 0 && next.ContentLength == 0:
-		return fmt.Errorf("the service returned a redirect (%d) that drops the message; use the final address, without a login page", next.Response.StatusCode)
-	case len(via) >= maxRedirects:
-		return errors.New("too many redirects")
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, router.ErrServiceTimeout):
+		return fmt.Errorf("%s: timed out, so the message may not have arrived", s.kind)
 	}
-	return nil
+	return s.redactError(err)
 }
 
-// send sends a text. The error does not contain the URL or a part of it.
-func (s service) send(text string, critical bool) error {
-	sender, err := new(router.ServiceRouter).Locate(s.urlWithPriority(critical))
-	if err != nil {
-		return s.redactError(err)
-	}
-
-	if own, ok := sender.(interface{ GetHTTPClient() *http.Client }); ok {
-		own.GetHTTPClient().CheckRedirect = checkRedirect
-	}
-
-	text = s.shorten(text)
-	switch to := sender.(type) {
-	case *ntfy.Service:
-		err = sendToNtfy(to, text)
-	default:
-		err = to.Send(text, &types.Params{})
-	}
-	if err != nil {
-		return s.redactError(err)
-	}
-	return nil
-}
-
-// urlWithPriority returns the URL with the priority for a message, unless the user has set a priority there.
-func (s service) urlWithPriority(critical bool) string {
-	parameter := priorities[s.kind].usual
+// setPriority adds the priority for a message, unless the user has set a priority in the URL.
+func (t *target) setPriority(critical bool) {
+	parameter := priorities[t.kind].usual
 	if critical {
-		parameter = priorities[s.kind].critical
+		parameter = priorities[t.kind].critical
 	}
 
-	_, query, hasQuery := strings.Cut(s.url, "?")
-	switch {
-	case parameter == "", strings.Contains(strings.ToLower(query), "priority="):
-		return s.url
-	case hasQuery:
-		return s.url + "&" + parameter
+	isSet := strings.Contains(strings.ToLower(t.query.String()), "priority=")
+	if parameter != "" && !isSet {
+		t.query = append(t.query, parameter)
 	}
-	return s.url + "?" + parameter
-}
-
-// sendToNtfy sends with a client like the library's own, which cannot be given checkRedirect.
-func sendToNtfy(to *ntfy.Service, text string) error {
-	security := &tls.Config{InsecureSkipVerify: to.Config.DisableTLSVerification} //nolint:gosec // only if the URL asks for it
-	to.SetHTTPClient(&http.Client{
-		Timeout:       sendTimeout,
-		CheckRedirect: checkRedirect,
-		Transport:     &http.Transport{TLSClientConfig: security, DisableKeepAlives: true},
-	})
-	return to.Send(text, &types.Params{})
 }

@@ -33,14 +33,14 @@ func serviceAt(t *testing.T, url string, handler http.HandlerFunc) service {
 
 func TestRedirectIsADeliveryOnlyIfItKeepsTheMessage(t *testing.T) {
 	for _, url := range []string{"http://HOST/hunter2", "ntfy://HOST/hunter2?scheme=http", "http://HOST/message?token=hunter2"} {
-		for code, delivers := range map[int]bool{http.StatusFound: false, http.StatusPermanentRedirect: true} {
+		for code, delivers := range map[int]bool{http.StatusFound: false, http.StatusSeeOther: false, http.StatusPermanentRedirect: true} {
 			err := serviceAt(t, url, func(w http.ResponseWriter, r *http.Request) {
 				if r.URL.Path != "/moved" {
 					http.Redirect(w, r, "/moved?from=secret", code)
 					return
 				}
 				fmt.Fprint(w, "{}")
-			}).send("text", false)
+			}).send(t.Context(), "text", false)
 
 			expect.Equal(t, fmt.Sprintf("delivery to %s after %d (%v)", url, code, err), err == nil, delivers)
 			wantNoSecret(t, err)
@@ -50,9 +50,9 @@ func TestRedirectIsADeliveryOnlyIfItKeepsTheMessage(t *testing.T) {
 
 func TestMessageHasThePriorityOfItsSeverity(t *testing.T) {
 	for _, c := range []struct{ url, usual, critical string }{
-		{"http://HOST/message?token=Aaaaaaaaaaaaaaa", `"priority": 5`, `"priority": 8`},
-		{"http://HOST/push/message?token=gtfya.aaaaaaaaaabbbbbbbbbb", "/push/message?token=gtfya.aaaaaaaaaabbbbbbbbbb ", `"priority": 8`},
-		{"gotify://HOST/Aaaaaaaaaaaaaaa?disabletls=yes&Priority=2", `"priority": 2`, `"priority": 2`},
+		{"http://HOST/message?token=Aaaaaaaaaaaaaaa", `"priority":5`, `"priority":8`},
+		{"http://HOST/push/message?token=gtfya.aaaaaaaaaabbbbbbbbbb", "/push/message?token=gtfya.aaaaaaaaaabbbbbbbbbb ", `"priority":8`},
+		{"gotify://HOST/Aaaaaaaaaaaaaaa?disabletls=yes&Priority=2", `"priority":2`, `"priority":2`},
 		{"ntfy://HOST/topic?scheme=http", "<Default>", "<High>"},
 		{"http://HOST/topic", "/topic <>", "/topic <high>"},
 	} {
@@ -64,7 +64,7 @@ func TestMessageHasThePriorityOfItsSeverity(t *testing.T) {
 		})
 
 		for critical, want := range map[bool]string{false: c.usual, true: c.critical} {
-			expect.NoError(t, c.url, s.send("text", critical))
+			expect.NoError(t, c.url, s.send(t.Context(), "text", critical))
 			expect.Contains(t, <-requests, want)
 		}
 	}
@@ -105,7 +105,7 @@ func TestLongMessageIsShortenedToTheServicesLimit(t *testing.T) {
 	})
 
 	for _, start := range []string{"a", "ab"} { // one of them is cut inside a letter
-		expect.NoError(t, "send", s.send(start+strings.Repeat("ü", ntfyLimit), false))
+		expect.NoError(t, "send", s.send(t.Context(), start+strings.Repeat("ü", ntfyLimit), false))
 		body := <-bodies
 		if len(body) > ntfyLimit || !utf8.Valid(body) {
 			t.Errorf("the message has %d bytes, want valid UTF-8 of at most %d", len(body), ntfyLimit)

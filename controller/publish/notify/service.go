@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nicholas-fedor/shoutrrr"
 	"github.com/nicholas-fedor/shoutrrr/pkg/router"
 
 	"github.com/homeiac/homelab/controller/store"
@@ -43,11 +42,12 @@ func newService(text string) (service, error) {
 	if _, err := new(router.ServiceRouter).NewService(kind); err != nil {
 		return service{}, fmt.Errorf("unknown service %q; see %s", kind, servicesPage)
 	}
-	if kind != "matrix" && !isAccepted(text) { // Matrix logs in as soon as its URL is read
+
+	s := serviceOf(kind, text)
+	if _, err := new(router.ServiceRouter).Locate(s.target().String()); err != nil {
 		return service{}, fmt.Errorf("the URL is not valid for %s; see %s", kind, servicesPage)
 	}
-
-	return serviceOf(kind, text), nil
+	return s, nil
 }
 
 func serviceOf(kind, address string) service {
@@ -56,13 +56,6 @@ func serviceOf(kind, address string) service {
 }
 
 func (s service) isHeartbeat() bool { return s.kind == heartbeatKind }
-
-// isAccepted reports whether the library can read a URL. Some of its services panic if a part of the URL is missing.
-func isAccepted(text string) bool {
-	defer func() { _ = recover() }()
-	_, err := shoutrrr.CreateSender(text)
-	return err == nil
-}
 
 // indexOf returns the position of the service with an id, or -1.
 func indexOf(services []service, id string) int {
@@ -76,10 +69,18 @@ func (s service) withoutURL(err error) string {
 	oneLine := strings.Join(strings.Fields(err.Error()), " ")
 	text := anyURL.ReplaceAllString(oneLine, "***")
 
+	separators := "/@?&=:,#"
+	if s.kind == "slack" {
+		separators += "-" // the parts of its token become the path of the request
+	}
+
 	_, secrets, _ := strings.Cut(s.url, "://")
-	parts := strings.FieldsFunc(secrets, func(r rune) bool { return strings.ContainsRune("/@?&=:,", r) })
+	parts := strings.FieldsFunc(secrets, func(r rune) bool { return strings.ContainsRune(separators, r) })
 	for _, part := range slices.Clone(parts) {
 		if plain, err := url.QueryUnescape(part); err == nil {
+			parts = append(parts, plain)
+		}
+		if plain, err := url.PathUnescape(part); err == nil { // keeps the + of a password
 			parts = append(parts, plain)
 		}
 	}
