@@ -35,6 +35,7 @@ func anyText([]byte) error { return nil }
 
 // decoders has the decoder for each kind of record.
 var decoders = map[string]func([]byte) error{
+	"active-runs":          strictJSON[store.ActiveRun],
 	"audit":                strictJSON[store.MutatingCall],
 	"backups":              strictJSON[store.BackupStatus],
 	"check":                strictJSON[records.ClusterCheck],
