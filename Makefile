@@ -169,7 +169,6 @@ test-deps:
 	test/deps.sh
 
 # Fuzz each parser of untrusted input for a fixed number of inputs. FUZZTIMES=20 tries twenty times as many.
-# The limit is not a time, because Go before 1.27 then sometimes fails with "context deadline exceeded" (golang/go#75804).
 # New inputs are not minimised, because that can take a minute each. make test runs the inputs that were found before.
 FUZZTIMES := 1
 fuzz_one = go test ./$(1) -run '^$$' -fuzz '^$(2)$$' -fuzztime $$(($(3) * $(FUZZTIMES)))x -fuzzminimizetime 1x

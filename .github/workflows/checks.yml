@@ -20,7 +20,7 @@ jobs:
     # The tests need Debian's packages and root. They create namespaces and mounts, and rely on init to reap daemons.
     # /tmp is a volume, because the container's overlay cannot be the upper layer of another one.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
       volumes: [/tmp]
     steps:
@@ -31,7 +31,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
