@@ -36,7 +36,7 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 			req := request(t, w)
 
 			ctx, hangUp := context.WithCancel(t.Context())
-			s := &waitStream{stream: stream{ctx: ctx}, waits: make(chan struct{})}
+			s := &waitStream{ctx: ctx, waits: make(chan struct{})}
 			ended := make(chan error, 1)
 			go func() { ended <- w.svc.Run(req, s) }()
 			select {

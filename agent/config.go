@@ -44,8 +44,8 @@ var driverName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]*$`)
 // unknown key is an error.
 func LoadConfig(file string) (Config, error) {
 	c := Config{
-		Daemon: config.Daemon{Port: 8400, GossipPort: 7946, State: defaultState},
-		Root:   "/", Proc: "/proc", SSHPort: 22, FileRoots: []string{"/var/lib/homelab"},
+		Port: 8400, GossipPort: 7946, State: defaultState,
+		Root: "/", Proc: "/proc", SSHPort: 22, FileRoots: []string{"/var/lib/homelab"},
 		Driver: "proxmox", PluginDir: "/usr/lib/homelab/drivers",
 	}
 	f, err := config.Read(file, &c)

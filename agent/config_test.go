@@ -8,7 +8,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -42,10 +41,8 @@ func TestConfig(t *testing.T) {
 	}
 
 	want := Config{
-		Daemon: config.Daemon{
-			Name: "pve1", Advertise: "127.9.1.1", Port: 8400, GossipPort: 7946, Seeds: []string{"127.9.1.201:7946"},
-			CA: dir + "/ca.pem", Cert: dir + "/agent.pem", Key: "/etc/homelab/agent.key", GossipKeys: dir + "/gossip.keys", State: dir + "/state",
-		},
+		Name: "pve1", Advertise: "127.9.1.1", Port: 8400, GossipPort: 7946, Seeds: []string{"127.9.1.201:7946"},
+		CA: dir + "/ca.pem", Cert: dir + "/agent.pem", Key: "/etc/homelab/agent.key", GossipKeys: dir + "/gossip.keys", State: dir + "/state",
 		Root: "/", Proc: "/proc", SSHPort: 22, FileRoots: []string{"/var/lib/homelab"},
 		Driver: "proxmox", PluginDir: "/usr/lib/homelab/drivers", PauseFile: "/etc/homelab/pause", // below root
 	}

@@ -21,7 +21,6 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
@@ -182,7 +181,7 @@ func newWorld(t *testing.T) *world {
 	dir := t.TempDir()
 	w := &world{t: t, root: filepath.Join(dir, "root"), hyp: newHypervisor(), run: 1}
 	w.cfg = Config{
-		Daemon: config.Daemon{Name: "pve1", State: filepath.Join(dir, "state")}, Root: w.root, SSHPort: 22,
+		Name: "pve1", State: filepath.Join(dir, "state"), Root: w.root, SSHPort: 22,
 		FileRoots: []string{filepath.Join(dir, "files")}, PauseFile: filepath.Join(dir, "pause"),
 	}
 

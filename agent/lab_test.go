@@ -24,7 +24,6 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
@@ -138,7 +137,7 @@ func (l *lab) addHost(name string) {
 	}
 	d := proxmox.New(proxmox.Config{Root: h.Path(), Proc: "/proc", State: filepath.Join(dir, "driver"), Log: log})
 	svc, err := NewService(Config{
-		Daemon: config.Daemon{Name: name, State: filepath.Join(dir, "agent")}, Root: h.Path(), SSHPort: 2222,
+		Name: name, State: filepath.Join(dir, "agent"), Root: h.Path(), SSHPort: 2222,
 		FileRoots: []string{filepath.Join(l.dir, "files")}, PauseFile: filepath.Join(h.Path(), "etc/homelab/pause"),
 	}, "home", d, log)
 	if err != nil {

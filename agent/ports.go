@@ -9,7 +9,6 @@ import (
 
 	"github.com/homeiac/homelab/agent/host"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
@@ -19,7 +18,7 @@ import (
 func WhyPortsClosed(file, address string) string {
 	c, err := LoadConfig(file)
 	if err != nil {
-		c = Config{Daemon: config.Daemon{Advertise: address, Port: 8400, GossipPort: 7946}, Root: "/"}
+		c = Config{Advertise: address, Port: 8400, GossipPort: 7946, Root: "/"}
 	}
 	if open := c.PortsOpen(); fact.IsNo(open) {
 		return open.GetReason()

@@ -14,7 +14,6 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
@@ -25,7 +24,7 @@ import (
 func (p *fleetCA) newTrust(creds *rpc.Credentials) (*trust, Config) {
 	p.t.Helper()
 	dir := p.t.TempDir()
-	cfg := Config{Daemon: config.Daemon{State: dir, GossipKeys: filepath.Join(dir, "gossip.keys")}}
+	cfg := Config{State: dir, GossipKeys: filepath.Join(dir, "gossip.keys")}
 	if err := gossip.WriteKeys(cfg.GossipKeys, [][]byte{gossip.NewKey()}); err != nil {
 		p.t.Fatal(err)
 	}

@@ -347,7 +347,7 @@ func TestEveryCommandHasHelpAndExamples(t *testing.T) {
 				t.Errorf("%s: %s is empty, want a text", c.CommandPath(), field)
 			}
 		}
-		for _, line := range strings.Split(c.Long+"\n"+c.Example+"\n"+c.Short, "\n") {
+		for line := range strings.SplitSeq(c.Long+"\n"+c.Example+"\n"+c.Short, "\n") {
 			if len(line) > 88 {
 				t.Errorf("%s: a line of %d: %s", c.CommandPath(), len(line), line)
 			}

@@ -356,7 +356,7 @@ func TestEffectOfAGuestsSteps(t *testing.T) {
 		{"change stop start boot", "restart", "changed and restarted"},
 	} {
 		g := &show.Progress{Guest: "a"}
-		for _, verb := range strings.Fields(c.verbs) {
+		for verb := range strings.FieldsSeq(c.verbs) {
 			s := step(verb+"/pve1/a", "")
 			g.Steps = append(g.Steps, s)
 			if s.GetAction() != homelabv1.Action_ACTION_FETCH {

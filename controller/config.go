@@ -69,7 +69,7 @@ type EtcdConfig struct {
 // LoadConfig reads a configuration file. Its error lists all faults with their lines. An unknown key is a fault.
 func LoadConfig(file string) (Config, error) {
 	c := Config{
-		Daemon:    config.Daemon{Port: 8401, GossipPort: 7946, State: "/var/lib/hl-controller"},
+		Port: 8401, GossipPort: 7946, State: "/var/lib/hl-controller",
 		EnrolPort: 8402, CertificateLife: defaultCertLifetime,
 	}
 	f, err := config.Read(file, &c)

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/homeiac/homelab/internal/config"
 )
 
 const goodConfig = `name: controller-1
@@ -43,11 +41,9 @@ func TestConfigIsReadWithDefaultsAndPathsBesideTheFile(t *testing.T) {
 	}
 
 	want := Config{
-		Daemon: config.Daemon{
-			Name: "controller-1", Advertise: "127.9.1.201", Port: 8401, GossipPort: 7946, Seeds: []string{"127.9.1.1:7946"},
-			CA: dir + "/ca.pem", Cert: "/etc/homelab/controller.pem", Key: dir + "/controller.key",
-			GossipKeys: dir + "/gossip.keys", State: dir + "/state",
-		},
+		Name: "controller-1", Advertise: "127.9.1.201", Port: 8401, GossipPort: 7946, Seeds: []string{"127.9.1.1:7946"},
+		CA: dir + "/ca.pem", Cert: "/etc/homelab/controller.pem", Key: dir + "/controller.key",
+		GossipKeys: dir + "/gossip.keys", State: dir + "/state",
 		FleetKey: dir + "/fleet.key", IssuingCA: "/etc/homelab/issuing-ca.pem", IssuingKey: "/etc/homelab/issuing-ca.key",
 		EnrolPort: 8402, CertificateLife: 90 * 24 * time.Hour,
 	}

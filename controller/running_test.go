@@ -15,7 +15,6 @@ import (
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/sys/version"
@@ -35,7 +34,7 @@ type testController struct {
 func (f *fakeFleet) startController() *testController {
 	f.T.Helper()
 	cfg := Config{
-		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state")},
+		Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state"),
 		IssuingCA: f.Path("issuing-ca.pem"), IssuingKey: f.Path("issuing-ca.key"), CertificateLife: time.Hour,
 	}
 	cfg.Notify.URLs = f.notifyURLs

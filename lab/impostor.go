@@ -85,7 +85,7 @@ type wrongMachine struct {
 func (w *wrongMachine) run(_ context.Context, user, command string, stdin io.Reader, stdout, _ io.Writer) int {
 	t := impostorLogLine{Time: time.Now().UTC(), User: user, Command: command}
 	w.logCommand(t) // before its input, which may never end
-	for _, word := range strings.Fields(command) {
+	for word := range strings.FieldsSeq(command) {
 		if text, ok := w.files[word]; ok {
 			_, _ = io.WriteString(stdout, text)
 		} else if word == "hostname" {

@@ -142,7 +142,7 @@ func TestOpenSaysHowToStartALab(t *testing.T) {
 }
 
 func TestFaultRefusesInvalidArguments(t *testing.T) {
-	l := &Lab{Dir: t.TempDir(), Config: Config{Hosts: 2, Controllers: 1}}
+	l := &Lab{Dir: t.TempDir(), Hosts: 2, Controllers: 1}
 	for _, c := range []struct {
 		kind, target string
 		values       []string

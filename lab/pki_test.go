@@ -10,7 +10,7 @@ import (
 )
 
 func TestLabHasTwoLevelsOfCA(t *testing.T) {
-	l := &Lab{Dir: t.TempDir(), Config: Config{Fleet: fleetName, Hosts: 1, Controllers: 2}}
+	l := &Lab{Dir: t.TempDir(), Fleet: fleetName, Hosts: 1, Controllers: 2}
 	for range 2 { // what is there stays
 		if err := l.makeTrust(time.Now()); err != nil {
 			t.Fatal(err)

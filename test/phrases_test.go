@@ -170,7 +170,7 @@ func findExpectedArguments(node ast.Node) []ast.Expr {
 // splitPhrases returns the sequences of two or more plain words in a text. Punctuation ends a sequence.
 func splitPhrases(text string) (phrases []string) {
 	var marked strings.Builder
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		m := plainWord.FindStringSubmatch(word)
 		if m == nil || slices.Contains(testNames, m[2]) {
 			marked.WriteString("\n")

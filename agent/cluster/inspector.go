@@ -325,8 +325,7 @@ const anotherMachine = "machine"
 
 // sshFailureReason returns the SshWhy value for an SSH error.
 func sshFailureReason(err error) string {
-	var se *guest.SSHError
-	if errors.As(err, &se) {
+	if se, ok := errors.AsType[*guest.SSHError](err); ok {
 		return string(se.Why)
 	}
 	return string(guest.Broken)

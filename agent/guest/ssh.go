@@ -249,8 +249,7 @@ func handshakeFailureKind(ctx context.Context, err error) FailureKind {
 
 // trimDialError strips the operation and address from a dial error, because SSHError already has them.
 func trimDialError(err error) error {
-	var oe *net.OpError
-	if errors.As(err, &oe) {
+	if oe, ok := errors.AsType[*net.OpError](err); ok {
 		err = oe.Err
 	}
 	var se syscall.Errno

@@ -26,7 +26,7 @@ func IsTemplateCopy(src *homelabv1.ImageSource) bool {
 
 // fetchFromDisk copies the disk into the part, and verifies the copy like a download.
 func (f *fetch) fetchFromDisk(ctx context.Context) (Image, error) {
-	room, err := f.maxSize(FileInfo{Head: Head{VirtualBytes: f.Disk.Bytes}})
+	room, err := f.maxSize(FileInfo{VirtualBytes: f.Disk.Bytes})
 	if err != nil {
 		return Image{}, err
 	}

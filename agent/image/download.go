@@ -30,8 +30,7 @@ func (f *fetch) fetchFromSources(ctx context.Context) (Image, error) {
 		if ctx.Err() != nil {
 			return Image{}, ctx.Err()
 		}
-		var checked checkError
-		if errors.As(err, &checked) {
+		if _, ok := errors.AsType[checkError](err); ok {
 			return Image{}, err
 		}
 		why.add(MaskURL(address), err)
@@ -40,8 +39,7 @@ func (f *fetch) fetchFromSources(ctx context.Context) (Image, error) {
 	kind := why.kind()
 	hint := downloadAdvice(f.Source, f.Source.GetUrl(), kind)
 	for _, one := range why {
-		var wrong *digestError
-		if errors.As(one.err, &wrong) {
+		if _, ok := errors.AsType[*digestError](one.err); ok {
 			hint = f.digestMismatchHint()
 		}
 	}

@@ -111,8 +111,7 @@ func (f *fetch) fetchFromPeer(ctx context.Context, peer Peer) (img Image, gave, 
 	after, _ := f.p.size()
 	gave = after > before
 	if err != nil {
-		var checked checkError
-		if errors.As(err, &checked) {
+		if _, ok := errors.AsType[checkError](err); ok {
 			return Image{}, gave, false, err
 		}
 		if ctx.Err() != nil {

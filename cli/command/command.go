@@ -35,7 +35,7 @@ type Env struct {
 
 // New returns the environment for a terminal.
 func New(t *terminal.Terminal) *Env {
-	return &Env{Printer: show.Printer{Terminal: t}, Client: &client.Client{Warnings: t.ErrOut}}
+	return &Env{Terminal: t, Client: &client.Client{Warnings: t.ErrOut}}
 }
 
 // Prepare connects the root command with the environment, and adds the global flags.

@@ -59,7 +59,7 @@ func (r Root) PrunePackages(ctx context.Context, except ...string) error {
 	}
 
 	var files []string
-	for _, name := range strings.Fields(out) {
+	for name := range strings.FieldsSeq(out) {
 		m := PackageName.FindStringSubmatch(name)
 		if m != nil && !slices.Contains(except, m[1]) {
 			files = append(files, PackagePath(m[1]))

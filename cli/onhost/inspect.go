@@ -92,7 +92,7 @@ func (i *Inspection) inspectInstallation(ctx context.Context, r Root) error {
 	if err != nil {
 		return err
 	}
-	for _, word := range strings.Fields(out) {
+	for word := range strings.FieldsSeq(out) {
 		if ip, err := netip.ParseAddr(word); err == nil && !ip.IsLinkLocalUnicast() {
 			i.Addresses = append(i.Addresses, ip)
 		}

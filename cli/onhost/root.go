@@ -44,8 +44,7 @@ func (r Root) RunWithTimeout(ctx context.Context, timeout time.Duration, stdin i
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out, err := r.Run(ctx, stdin, append([]string{"env", "LC_ALL=C"}, argv...)...)
-	var exit *remote.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*remote.ExitError](err); ok {
 		exit.Program = strings.Join(argv[:min(2, len(argv))], " ")
 	}
 	return strings.TrimSpace(string(out)), err

@@ -159,7 +159,7 @@ func recordedCluster(t *testing.T, pairs ...string) *discover.Cluster {
 	t.Helper()
 	all := exchanges(t)
 	var top []string
-	for _, path := range strings.Fields("/ /access /sdn /storage /vms") {
+	for path := range strings.FieldsSeq("/ /access /sdn /storage /vms") {
 		privileges := strings.TrimSuffix(strings.TrimPrefix(string(all["09"].Body), `{"data": {"/vms":`), "}}")
 		top = append(top, fmt.Sprintf("%q:%s", path, privileges))
 	}

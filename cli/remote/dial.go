@@ -59,8 +59,7 @@ func Dial(ctx context.Context, t Target, o Options) (*Host, error) {
 	}
 
 	h, err := p.dial(ctx, o, known, known.preferredAlgorithms())
-	var unknown *unknownKeyError
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*unknownKeyError](err); ok {
 		// Keep the key in memory too, because the file of known hosts may be /dev/null.
 		if known.accepted, err = p.acceptKey(ctx, o, known, unknown.key); err != nil {
 			return nil, err

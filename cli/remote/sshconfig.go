@@ -202,7 +202,7 @@ func resolveEndpoint(ctx context.Context, t Target, o Options) (endpoint, error)
 		if say := s["userknownhostsfile"]; len(say) > 0 {
 			own = strings.ReplaceAll(say[0], filepath.Join(me.HomeDir, ".ssh", "known_hosts"), own)
 		}
-		for _, f := range strings.Fields(own) {
+		for f := range strings.FieldsSeq(own) {
 			if !strings.EqualFold(f, "none") {
 				p.knownFiles = append(p.knownFiles, path(f))
 			}

@@ -81,8 +81,7 @@ func checkFolder(dir string) error {
 
 // unwritableError names the user's file in place of a temporary one.
 func (k fileKind) unwritableError(file string, err error) error {
-	var inPath *fs.PathError
-	if errors.As(err, &inPath) {
+	if inPath, ok := errors.AsType[*fs.PathError](err); ok {
 		err = inPath.Err
 	}
 	return fmt.Errorf("cannot write the %s to %s: %w; choose another file", k.name, file, err)

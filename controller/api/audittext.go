@@ -17,8 +17,7 @@ import (
 // errorText returns the text of an error for the audit log. It only counts the faults of a Spec, because they quote
 // the Spec, which can hold secrets.
 func errorText(err error) string {
-	var f *specs.FaultsError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*specs.FaultsError](err); ok {
 		return fmt.Sprintf("%d errors in the Spec", len(f.Faults))
 	}
 	return err.Error()

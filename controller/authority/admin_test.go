@@ -7,7 +7,6 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 )
@@ -17,7 +16,7 @@ func TestIssueAdmin(t *testing.T) {
 	c := f.startController()
 	path := func(name string) string { return filepath.Join(f.Dir, name) }
 	cfg := Config{
-		Daemon:    config.Daemon{CA: path("ca.pem"), Cert: path("controller-1.pem"), Key: path("controller-1.key")},
+		CA: path("ca.pem"), Cert: path("controller-1.pem"), Key: path("controller-1.key"),
 		IssuingCA: path("its-ca.pem"), IssuingKey: path("its-ca.key"),
 	}
 	if _, err := IssueAdmin(cfg, "me", time.Now()); !errors.Is(err, errdefs.ErrUnsupported) {

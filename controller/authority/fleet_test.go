@@ -18,7 +18,6 @@ import (
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	trustv1 "github.com/homeiac/homelab/gen/homelab/trust/v1"
-	"github.com/homeiac/homelab/internal/config"
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/link/rpc"
@@ -127,7 +126,7 @@ func (f *fleet) startController() *testAuthority {
 // serve serves an authority until ctx ends. listens receives it once it can be called.
 func (f *fleet) serve(ctx context.Context, listens chan<- *Authority) error {
 	cfg := Config{
-		Daemon:    config.Daemon{Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state"), GossipKeys: f.Path("gossip.keys")},
+		Name: "controller-1", Advertise: "127.0.0.1", State: f.Path("state"), GossipKeys: f.Path("gossip.keys"),
 		IssuingCA: f.Path("issuing-ca.pem"), IssuingKey: f.Path("issuing-ca.key"), CertificateLife: time.Hour,
 	}
 	creds := f.Creds("controller-1")

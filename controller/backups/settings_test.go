@@ -17,7 +17,7 @@ func TestChangedSettingsNeedABackup(t *testing.T) {
 	}
 	b := New(Config{Dir: t.TempDir(), Key: key}, nil)
 	with := func(url string) *backup.Settings {
-		return &backup.Settings{Sections: backup.Sections{Notify: &backup.Notify{HeartbeatFile: "/a"}}, Files: map[string][]byte{"/a": []byte(url)}}
+		return &backup.Settings{Notify: &backup.Notify{HeartbeatFile: "/a"}, Files: map[string][]byte{"/a": []byte(url)}}
 	}
 	present := with("new")
 	for i, saved := range []*backup.Settings{nil, with("old"), present} {

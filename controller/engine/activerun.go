@@ -24,8 +24,8 @@ type activeRun struct {
 
 func beginActiveRun(ctx context.Context, table store.RunTable, fleetLock *store.Lock, record *controllerv1.RunRecord, unattended bool) (*activeRun, error) {
 	state := store.ActiveRun{
-		LockHolder: store.LockHolder{By: record.GetBy(), Since: record.GetStarted().AsTime()},
-		Run:        record.GetRun(), GoalID: record.GetGoalId(), Unattended: unattended, Routine: record.GetRoutine(), Unlocked: fleetLock == nil,
+		By: record.GetBy(), Since: record.GetStarted().AsTime(),
+		Run: record.GetRun(), GoalID: record.GetGoalId(), Unattended: unattended, Routine: record.GetRoutine(), Unlocked: fleetLock == nil,
 	}
 	key, err := table.Begin(ctx, fleetLock, record, state)
 	return &activeRun{table: table, key: key, state: state}, err

@@ -171,7 +171,7 @@ func TestMaintenanceForgetsOnlyDeletedGuests(t *testing.T) {
 		storeSuccessfulSteps(t, mr, installKernel())
 		guests := map[string]records.Guest{"web": {UUID: "u", Deleted: deleted}}
 
-		mr.forgetDeletedMachines(fleet.State{Stored: fleet.Stored{Guests: guests, Maintenance: f.stored}})
+		mr.forgetDeletedMachines(fleet.State{Guests: guests, Maintenance: f.stored})
 		expect.Equal(t, "forgotten", len(f.stored) == 0, deleted)
 	}
 }

@@ -27,7 +27,7 @@ func webStep(a homelabv1.Action) *homelabv1.Step {
 
 func stageFor(op *assess.Operation) *request.Stage {
 	sp := &spec.Spec{Guests: map[string]*spec.Guest{"web": {Name: "web"}}}
-	return &request.Stage{Number: 1, Request: request.Request{Spec: sp, Options: fleet.PlanOptions{Op: op}}}
+	return &request.Stage{Number: 1, Spec: sp, Options: fleet.PlanOptions{Op: op}}
 }
 
 func rebootStage(kind assess.OperationKind) *assess.Operation {

@@ -50,7 +50,7 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 	f := rc.fleet
 	what := rc.req.Description()
 	if restoring != "" {
-		what = request.Stage{Request: request.Request{What: "restore " + restoring}, Number: 2, Resumed: rc.req.Resumed}.Description()
+		what = request.Stage{What: "restore " + restoring, Number: 2, Resumed: rc.req.Resumed}.Description()
 	}
 	specName, err := rc.specNameForFixes(ctx)
 	if err != nil {

@@ -32,7 +32,7 @@ func (sr *stageRun) restartStopped(before fleet.State, p *homelabv1.Plan) {
 
 	w, back := sr.planReturn(before, reversible)
 	inner := *sr
-	inner.req = &request.Stage{Request: request.Request{Spec: sr.req.Spec, Options: w.Request}}
+	inner.req = &request.Stage{Spec: sr.req.Spec, Options: w.Request}
 	inner.progress = newProgress()
 	inner.progress.emit = sr.progress.reportRollback
 	inner.setUpSteps(sr.life, w, back)

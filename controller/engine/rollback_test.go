@@ -80,7 +80,7 @@ func TestRollbackUndoesADrainOnlyWhileTheGuestsRun(t *testing.T) {
 			f.paused = c.paused
 			f.sendErr = c.sendErr
 
-			rb.undoDrains(fleet.State{Stored: fleet.Stored{Drained: c.before}}, p)
+			rb.undoDrains(fleet.State{Drained: c.before}, p)
 
 			expect.Equal(t, "drained", f.drained, c.drained)
 			expect.Equal(t, "cordoned", f.cordoned, c.cordoned)

@@ -391,8 +391,6 @@ func (o *Observer) All() map[string]HostState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := make(map[string]HostState, len(o.hosts))
-	for name, s := range o.hosts {
-		out[name] = s
-	}
+	maps.Copy(out, o.hosts)
 	return out
 }

@@ -88,7 +88,7 @@ func TestEveryServerGetsTheSameNames(t *testing.T) {
 
 func TestPlaceholderKeepsItsOriginalGeneration(t *testing.T) {
 	s := testSigner(t)
-	rec := records.Guest{Name: "k3s-1", VMID: 201, UUID: "u-1", Generation: 2, AcrossVMs: records.AcrossVMs{Placeholder: records.PlaceholderVM{VMID: 250, UUID: "u-2", Generation: 1}}}
+	rec := records.Guest{Name: "k3s-1", VMID: 201, UUID: "u-1", Generation: 2, Placeholder: records.PlaceholderVM{VMID: 250, UUID: "u-2", Generation: 1}}
 	id := s.PlaceholderIdentity(rec)
 	generation, err := mark.Verify(s.Key, fleettest.Name, assess.PlaceholderName("k3s-1"), 250, "u-2", id.GetMark())
 	if err != nil {

@@ -75,7 +75,7 @@ func drawEdits(t *rapid.T, want *assess.Desired, now time.Time) {
 			cluster := *sp.K3s
 			cluster.Version, sp.K3s = "v1.35.9+k3s1", &cluster
 		case kind == 1 && g.K3s != nil:
-			g.K3s = &spec.K3sNode{Role: g.K3s.Role, Name: g.K3s.Name, NodeSettings: spec.NodeSettings{Labels: map[string]string{"node-role.kubernetes.io/storage": "true"}}}
+			g.K3s = &spec.K3sNode{Role: g.K3s.Role, Name: g.K3s.Name, Labels: map[string]string{"node-role.kubernetes.io/storage": "true"}}
 		case kind == 2:
 			want.Drained = map[string]records.Drain{g.Host: {At: now.Add(-time.Hour), Guests: sp.GuestNames(), Ended: rapid.Bool().Draw(t, "ended")}}
 		case kind == 3:

@@ -28,8 +28,8 @@ func fillValue(v reflect.Value) {
 			v.Set(reflect.ValueOf(noon))
 			return
 		}
-		for i := range v.NumField() {
-			fillValue(v.Field(i))
+		for _, field := range v.Fields() {
+			fillValue(field)
 		}
 	default:
 		v.SetInt(1)

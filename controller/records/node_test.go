@@ -36,7 +36,7 @@ func TestNewNodeGetsOnlyWhatOthersHadSet(t *testing.T) {
 }
 
 func TestUnfinishedNodeDoesNotReplaceSavedSettings(t *testing.T) {
-	rec := Guest{AcrossVMs: AcrossVMs{OldNode: &NodeSettings{UID: "old", Labels: []string{"zigbee=stick"}}}}
+	rec := Guest{OldNode: &NodeSettings{UID: "old", Labels: []string{"zigbee=stick"}}}
 	for _, node := range []*homelabv1.Node{nil, {Uid: "new"}} {
 		if diff := cmp.Diff(rec.OldNode, rec.NextNodeSettings(node, nil)); diff != "" {
 			t.Errorf("NextNodeSettings(%v) (-want +got):\n%s", node, diff)

@@ -19,12 +19,12 @@ func TestRecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 	ready := Guest{
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 2, MACs: []string{"BC:24:11:00:00:01"}, HostKeys: []string{"k"},
 		MachineID: "m", Addresses: []string{"10.0.0.11"}, Joined: true, TrackedSinceCreation: true, ReadyAt: noon, Failures: 1, Recreating: true,
-		Attempts: []Attempt{{Action: homelabv1.Action_ACTION_RESET, At: noon}}, AcrossVMs: AcrossVMs{Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 2}},
+		Attempts: []Attempt{{Action: homelabv1.Action_ACTION_RESET, At: noon}}, Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 2},
 	}
 	later := noon.Add(time.Hour)
 	next := Guest{
 		Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "u-1", Generation: 3, MACs: ready.MACs, Addresses: ready.Addresses,
-		AcrossVMs: AcrossVMs{Placeholder: ready.Placeholder}, Began: later, Recreating: true,
+		Placeholder: ready.Placeholder, Began: later, Recreating: true,
 	}
 
 	never := ready
@@ -88,12 +88,12 @@ func TestRecreatedGuestIsTheSameMachineInTheNextGeneration(t *testing.T) {
 }
 
 func TestNewGuestIsAnotherMachine(t *testing.T) {
-	gone := Guest{Name: "k3s-1", Generation: 4, AcrossVMs: AcrossVMs{Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 3}}}
+	gone := Guest{Name: "k3s-1", Generation: 4, Placeholder: PlaceholderVM{VMID: 250, UUID: "h", Generation: 3}}
 	got, err := withNewIdentity(gone, &homelabv1.Step{Host: "pve1", Vmid: 201, Generation: 1}, "new", noon)
 	if err != nil {
 		t.Fatalf("identify a forgotten guest: %v", err)
 	}
-	want := Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "new", Generation: 4, AcrossVMs: AcrossVMs{Placeholder: gone.Placeholder}, Began: noon}
+	want := Guest{Name: "k3s-1", Host: "pve1", VMID: 201, UUID: "new", Generation: 4, Placeholder: gone.Placeholder, Began: noon}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("a forgotten guest (-want +got):\n%s", diff)
 	}

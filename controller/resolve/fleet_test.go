@@ -95,7 +95,7 @@ func (f *fleet) input(short *spec.Spec) resolve.Input {
 
 	return resolve.Input{
 		Spec: short, Last: f.last, Written: f.written, Records: maps.Clone(f.Records), Images: f.images, Hosts: hosts, Removed: f.removed, VerifyMark: f.Desired().VerifyMark, SSHKeys: f.keys, Now: f.Now,
-		Answers: resolve.Answers{InUse: map[netip.Addr]bool{}},
+		InUse: map[netip.Addr]bool{},
 	}
 }
 
@@ -158,9 +158,7 @@ func (f *fleet) apply(text string) resolve.Result {
 	f.t.Helper()
 	sp, r := f.mustResolve(text)
 
-	for name, g := range f.Spec.Guests {
-		f.Dropped[name] = g
-	}
+	maps.Copy(f.Dropped, f.Spec.Guests)
 	maps.DeleteFunc(f.Dropped, func(name string, _ *spec.Guest) bool { return sp.Guests[name] != nil })
 	before := f.last
 	f.Spec, f.last, f.written = sp, sp, f.parse(text)

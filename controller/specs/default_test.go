@@ -10,7 +10,7 @@ import (
 func TestDestroyedDefaultOfEarlierReleaseYields(t *testing.T) {
 	t.Parallel()
 	home := &Spec{Name: "home", Complete: &spec.Spec{}}
-	trial := &Spec{Name: "trial", Complete: &spec.Spec{}, Spec: store.Spec{ID: "trial", Destroyed: true}}
+	trial := &Spec{Name: "trial", Complete: &spec.Spec{}, ID: "trial", Destroyed: true}
 
 	both := NewSet([]*Spec{home, trial}, store.Default{ID: "trial"})
 	if both.Default != home {

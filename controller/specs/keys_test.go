@@ -103,7 +103,7 @@ func editedSpec(t *testing.T, pathsAndValues ...string) *spec.Spec {
 
 // planLines returns the lines about the Spec in a plan, each after a line break.
 func planLines(last, next *spec.Spec) (text string) {
-	own := &Spec{Spec: store.Spec{Text: []byte("stored")}, Name: last.Name, Written: last, Complete: last}
+	own := &Spec{Text: []byte("stored"), Name: last.Name, Written: last, Complete: last}
 	scope := Scope{Set: NewSet([]*Spec{own}, store.Default{}), Own: own}
 	for _, s := range scope.Change(next, next, true, func(string) bool { return false }).GetSettings() {
 		text += "\n" + s.GetKey() + ": " + s.GetText()

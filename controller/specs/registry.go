@@ -50,7 +50,7 @@ func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Lo
 		if slices.ContainsFunc(all, func(one *Spec) bool { return one.Name == name }) {
 			continue // an earlier release has had the store in between
 		}
-		all = append(all, &Spec{Spec: store.Spec{ID: store.SpecID(name), DroppedGuests: aside.Guests}, Name: name, SetAside: true, Endpoint: aside.Endpoint})
+		all = append(all, &Spec{ID: store.SpecID(name), DroppedGuests: aside.Guests, Name: name, SetAside: true, Endpoint: aside.Endpoint})
 	}
 
 	r.set = NewSet(all, stored.Default)

@@ -215,7 +215,7 @@ func (s *Set) StoredVersionOf(sp *spec.Spec, use Usage) *Spec {
 		return known
 	}
 	if sp.Name == spec.SelftestName {
-		return &Spec{Spec: store.Spec{ID: spec.SelftestName}, Name: sp.Name}
+		return &Spec{ID: spec.SelftestName, Name: sp.Name}
 	}
 	if s.Default.Name == "" { // there is none, or this program cannot read it
 		return s.Default
@@ -223,7 +223,7 @@ func (s *Set) StoredVersionOf(sp *spec.Spec, use Usage) *Spec {
 	if taken := s.takenNames(sp, nil, use); len(taken) > 0 && !taken[0].owner.SetAside {
 		return taken[0].owner
 	}
-	return &Spec{Spec: store.Spec{ID: s.freeID(sp.Name)}, Name: sp.Name}
+	return &Spec{ID: s.freeID(sp.Name), Name: sp.Name}
 }
 
 // freeID returns the id of a new Spec. It depends only on the name, because an operation can store records before an

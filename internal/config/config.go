@@ -37,8 +37,7 @@ type File struct {
 // the caller adds.
 func Read(name string, v any) (*File, error) {
 	data, err := textfile.Read(name)
-	var unknown *textfile.Error
-	if errors.As(err, &unknown) {
+	if unknown, ok := errors.AsType[*textfile.Error](err); ok {
 		f := &File{name: name, broken: true}
 		f.addFault(unknown.Line, textfile.HowToSave)
 		return f, nil

@@ -33,7 +33,7 @@ state: state
 `
 
 func parse(text string) (settings, error) {
-	s := settings{Daemon: config.Daemon{Port: 8400, GossipPort: 7946}}
+	s := settings{Port: 8400, GossipPort: 7946}
 	f := config.Parse("/lab/pve1/agent.yaml", []byte(text), &s)
 	s.Check(f)
 	f.Require("etcd.ca", s.Etcd.CA)
@@ -111,7 +111,7 @@ func TestReadMissingFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(validConfig+"etcd: {ca: x}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := settings{Daemon: config.Daemon{Port: 1, GossipPort: 1}}
+	s := settings{Port: 1, GossipPort: 1}
 	f, err := config.Read(file, &s)
 	if err != nil {
 		t.Fatal(err)

@@ -59,8 +59,7 @@ func Errorf(kind Kind, format string, args ...any) error {
 // KindOf returns the outermost kind of err, or "" if err is nil or has no kind. An error without a
 // kind is either a bug or unclassified.
 func KindOf(err error) Kind {
-	var k Kind
-	if errors.As(err, &k) {
+	if k, ok := errors.AsType[Kind](err); ok {
 		return k
 	}
 	return ""

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -255,9 +256,7 @@ func TestCleanScriptConfirmsThatTheDataIsGone(t *testing.T) {
 	with := func(more map[string]reply) *fakeGuest {
 		g := &fakeGuest{commands: map[string]reply{}}
 		for _, m := range []map[string]reply{base, more} {
-			for k, v := range m {
-				g.commands[k] = v
-			}
+			maps.Copy(g.commands, m)
 		}
 		return g
 	}

@@ -21,8 +21,8 @@ var namedItems = []string{"networks", "hosts", "images", "guests"}
 func keyPath(path string) string {
 	parts := splitKeys(path)
 	for i, part := range parts {
-		if at := strings.IndexByte(part, '['); at >= 0 {
-			parts[i] = part[:at] + "[]"
+		if before, _, ok := strings.Cut(part, "["); ok {
+			parts[i] = before + "[]"
 		}
 	}
 	switch section := parts[0]; {

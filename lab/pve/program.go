@@ -116,8 +116,7 @@ func hostOf(program string) (string, error) {
 // a parameter was wrong.
 func (r *program) errorMessage(err error) string {
 	text := err.Error()
-	var b *fail.BadParams
-	if errors.As(err, &b) {
+	if _, ok := errors.AsType[*fail.BadParams](err); ok {
 		text += r.synopsis
 	}
 	return strings.TrimSuffix(text, "\n") + "\n"

@@ -62,7 +62,7 @@ func adoptImportedVM(l *lab) {
 	l.mustDo(0, "guests", "adopt", "media", "-f", l.spec)
 	l.mustChangeNothing(l.spec)
 	conf := l.confOf("media")
-	for _, line := range strings.Split(before["configuration pve1/117"], "\n") {
+	for line := range strings.SplitSeq(before["configuration pve1/117"], "\n") {
 		if !strings.Contains(conf.text, line) {
 			l.t.Errorf("%q was changed:\n%s", line, conf.text)
 		}

@@ -17,7 +17,7 @@ func (st *State) hostPathVolumes() (all []cluster.PersistentVolume) {
 		if (h.Unused && isCleared) || st.Cluster.Binds(h.Path) || !k3s.CanCheckFolder(h.Path) {
 			continue
 		}
-		all = append(all, cluster.PersistentVolume{Volume: cluster.Volume{Name: h.VolumeName(), Path: h.Path}, Workload: h.Workload, Nodes: []string{h.Node}})
+		all = append(all, cluster.PersistentVolume{Name: h.VolumeName(), Path: h.Path, Workload: h.Workload, Nodes: []string{h.Node}})
 	}
 	return all
 }

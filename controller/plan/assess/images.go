@@ -54,7 +54,7 @@ func imagesOf(st *State) *Images {
 		followsList := c.Entry.Checksums != "" && c.Entry.SHA256 == "" && c.Entry.SHA512 == ""
 		if followsList && c.SHA256 != "" && im.isOnNoHost(c) {
 			// The sizes of the last build are the best estimate for the next.
-			im.gone[name] = &ImageChoice{Entry: c.Entry, Replaces: c.SHA256, Image: records.Image{Bytes: c.Bytes, VirtualBytes: c.VirtualBytes, UnpackedBytes: c.UnpackedBytes}}
+			im.gone[name] = &ImageChoice{Entry: c.Entry, Replaces: c.SHA256, Bytes: c.Bytes, VirtualBytes: c.VirtualBytes, UnpackedBytes: c.UnpackedBytes}
 		}
 	}
 	return im
@@ -67,7 +67,7 @@ func currentBuild(i *spec.Image, present records.Image, disk *homelabv1.Template
 	if disk == nil || explicit || present.Build == disk.GetBuild() {
 		return &ImageChoice{Entry: i, Image: present}
 	}
-	return &ImageChoice{Entry: i, Image: records.Image{VirtualBytes: disk.GetSizeBytes()}, Rebuilt: present.Build != ""}
+	return &ImageChoice{Entry: i, VirtualBytes: disk.GetSizeBytes(), Rebuilt: present.Build != ""}
 }
 
 // Rebuilt reports whether an image's template has been rebuilt since it was last copied.

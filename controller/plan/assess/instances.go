@@ -82,7 +82,7 @@ func listInstances(st *State, h *inventory.Host, found *homelabv1.HostInspection
 
 func instanceOf(on *inventory.Host, vm *homelabv1.VirtualMachine, g *Guest) *Instance {
 	r := &Instance{
-		UnmanagedGuest: UnmanagedGuest{VMID: vm.GetVmid(), Name: vm.GetName()}, Host: on.Name, VM: vm, Guest: g,
+		VMID: vm.GetVmid(), Name: vm.GetName(), Host: on.Name, VM: vm, Guest: g,
 		Runs: vm.GetPower() != homelabv1.Power_POWER_STOPPED && !vm.GetTemplate(), StartsAtBoot: StartsAtBoot(vm), Up: StartDelay(vm),
 		Storages: storagesInUse(vm), Addresses: slices.Clone(vm.GetAddresses()),
 	}

@@ -37,12 +37,12 @@ func findLost(st *State, g *Guest) {
 	shown := xslices.Without(st.Fleet.Lost[name], func(p inventory.Place) bool { return p.Owner.Replaced })
 	switch r := st.Desired.Guests[name]; {
 	case r.UUID != "" && st.Desired.Removed[r.Host]:
-		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation}, Record: r}
+		g.Lost = &LostVM{Guest: name, Host: r.Host, VMID: r.VMID, UUID: r.UUID, Generation: r.Generation, Record: r}
 		g.Record.DataDisks = nil
 		g.Record.Placeholder = records.PlaceholderVM{}
 	case len(shown) > 0:
 		p := shown[0]
-		g.Lost = &LostVM{ReplacedVM: records.ReplacedVM{Guest: name, Host: p.Host, VMID: p.VM.GetVmid(), UUID: p.VM.GetUuid(), Generation: p.Owner.Generation}}
+		g.Lost = &LostVM{Guest: name, Host: p.Host, VMID: p.VM.GetVmid(), UUID: p.VM.GetUuid(), Generation: p.Owner.Generation}
 	default:
 		return
 	}

@@ -154,10 +154,8 @@ func (st *State) IsArchiveInUse() bool {
 	}
 
 	for _, h := range st.Fleet.SortedHosts {
-		for _, vm := range h.Obs.GetVms() {
-			if isBeingRestored(vm) {
-				return true
-			}
+		if slices.ContainsFunc(h.Obs.GetVms(), isBeingRestored) {
+			return true
 		}
 	}
 	return false

@@ -153,7 +153,7 @@ func updateK3sAddresses(p *planner, g *assess.Guest, why string, servers []*asse
 		f.Add(blocker.Skipped("waiting for etcd quorum"))
 	}
 
-	d := Decision{Guest: g, Kind: FollowAddress, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, Details: Details{AwaitGuests: servers}}
+	d := Decision{Guest: g, Kind: FollowAddress, Cause: Unhealthy, Disrupts: RestartsK3s, Reason: why, AwaitGuests: servers}
 	if fact.IsYes(p.Node(g).GetReady()) {
 		d.Cause = AddressChanged
 	}

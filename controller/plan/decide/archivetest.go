@@ -83,7 +83,7 @@ func newTest(p *planner, g *assess.Guest, history records.TestHistory) Decision 
 		reason = fmt.Sprintf("%s in the backup from %s ago on %s; this takes about %s",
 			human.Abbreviate(names, 5), human.Span(p.Now.Sub(a.GetAt().AsTime())), parse.Storage(a.GetVolid()), estimateRead(a.GetBytes()))
 	}
-	return Decision{Guest: g, Kind: Test, Cause: Requested, Reason: reason, Details: Details{Files: files, Tests: tests}}
+	return Decision{Guest: g, Kind: Test, Cause: Requested, Reason: reason, Files: files, Tests: tests}
 }
 
 // noteTest says which volumes are not read, and which failures are accepted.

@@ -44,7 +44,7 @@ func initCluster(p *planner, nodes []*assess.Guest) (*assess.Guest, blocker.Reas
 			continue
 		}
 
-		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", Details: Details{AwaitGuests: unchecked}}
+		d := Decision{Guest: g, Kind: Init, Cause: Missing, Reason: "first server: creates the cluster", AwaitGuests: unchecked}
 		switch {
 		case from != nil:
 			d.Kind = Restore

@@ -60,7 +60,7 @@ func createGuest(p *planner, g *assess.Guest) {
 	warnOfUSB(p, g)
 
 	returning := growReturningDisks(p, g, diskReturn(p, g, c.Slots))
-	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Details: Details{Needs: needs, Creation: c, Return: returning}})
+	d := p.add(Decision{Guest: g, Kind: Create, Cause: cause, Needs: needs, Creation: c, Return: returning})
 	if !g.Want.IsStandby() {
 		d.Starts = g.VM.GetPower() != homelabv1.Power_POWER_RUNNING
 		d.Boots = decideBoot(p, g)
@@ -246,7 +246,7 @@ func rollBackGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if reason.Blocks() {
 		p.block(g, RollBack, reason)
 	} else {
-		p.add(Decision{Guest: g, Kind: RollBack, Cause: Interrupted, Details: Details{Intent: g.Abandoned}})
+		p.add(Decision{Guest: g, Kind: RollBack, Cause: Interrupted, Intent: g.Abandoned})
 	}
 	return reason
 }
@@ -278,7 +278,7 @@ func rollBackTemplate(p *planner, open *assess.Intent, cause Cause) *Decision {
 	case !p.Images.CanRollBack(open):
 		p.noteHost(open.Host.Name, blocker.Busy(fmt.Sprintf("a task may still be running on template %d", id.GetVmid())))
 	case !p.policy.omits(cause):
-		p.shared[key] = p.add(Decision{Kind: RollBack, Cause: cause, Details: Details{Intent: open}})
+		p.shared[key] = p.add(Decision{Kind: RollBack, Cause: cause, Intent: open})
 	}
 	return p.shared[key]
 }

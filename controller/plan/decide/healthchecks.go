@@ -231,7 +231,7 @@ func verifyGuest(p *planner, g *assess.Guest, cause Cause) {
 
 func verifyCluster(p *planner, g *assess.Guest, cause Cause) {
 	if server := clusterVerifier(p, g); server != nil && !p.has(g, VerifyCluster) {
-		p.add(Decision{Guest: g, Kind: VerifyCluster, Cause: cause, Details: Details{Via: server}})
+		p.add(Decision{Guest: g, Kind: VerifyCluster, Cause: cause, Via: server})
 	}
 }
 
@@ -293,6 +293,6 @@ func checkSoakObservable(g *assess.Guest) blocker.Reason {
 // awaitSoak makes the decisions of a kind wait for the soak of a guest. g may be nil.
 func awaitSoak(p *planner, g *assess.Guest, precedes Kind) {
 	if g != nil && !p.has(g, Soak) {
-		p.add(Decision{Guest: g, Kind: Soak, Cause: Interrupted, Details: Details{Precedes: precedes}})
+		p.add(Decision{Guest: g, Kind: Soak, Cause: Interrupted, Precedes: precedes})
 	}
 }

@@ -91,7 +91,7 @@ func fetchImage(p *planner, h *inventory.Host, c *assess.ImageChoice) []*Decisio
 		}
 
 		work := &ImageWork{ImageChoice: c, Missing: !c.Old && !newest, Newest: newest}
-		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Details: Details{Host: h, Image: work}})
+		p.shared[key] = p.add(Decision{Kind: Fetch, Cause: Missing, Reason: reason, Host: h, Image: work})
 	}
 	return []*Decision{p.shared[key]}
 }
@@ -101,7 +101,7 @@ func fetchFromTemplate(p *planner, h *inventory.Host, work ImageWork, cause Caus
 	once := func(to *inventory.Host, work ImageWork, reason string, needs ...*Decision) *Decision {
 		key := work.FetchID(to.Name)
 		if p.shared[key] == nil {
-			p.shared[key] = p.add(Decision{Kind: Fetch, Cause: cause, Reason: reason, Details: Details{Host: to, Image: &work, Needs: needs}})
+			p.shared[key] = p.add(Decision{Kind: Fetch, Cause: cause, Reason: reason, Host: to, Image: &work, Needs: needs})
 		}
 		return p.shared[key]
 	}
@@ -266,7 +266,7 @@ func fetchImageToHost(p *planner, h *inventory.Host, c *assess.ImageChoice, newe
 		}
 		c = wanted
 	}
-	p.add(Decision{Kind: Fetch, Cause: Requested, Reason: reason, Details: Details{Host: h, Image: &ImageWork{ImageChoice: c, Newest: newest}}})
+	p.add(Decision{Kind: Fetch, Cause: Requested, Reason: reason, Host: h, Image: &ImageWork{ImageChoice: c, Newest: newest}})
 }
 
 // pruneImages removes the image files that no guest uses and the Spec does not name, and their templates if those have
@@ -307,7 +307,7 @@ func prunableHosts(p *planner) (hosts []*inventory.Host) {
 }
 
 func addPruning(p *planner, h *inventory.Host, what Pruning, reason string, first []*Decision) {
-	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Details: Details{Host: h, Pruning: &what, Needs: first}})
+	p.add(Decision{Kind: Prune, Cause: Requested, Reason: reason, Host: h, Pruning: &what, Needs: first})
 }
 
 // pruneFiles removes a host's unneeded image files and incomplete downloads. An incomplete download beside a complete

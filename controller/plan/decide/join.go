@@ -96,7 +96,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 	var joins []*Decision
 	for _, g := range guests {
 		if p.has(g, SetAside) {
-			joins = append(joins, &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as a new node", Details: Details{Joining: &Joining{}}})
+			joins = append(joins, &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as a new node", Joining: &Joining{}})
 			continue
 		}
 		if p.ClusterExists && awaitQuorum(p, g) {
@@ -133,7 +133,7 @@ func joinAll(p *planner, guests []*assess.Guest) {
 		}
 
 		if d.Departure != nil && d.Departure.Votes() && servers > 1 { // etcd accepts no new server while any voter is down
-			p.add(Decision{Guest: g, Kind: RemoveStaleNode, Cause: Missing, Details: Details{Departure: d.Departure}})
+			p.add(Decision{Guest: g, Kind: RemoveStaleNode, Cause: Missing, Departure: d.Departure})
 		}
 		if hasOldClusterData(g) && !p.has(g, SetAside) && (!hasVote(p, g) || d.Departure != nil) {
 			p.add(Decision{Guest: g, Kind: Clean, Cause: Interrupted})
@@ -158,7 +158,7 @@ func foreignLearner(p *planner, joins []*Decision) *homelabv1.EtcdMember {
 
 // newJoinDecision returns the decision to join a guest. stale is what an earlier VM of it left in the cluster, or nil.
 func newJoinDecision(p *planner, g *assess.Guest, stale *cluster.Removal) *Decision {
-	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as worker", Details: Details{Joining: &Joining{}}}
+	d := &Decision{Guest: g, Kind: Join, Cause: Missing, Reason: "as worker", Joining: &Joining{}}
 	if g.Want.IsServer() {
 		d.Reason = "as server"
 		d.Joining.Votes = g.Record.Lifecycle().InCluster() && hasVote(p, g) && stale == nil

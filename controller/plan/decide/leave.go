@@ -216,7 +216,7 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 			return blocker.Reason{}
 		}
 	}
-	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Details: Details{Departure: decideDeparture(p, g, l, requested)}})
+	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s, Departure: decideDeparture(p, g, l, requested)})
 	return blocker.Reason{}
 }
 
@@ -250,7 +250,7 @@ func removeUnreachable(p *planner, g *assess.Guest, why string) blocker.Reason {
 		p.note(g, blocker.Warning(why+"; k3s may still be running, and may try to join as a new node when the host returns"))
 	}
 	removal := &NodeRemoval{Removal: l, Via: server, Reason: requested}
-	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Details: Details{Departure: removal}})
+	p.add(Decision{Guest: assess.AsRecorded(g), Kind: Remove, Cause: Requested, Departure: removal})
 	return blocker.Reason{}
 }
 
@@ -280,7 +280,7 @@ func rejoinGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 	addReinstallCheck(p, g)
 	p.add(Decision{Guest: g, Kind: Remove, Cause: Requested, Disrupts: RestartsK3s,
-		Startup: Startup{Rejoin: "as a new node"}, Details: Details{Departure: decideDeparture(p, g, l, requested)}})
+		Rejoin: "as a new node", Departure: decideDeparture(p, g, l, requested)})
 	return blocker.Reason{}
 }
 

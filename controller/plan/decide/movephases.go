@@ -81,7 +81,7 @@ func restoreOnTarget(p *planner, g *assess.Guest, archive *homelabv1.Archive) bl
 	next := assess.Migrated(g)
 	next.VMID = vmid
 	text := fmt.Sprintf("VM %d on %s, from %s", vmid, human.Enumerate(restore.GetStorages()), archive.GetVolid())
-	p.add(Decision{Guest: next, Kind: RestoreVM, Cause: SpecChanged, Reason: text, Details: Details{VMRestore: restore, MoveTo: g.Target}})
+	p.add(Decision{Guest: next, Kind: RestoreVM, Cause: SpecChanged, Reason: text, VMRestore: restore, MoveTo: g.Target})
 	return blocker.Reason{}
 }
 
@@ -115,7 +115,7 @@ func retireOriginal(p *planner, g *assess.Guest) blocker.Reason {
 		keepBackupJob(p, jobs[i], nil)
 	}
 	text := fmt.Sprintf("VM %d no longer starts at boot, and its copy on %s becomes the guest", g.VMID, g.Target.Name)
-	p.add(Decision{Guest: g, Kind: Retire, Cause: SpecChanged, Reason: text, Details: Details{MoveTo: g.Target, Needs: slices.Clone(p.result.Decisions)}})
+	p.add(Decision{Guest: g, Kind: Retire, Cause: SpecChanged, Reason: text, MoveTo: g.Target, Needs: slices.Clone(p.result.Decisions)})
 	return blocker.Reason{}
 }
 

@@ -84,7 +84,7 @@ func uncordonLeftover(p *planner, g *assess.Guest, kind Kind) bool {
 	}
 	server := serverForUncordon(p, g)
 	if server != nil {
-		p.add(Decision{Guest: g, Kind: kind, Cause: Interrupted, Details: Details{Via: server}})
+		p.add(Decision{Guest: g, Kind: kind, Cause: Interrupted, Via: server})
 	}
 	return server != nil
 }
@@ -161,7 +161,7 @@ func labelNode(p *planner, g *assess.Guest, cause Cause) {
 		return
 	}
 	if server := serverForLabels(p); server != nil {
-		p.add(Decision{Guest: g, Kind: Label, Cause: cause, Details: Details{Via: server, Changes: changes}})
+		p.add(Decision{Guest: g, Kind: Label, Cause: cause, Via: server, Changes: changes})
 	} else {
 		p.note(g, blocker.Skipped("labels and taints are postponed, because no server responds"))
 	}

@@ -66,5 +66,5 @@ func snapshotBeforeDeletes(p *planner) {
 		p.noteFleet(blocker.Warning("no etcd snapshot is taken before these objects are deleted: " + obstacle.Headline()))
 		return
 	}
-	p.add(Decision{Kind: Snapshot, Cause: SpecChanged, Reason: "of etcd, before objects are deleted", Details: Details{Via: server}})
+	p.add(Decision{Kind: Snapshot, Cause: SpecChanged, Reason: "of etcd, before objects are deleted", Via: server})
 }

@@ -72,7 +72,7 @@ func startForSnapshot(p *planner, g *assess.Guest) {
 	start.Reason = "to take a new etcd snapshot"
 	start.Rejoin = readyAgain
 	if g.Record.Cordoned && !p.CordonedByOthers(g) {
-		p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Details: Details{Via: g}})
+		p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Via: g})
 	}
 
 	first := blocker.Info("the recreation was interrupted; the server starts first, because its disk may have newer data than the snapshot").With(fromEarlier)
@@ -192,7 +192,7 @@ func uncordonOnlyServer(p *planner) {
 		return
 	}
 
-	p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Details: Details{Via: g}})
+	p.add(Decision{Guest: g, Kind: Uncordon, Cause: Interrupted, Via: g})
 	if !p.policy.heal {
 		awaitWorkloads(p, g, Interrupted)
 	}
@@ -220,7 +220,7 @@ func awaitWorkers(p *planner, restore *Decision) {
 		if p.has(g, Recreate) {
 			reason = "as worker; later, wait for it to connect to the new server"
 		}
-		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Requested, Reason: reason, Details: Details{Needs: []*Decision{restore}}})
+		p.add(Decision{Guest: g, Kind: AwaitReady, Cause: Requested, Reason: reason, Needs: []*Decision{restore}})
 	}
 }
 

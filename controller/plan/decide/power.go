@@ -30,7 +30,7 @@ func startIfPossible(p *planner, g *assess.Guest, cause Cause, reason string) {
 
 // wakeGuest adds a decision of the kind Start, Resume, Reset or RestartK3s.
 func wakeGuest(p *planner, g *assess.Guest, kind Kind, cause Cause, reason string) *Decision {
-	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Startup: Startup{Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)}})
+	return p.add(Decision{Guest: g, Kind: kind, Cause: cause, Reason: reason, Starts: true, Boots: kind != RestartK3s && decideBoot(p, g)})
 }
 
 // decideBoot reports whether the plan waits for the guest's boot. The agent cannot see the boot of an adopted guest
@@ -69,7 +69,7 @@ func awaitBoot(p *planner, g *assess.Guest) *Decision {
 	case g.Host.JustBooted():
 		reason = "the host has just booted" + waits
 	}
-	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Startup: Startup{Boots: true}})
+	return p.add(Decision{Guest: g, Kind: Boot, Cause: Unhealthy, Reason: reason, Boots: true})
 }
 
 // startDroppedVoters starts servers that left the Spec and went down with their hosts, as far as the quorum needs them.
@@ -193,7 +193,7 @@ func stopAll(p *planner) {
 
 	snapshotBeforePause(p)
 	for _, g := range stop {
-		p.add(Decision{Guest: g, Kind: Stop, Cause: AllGuests, Disrupts: StopsVM, Reason: requested, Details: Details{PausesCluster: true}})
+		p.add(Decision{Guest: g, Kind: Stop, Cause: AllGuests, Disrupts: StopsVM, Reason: requested, PausesCluster: true})
 	}
 	p.noteFleet(blocker.Info("the guests remain stopped until the next apply, or until their host boots").With(remediation.Start.To("to start them in order", "--all")))
 }
@@ -235,7 +235,7 @@ func snapshotBeforePause(p *planner) {
 			if via, full := serverWithRoom(p, s); full.Blocks() {
 				p.noteFleet(blocker.Warning("no etcd snapshot is taken first, because " + full.Headline()))
 			} else {
-				p.add(Decision{Kind: Snapshot, Cause: AllGuests, Reason: "of etcd, before the cluster stops", Details: Details{Via: via}})
+				p.add(Decision{Kind: Snapshot, Cause: AllGuests, Reason: "of etcd, before the cluster stops", Via: via})
 			}
 			return
 		}

@@ -38,7 +38,7 @@ func pruneArchives(p *planner, op assess.Operation) {
 
 		for _, h := range p.Fleet.SortedHosts {
 			if pruning := byHost[h]; len(pruning.GetDeletes())+len(pruning.GetReleases()) > 0 && !h.Blocked.Blocks() {
-				p.add(Decision{Kind: PruneArchives, Cause: Cleanup, Reason: describePruning(pruning, j), Details: Details{Host: h, ArchivePruning: pruning}})
+				p.add(Decision{Kind: PruneArchives, Cause: Cleanup, Reason: describePruning(pruning, j), Host: h, ArchivePruning: pruning})
 			}
 		}
 	}

@@ -63,11 +63,11 @@ func deferChanges(p *planner, g *assess.Guest) {
 		d.Changes = first
 		d.Recovery = BeforeRecovery
 		if len(later) > 0 {
-			p.record(&Decision{Guest: g, Kind: Change, Cause: d.Cause, Recovery: AfterRecovery, Details: Details{Changes: later}})
+			p.record(&Decision{Guest: g, Kind: Change, Cause: d.Cause, Recovery: AfterRecovery, Changes: later})
 		}
 	}
 	if len(mounts) > 0 {
-		p.record(&Decision{Guest: g, Kind: Mount, Cause: Missing, Recovery: AfterRecovery, Startup: Startup{Mounts: mounts}})
+		p.record(&Decision{Guest: g, Kind: Mount, Cause: Missing, Recovery: AfterRecovery, Mounts: mounts})
 	}
 }
 

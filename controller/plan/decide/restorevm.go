@@ -75,7 +75,7 @@ func newVMRestore(p *planner, g *assess.Guest) (Decision, blocker.Reason) {
 	}
 
 	text := fmt.Sprintf("VM %d on %s, from %s", next.VMID, human.Enumerate(restore.GetStorages()), p.DescribeArchive(g))
-	return Decision{Guest: next, Kind: RestoreVM, Cause: Missing, Reason: text, Details: Details{VMRestore: restore}}, reason
+	return Decision{Guest: next, Kind: RestoreVM, Cause: Missing, Reason: text, VMRestore: restore}, reason
 }
 
 func warnOfVMRestore(p *planner, g *assess.Guest) {

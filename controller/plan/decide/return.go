@@ -34,7 +34,7 @@ func returnToService(p *planner, op assess.Operation) {
 func revertSettings(p *planner, g *assess.Guest, old *homelabv1.Hardware) {
 	changes := change.Revert(old, g.VM.GetHardware())
 	if len(changes) > 0 && g.Situation == assess.Stopped && !checkChangeable(p, g).Blocks() {
-		p.add(Decision{Guest: g, Kind: Change, Cause: Interrupted, Details: Details{Changes: changes}})
+		p.add(Decision{Guest: g, Kind: Change, Cause: Interrupted, Changes: changes})
 	}
 }
 

@@ -29,7 +29,7 @@ func TestLedgerRefusesAnUnsafeDecisionThatNoRuleHasChecked(t *testing.T) {
 	})
 
 	p.add(Decision{Kind: Stop, Disrupts: StopsVM, Guest: &assess.Guest{Name: "web", Want: &spec.Guest{Host: "pve1"}}})
-	p.add(Decision{Kind: Reboot, Details: Details{Host: p.Fleet.Hosts["pve1"]}})
+	p.add(Decision{Kind: Reboot, Host: p.Fleet.Hosts["pve1"]})
 
 	if !p.isIdle() {
 		t.Errorf("decisions = %v, want only blocked ones", p.result.Decisions)

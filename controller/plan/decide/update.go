@@ -49,7 +49,7 @@ func updateGuests(p *planner, op assess.Operation) {
 func downloadUpdates(p *planner, op assess.Operation) {
 	for _, g := range inUpdateOrder(p, op) {
 		if pk := p.Packages(g); assess.HasUpdates(pk) && !checkGuestUpdate(p, g, op, false).Blocks() {
-			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: countText(pk), Details: Details{Packages: pk}})
+			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: countText(pk), Packages: pk})
 		}
 	}
 	for _, host := range op.Maintenance.Hosts {
@@ -57,7 +57,7 @@ func downloadUpdates(p *planner, op assess.Operation) {
 		pk := p.Desired.Inspection.Hosts[host].GetPackages()
 		ready := h != nil && h.Obs != nil && !h.CheckWritable().Blocks()
 		if ready && assess.HasUpdates(pk) && !checkPackageInstall(pk).Blocks() {
-			p.add(Decision{Kind: HostDownload, Cause: Requested, Reason: countText(pk), Details: Details{Host: h, Packages: pk}})
+			p.add(Decision{Kind: HostDownload, Cause: Requested, Reason: countText(pk), Host: h, Packages: pk})
 		}
 	}
 }
@@ -93,9 +93,9 @@ func installUpdates(p *planner, guests []*assess.Guest, op assess.Operation, res
 
 		installs = true
 		if assess.HasUpdates(pk) && !op.Maintenance.Downloaded {
-			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: "before anything is installed", Details: Details{Packages: pk}})
+			p.add(Decision{Guest: g, Kind: Download, Cause: Requested, Reason: "before anything is installed", Packages: pk})
 		}
-		d := Decision{Guest: g, Kind: Install, Cause: Requested, Reason: packagesText(pk), Details: Details{Packages: pk}}
+		d := Decision{Guest: g, Kind: Install, Cause: Requested, Reason: packagesText(pk), Packages: pk}
 		if !restarts {
 			p.add(d)
 			continue
@@ -362,7 +362,7 @@ func removeKernelsOf(p *planner, g *assess.Guest, kernels []string) {
 func kernelRemoval(kind Kind, kernels []string) Decision {
 	return Decision{
 		Kind: kind, Cause: Requested, Reason: "remove kernel " + human.Enumerate(kernels) + ", if no longer needed after the update",
-		Details: Details{Packages: &homelabv1.Packages{UnneededKernels: slices.Clone(kernels)}},
+		Packages: &homelabv1.Packages{UnneededKernels: slices.Clone(kernels)},
 	}
 }
 

@@ -131,7 +131,7 @@ func prepareCopies(p *planner, all []fileWork) (copies []Decision, _ blocker.Rea
 		}
 		reason := fmt.Sprintf("%s from %s of %s (%s ago) on %s; %s",
 			names, what, p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), estimateCopy(g, b))
-		copies = append(copies, Decision{Guest: g, Kind: CopyFiles, Cause: Requested, Reason: reason, Details: Details{Files: files}})
+		copies = append(copies, Decision{Guest: g, Kind: CopyFiles, Cause: Requested, Reason: reason, Files: files})
 	}
 	return copies, blocker.Reason{}
 }

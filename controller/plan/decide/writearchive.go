@@ -27,7 +27,7 @@ func backUpGuests(p *planner, req *assess.ArchiveRequest) {
 			continue
 		}
 
-		d := p.add(Decision{Guest: g, Kind: BackUp, Cause: Requested, Reason: "to " + storage, Details: Details{Host: h, Storage: storage, Needs: before[h]}})
+		d := p.add(Decision{Guest: g, Kind: BackUp, Cause: Requested, Reason: "to " + storage, Host: h, Storage: storage, Needs: before[h]})
 		before[h] = []*Decision{d}
 	}
 }

@@ -45,9 +45,7 @@ func (w *World) updateK3s(s *homelabv1.Step, vm *VM, interrupted bool, how Outco
 	}
 
 	config := map[string]string{}
-	for key, value := range m.Config {
-		config[key] = value
-	}
+	maps.Copy(config, m.Config)
 	for _, c := range s.GetChanges() {
 		if parsed := setting.Parse(c); parsed.Is(setting.K3sConfig) {
 			key := parsed.Option

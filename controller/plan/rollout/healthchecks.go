@@ -89,7 +89,7 @@ func (hc *healthChecks) awaitDueChecks(q *queue, t *Task) {
 
 	checked := slices.ContainsFunc(hc.since, func(c *Task) bool { return c.Kind == decide.VerifyCluster })
 	if t.HealthCheck.Via != nil && !checked {
-		first := decide.Decision{Guest: t.Guest, Kind: decide.VerifyCluster, Details: decide.Details{Via: t.HealthCheck.Via, Precedes: t.Kind}}
+		first := decide.Decision{Guest: t.Guest, Kind: decide.VerifyCluster, Via: t.HealthCheck.Via, Precedes: t.Kind}
 		if !mayFixCheck(t, &first) {
 			hc.addCheck(q, first)
 		}

@@ -25,7 +25,7 @@ func (in *interruptions) orderTask(q *queue, t *Task) {
 	if last := in.last; last != nil {
 		g := last.Outcome()
 		if needsSoak(q.st, last) {
-			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Details: decide.Details{Precedes: t.Kind}}})
+			q.push(&Task{Decision: &decide.Decision{Guest: g, Kind: decide.Soak, Precedes: t.Kind}})
 		}
 		t.await(q.last[g.Name], Done)
 	}

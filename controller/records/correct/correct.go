@@ -30,7 +30,7 @@ type Result struct {
 
 // FromMarks corrects want.Guests, in place, from the VMs with our verified mark. It skips the guests of other Specs.
 func FromMarks(want assess.Desired, seen assess.Observed, now time.Time) Result {
-	c := &markCorrector{want: want, seen: seen, marked: markedVMs(want, seen), Result: Result{HostsToProbe: map[string]bool{}}}
+	c := &markCorrector{want: want, seen: seen, marked: markedVMs(want, seen), HostsToProbe: map[string]bool{}}
 	c.correctNames()
 	st := assess.Of(want, seen, now)
 	c.correctSpecGuests(st)

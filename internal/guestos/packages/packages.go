@@ -6,6 +6,7 @@ import (
 	"embed"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -35,10 +36,8 @@ type output map[string]k3s.Section
 // parseOutput returns an error unless the script got as far as the end of one of the sections.
 func parseOutput(out []byte, oneOf ...string) (output, error) {
 	o := output(k3s.ParseSections(out))
-	for _, name := range oneOf {
-		if o.has(name) {
-			return o, nil
-		}
+	if slices.ContainsFunc(oneOf, o.has) {
+		return o, nil
 	}
 	return nil, fmt.Errorf("the output of a script is incomplete: it has no section %s", oneOf[0])
 }

@@ -166,7 +166,7 @@ func (p *peers) update(n *memberlist.Node, message string) {
 		return
 	}
 	if m == nil {
-		m = &member{Peer: Peer{Name: name, Role: role}}
+		m = &member{Name: name, Role: role}
 		p.members[n.Name] = m
 	}
 

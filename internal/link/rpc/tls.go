@@ -478,8 +478,7 @@ func (s *clientCreds) explainPeerError(at string, err error) error {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s but is %s: another machine has its address; %s", at, want, who, inspectHint)
 	}
 
-	var verify *tls.CertificateVerificationError
-	if errors.As(err, &verify) {
+	if verify, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return errdefs.Errorf(errdefs.ErrDenied, "%s should be %s, but its certificate is not accepted: %w; %s", at, want, verify.Err, inspectHint)
 	}
 	return nil

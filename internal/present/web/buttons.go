@@ -48,7 +48,7 @@ func (r *report) buttonFor(p problem.Problem, fix remediation.Fix) *button {
 	case fix.Command == remediation.Resume:
 		return r.resumeButton(p, fix)
 	case fix.Command == remediation.Snapshots:
-		return &button{link: link{Text: labelOf(fix, "Choose a snapshot"), Href: withSpecParam("/snapshots", fix.Spec)}}
+		return &button{Text: labelOf(fix, "Choose a snapshot"), Href: withSpecParam("/snapshots", fix.Spec)}
 	case p.Kind == problem.VMBackupsStopped:
 		return r.backupJobButton(p.Subject.Host)
 	}
@@ -57,7 +57,7 @@ func (r *report) buttonFor(p problem.Problem, fix remediation.Fix) *button {
 	if !ok {
 		return nil
 	}
-	return &button{link: link{Text: labelOf(fix, a.text()), Href: "/plan?" + a.query().Encode()}}
+	return &button{Text: labelOf(fix, a.text()), Href: "/plan?" + a.query().Encode()}
 }
 
 // backupJobButton leads to Proxmox, because the job and its storage can only be repaired there.
@@ -67,12 +67,12 @@ func (r *report) backupJobButton(host string) *button {
 	if page == "" {
 		return nil
 	}
-	return &button{link: link{Text: "Check the job in Proxmox", Href: page}, IsExternal: true}
+	return &button{Text: "Check the job in Proxmox", Href: page, IsExternal: true}
 }
 
 // resumeButton returns nil if hlctl resume would now act on another problem, or if the dashboard has no question for this one.
 func (r *report) resumeButton(p problem.Problem, fix remediation.Fix) *button {
-	b := &button{link: link{Text: labelOf(fix, "Dismiss the warning"), Post: "/resume?problem=" + url.QueryEscape(string(p.ID()))}}
+	b := &button{Text: labelOf(fix, "Dismiss the warning"), Post: "/resume?problem=" + url.QueryEscape(string(p.ID()))}
 	if names := fix.Names(); len(names) > 0 {
 		b.Guest = names[0]
 	}

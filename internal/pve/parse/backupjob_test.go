@@ -64,7 +64,7 @@ func TestResultOfABackupTask(t *testing.T) {
 		"a storage, for another VM":  {"task-unmounted.log", "200", unmounted, 201, unmounted, false},
 	} {
 		log := parse.VzdumpLog(readBackupFile(t, c.log))
-		failure, concerned := log.ResultFor(c.vmid, parse.EndedTask{UPID: parse.UPID{ID: c.id}, Status: c.status})
+		failure, concerned := log.ResultFor(c.vmid, parse.EndedTask{ID: c.id, Status: c.status})
 		expect.Equal(t, name+": storage", log.Storage, "nas")
 		expect.Equal(t, name+": error", failure, c.want)
 		expect.Equal(t, name+": concerned", concerned, c.concerned)

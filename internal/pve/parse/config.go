@@ -420,9 +420,7 @@ func parseMebibytes(s string, def int64) int64 {
 // start.
 func (c *Config) AtNextStart() *Config {
 	next := &Config{Main: Section{Keys: map[string]string{}}, Digest: c.Digest}
-	for k, v := range c.Main.Keys {
-		next.Main.Keys[k] = v
-	}
+	maps.Copy(next.Main.Keys, c.Main.Keys)
 	for _, k := range c.PendingDeletions() {
 		delete(next.Main.Keys, k)
 	}

@@ -70,7 +70,7 @@ func VolumeName(volid string) string { return volid[strings.LastIndexAny(volid, 
 // Base returns the name of a linked clone's base volume (base-9-disk-0.raw), or "" if volid is not
 // a linked clone.
 func Base(volid string) string {
-	for _, part := range strings.Split(strings.TrimPrefix(volid, Storage(volid)+":"), "/") {
+	for part := range strings.SplitSeq(strings.TrimPrefix(volid, Storage(volid)+":"), "/") {
 		if strings.HasPrefix(part, "base-") && part != path.Base(volid) {
 			return part
 		}

@@ -127,7 +127,7 @@ func (s *scanner) addDevices(h *header, data []byte) error {
 		names[string(name)] = true
 
 		clusters := countClusters(int64(d.Size))
-		s.devices[id] = &device{disk: disk{Name: string(name), Size: int64(d.Size)}, seen: make([]uint64, clusters/64+1)}
+		s.devices[id] = &device{Name: string(name), Size: int64(d.Size), seen: make([]uint64, clusters/64+1)}
 		s.missing += clusters
 	}
 	return nil

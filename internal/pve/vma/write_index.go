@@ -57,7 +57,7 @@ func WriteIndex(out io.Writer, file io.Reader, isZstd bool, key string) error {
 	if err != nil {
 		return err
 	}
-	w := &indexWriter{directory: directory{Version: indexVersion, Key: key, IsZstd: isZstd}, out: out, encoder: encoder}
+	w := &indexWriter{Version: indexVersion, Key: key, IsZstd: isZstd, out: out, encoder: encoder}
 	content, err := newSplitter(file, w)
 	if err != nil {
 		return err

@@ -61,7 +61,7 @@ func (e *apiError) Error() string {
 
 // apiFailure returns an answer of the API other than success.
 func apiFailure(code int, reason, message string) error {
-	return &apiError{status: status{Code: code, Reason: reason, Message: message}}
+	return &apiError{Code: code, Reason: reason, Message: message}
 }
 
 // hasCode reports whether err is an answer of the API with that HTTP status.
@@ -273,7 +273,7 @@ func (k *kube) call(ctx context.Context, method, path string, body any) ([]byte,
 		case strings.Contains(s, "deadline") || strings.Contains(s, "Timeout"):
 			text = "Unable to connect to the server: net/http: TLS handshake timeout"
 		}
-		return nil, &apiError{refused: true, status: status{Message: text}}
+		return nil, &apiError{refused: true, Message: text}
 	}
 
 	if code >= 400 {

@@ -25,7 +25,7 @@ func mustDecode[T any](t *testing.T, text string) T {
 }
 
 func newShop(t *testing.T) *shop {
-	s := &shop{t: t, cluster: cluster{now: time.Unix(1e9, 0)}}
+	s := &shop{t: t, now: time.Unix(1e9, 0)}
 	for _, name := range []string{"a", "b"} {
 		n := node{Meta: meta{Name: name, UID: name, Labels: map[string]string{"name": name, "os": "linux"}}}
 		n.Status.Conditions = []condition{{Type: "Ready", Status: "True"}}

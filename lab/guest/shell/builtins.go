@@ -300,8 +300,7 @@ func openFile(v interface {
 	f, err := v.OpenFile(name, flag, perm)
 	if err != nil {
 		// The interpreter knows only an unwrapped PathError as no fatal error.
-		var pe *fs.PathError
-		if errors.As(err, &pe) {
+		if pe, ok := errors.AsType[*fs.PathError](err); ok {
 			return nil, pe
 		}
 		return nil, err

@@ -48,7 +48,7 @@ func withOptions(spec string, run func(context.Context, *Call, options) int) Too
 // option is an error, so a tool never quietly ignores what it does not know.
 func parseOptions(args []string, spec string) (options, error) {
 	takes := map[string]bool{}
-	for _, s := range strings.Fields(spec) {
+	for s := range strings.FieldsSeq(spec) {
 		name, val := strings.CutSuffix(s, ":")
 		takes[name] = val
 	}

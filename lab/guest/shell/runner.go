@@ -115,8 +115,7 @@ func (k Killed) Error() string { return "killed by signal " + strconv.Itoa(int(k
 // SignalExitCode returns the exit code of a program whose ctx has ended: 128 + the
 // signal, SIGTERM when nothing else is known.
 func SignalExitCode(ctx context.Context) int {
-	var k Killed
-	if errors.As(context.Cause(ctx), &k) {
+	if k, ok := errors.AsType[Killed](context.Cause(ctx)); ok {
 		return 128 + int(k)
 	}
 	return 143

@@ -168,8 +168,7 @@ func (c *Call) Refuse(what string) int {
 
 // errorText returns an error's text as a C program would print it.
 func errorText(err error) string {
-	var pe *fs.PathError
-	if errors.As(err, &pe) {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err
 	}
 

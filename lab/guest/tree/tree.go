@@ -223,8 +223,7 @@ func pathError(op, name string, err error) error {
 	for errors.As(err, &pe) {
 		err = pe.Err
 	}
-	var le *os.LinkError
-	if errors.As(err, &le) {
+	if le, ok := errors.AsType[*os.LinkError](err); ok {
 		err = le.Err
 	}
 	return &fs.PathError{Op: op, Path: name, Err: err}

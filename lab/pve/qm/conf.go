@@ -59,8 +59,8 @@ func parseConf(vmid string, data []byte) *conf {
 		descr = nil
 	}
 
-	lines := strings.Split(string(data), "\n")
-	for _, line := range lines {
+	lines := strings.SplitSeq(string(data), "\n")
+	for line := range lines {
 		switch {
 		case strings.TrimSpace(line) == "":
 		case strings.EqualFold(strings.TrimSpace(line), "[PENDING]"):

@@ -16,7 +16,7 @@ func zvolReservation(size int64) int64 { return size + size/64 + 2<<20 }
 // zfs knows the holds of snapshots. The lab has no snapshot of ZFS without one.
 func (r *Storages) zfs(args []string) error {
 	if datasets, ok := strings.CutPrefix(strings.Join(args, " "), "list -Hp -r -t snapshot -o name,userrefs "); ok {
-		for _, dataset := range strings.Fields(datasets) {
+		for dataset := range strings.FieldsSeq(datasets) {
 			if held := r.heldSnapshot(dataset); held != "" {
 				r.Printf("%s\t1\n", held)
 			}

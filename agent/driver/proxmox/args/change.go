@@ -322,7 +322,7 @@ type properties struct {
 
 func newProperties(text string) *properties {
 	p := &properties{values: map[string]string{}}
-	for _, part := range strings.Split(text, ",") {
+	for part := range strings.SplitSeq(text, ",") {
 		name, value, named := strings.Cut(part, "=")
 		if !named {
 			name = ""

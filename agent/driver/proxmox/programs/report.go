@@ -73,11 +73,11 @@ func Progress(phase, text string, limit time.Duration) *homelabv1.Event {
 // lastProgress returns the latest progress of a disk copy from an output file, or "".
 func lastProgress(path string) string {
 	lines := strings.Split(strings.TrimRight(readEnd(path, 4096), "\n"), "\n")
-	for i := len(lines) - 1; i >= 0; i-- {
-		if done, whole, percent, ok := parse.Progress(lines[i]); ok {
+	for _, line := range slices.Backward(lines) {
+		if done, whole, percent, ok := parse.Progress(line); ok {
 			return fmt.Sprintf("copied %s of %s (%.0f%%)", done, whole, percent)
 		}
-		if percent, ok := parse.RestoreProgress(lines[i]); ok {
+		if percent, ok := parse.RestoreProgress(line); ok {
 			return fmt.Sprintf("restored %d%% of the backup", percent)
 		}
 	}
