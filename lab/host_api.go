@@ -11,8 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/lab/pve"
 )
@@ -40,7 +39,7 @@ func (l *Lab) addTokens(name string) error {
 	}
 
 	for _, t := range apiTokens {
-		err := writeIfMissing(l.path(t.file), 0o600, func() ([]byte, error) { return []byte(t.id + "=" + uuid.NewString() + "\n"), nil })
+		err := writeIfMissing(l.path(t.file), 0o600, func() ([]byte, error) { return []byte(t.id + "=" + uuid.NewV4().String() + "\n"), nil })
 		if err != nil {
 			return err
 		}

@@ -5,8 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/guest"
@@ -93,7 +92,7 @@ func (r *Restorer) removeIncompleteVM(ctx context.Context, record string, e step
 		return nil //nolint:nilerr // a record that is missing or damaged proves nothing
 	}
 
-	stub := &homelabv1.Identity{Vmid: req.GetIdentity().GetVmid(), Uuid: uuid.NewString(), Mark: req.GetIdentity().GetMark()} // no VM has that uuid
+	stub := &homelabv1.Identity{Vmid: req.GetIdentity().GetVmid(), Uuid: uuid.NewV4().String(), Mark: req.GetIdentity().GetMark()} // no VM has that uuid
 	for _, storage := range req.GetRestore().GetStorages() {
 		discard := &driverv1.DiscardRestoreRequest{Identity: stub, Storage: storage}
 		if _, err := r.Driver.DiscardRestore(ctx, discard, driver.Report(e)); err != nil {

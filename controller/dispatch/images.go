@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -68,7 +67,7 @@ func (im *images) fillTemplate(s *homelabv1.Step, image *spec.Image, host *spec.
 	if id == nil {
 		rec := records.Guest{Name: mark.TemplateName(digest), VMID: s.GetVmid(), UUID: s.GetUuid(), Generation: 1}
 		if rec.UUID == "" {
-			rec.UUID = uuid.NewString()
+			rec.UUID = uuid.NewV4().String()
 		}
 		id = im.run.fleet.Signer.Identity(rec)
 		im.templates.set(s.GetId(), id)

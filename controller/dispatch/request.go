@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -93,7 +92,7 @@ func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agen
 
 // recordStepStart stores what must be known before a step is sent. It returns the record by which the agent finds the step's VM.
 func (d *Dispatcher) recordStepStart(ctx context.Context, s *homelabv1.Step, w fleet.State) (records.Guest, error) {
-	b := records.StepInput{Now: d.run.fleet.Now(), UUID: uuid.NewString(), NewMAC: d.macs.generate}
+	b := records.StepInput{Now: d.run.fleet.Now(), UUID: uuid.NewV4().String(), NewMAC: d.macs.generate}
 	switch {
 	case isCreateStep(s):
 		return d.creator.storeGuestRecord(ctx, s, b)

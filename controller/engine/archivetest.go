@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"uuid"
 
-	"github.com/google/uuid"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/controller/records"
@@ -50,7 +50,7 @@ func (r *run) testArchive(ctx context.Context, s *homelabv1.Step) error {
 
 // readVolumes gives each target of a test its content, or the reason why it has none.
 func (r *run) readVolumes(ctx context.Context, s *homelabv1.Step, targets []*homelabv1.VolumeTest) error {
-	contents, err := r.readArchive(ctx, s, &agentv1.CopyFilesRequest{Id: uuid.NewString(), Tests: true})
+	contents, err := r.readArchive(ctx, s, &agentv1.CopyFilesRequest{Id: uuid.NewV4().String(), Tests: true})
 	switch {
 	case err != nil:
 		err = cmp.Or(context.Cause(ctx), err)

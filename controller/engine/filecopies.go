@@ -7,8 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -49,7 +48,7 @@ func (r *run) copyFiles(ctx context.Context, s *homelabv1.Step) error {
 		return err
 	}
 
-	id := uuid.NewString()
+	id := uuid.NewV4().String()
 	call, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer context.AfterFunc(ctx, hangUp)()
 	r.copies.add(func() {

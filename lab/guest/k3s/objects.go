@@ -7,8 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 )
 
 // meta is the part of an object's metadata that is used here.
@@ -34,7 +33,7 @@ func (m meta) key() string { return m.Namespace + "/" + m.Name }
 
 // assignIdentity sets what the API server gives every new object.
 func (m *meta) assignIdentity(now time.Time) {
-	m.UID = uuid.NewString()
+	m.UID = uuid.NewV4().String()
 	m.Created = now.UTC().Truncate(time.Second)
 }
 

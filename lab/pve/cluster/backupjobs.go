@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/lab/pve/fail"
 	"github.com/homeiac/homelab/lab/pve/node"
@@ -203,7 +202,7 @@ func apiJobCreate(h *node.Node, p schema.Params) (any, error) {
 	if p["schedule"] == "" {
 		return nil, fail.BadParam(2, "schedule", "neither 'starttime' nor 'schedule' were set")
 	}
-	id := cmp.Or(p["id"], uuid.NewString())
+	id := cmp.Or(p["id"], uuid.NewV4().String())
 	delete(p, "id")
 	p["enabled"] = cmp.Or(p["enabled"], "1")
 

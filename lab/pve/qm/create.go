@@ -7,8 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/lab/pve/cluster"
 	"github.com/homeiac/homelab/lab/pve/fail"
@@ -16,7 +15,7 @@ import (
 	"github.com/homeiac/homelab/lab/pve/schema"
 )
 
-func randomUUID() string { return uuid.NewString() }
+func randomUUID() string { return uuid.NewV4().String() }
 
 // create implements qm create. It is not atomic: the configuration, with lock: create
 // alone, is there before the disks are made.
