@@ -102,7 +102,8 @@ func statFields(pid int) []string {
 	if err != nil {
 		return nil
 	}
-	return strings.Fields(string(data[bytes.LastIndexByte(data, ')')+1:]))
+	_, afterName, _ := bytes.CutLast(data, []byte(")"))
+	return strings.Fields(string(afterName))
 }
 
 func parentOf(pid int) int {

@@ -181,8 +181,8 @@ func hasExited(pid int) bool {
 	if err != nil {
 		return true
 	}
-	i := bytes.LastIndexByte(stat, ')')
-	if i < 0 || len(stat) <= i+2 || stat[i+2] != 'Z' {
+	_, afterName, _ := bytes.CutLast(stat, []byte(")"))
+	if !bytes.HasPrefix(afterName, []byte(" Z")) {
 		return false
 	}
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))

@@ -128,7 +128,7 @@ func TestDistEveryFileOfTheReleaseHasItsChecksum(t *testing.T) {
 
 func TestDistProgramsAreStaticAndForTheirMachine(t *testing.T) {
 	for _, name := range builtPrograms() {
-		arch := name[strings.LastIndex(name, "-")+1:]
+		_, arch, _ := strings.CutLast(name, "-")
 		if strings.Contains(name, "darwin") {
 			f, err := macho.Open(mustGlobOne(t, name))
 			if err != nil {

@@ -161,7 +161,7 @@ func (f *Flags) inspectOverAPI(ctx context.Context, env *command.Env, at pveapi.
 
 // grantCommand returns the command that lets a token read everything. A token never has more rights than its user.
 func grantCommand(token pveapi.Token) string {
-	user := token.ID[:strings.LastIndexByte(token.ID, '!')]
+	user, _, _ := strings.CutLast(token.ID, "!")
 	return fmt.Sprintf("to give the token full read access, run on a host:\n    pveum acl modify / --users %s --tokens '%s' --roles PVEAuditor", user, token.ID)
 }
 

@@ -22,9 +22,9 @@ func proxyOf(s settings, file string, tokens *strings.Replacer) ([]string, error
 			argv = append(argv, "-F", file)
 		}
 		last := hops
-		if i := strings.LastIndexByte(hops, ','); i >= 0 {
-			argv = append(argv, "-J", hops[:i])
-			last = hops[i+1:]
+		if before, after, ok := strings.CutLast(hops, ","); ok {
+			argv = append(argv, "-J", before)
+			last = after
 		}
 		if !strings.HasPrefix(last, "ssh://") {
 			last = "ssh://" + last // only the URL form allows a port

@@ -46,9 +46,9 @@ func ParseTarget(text string) (Target, error) {
 
 	var t Target
 	rest := text
-	if i := strings.LastIndexByte(text, '@'); i >= 0 {
-		t.User = text[:i]
-		rest = text[i+1:]
+	if user, address, ok := strings.CutLast(text, "@"); ok {
+		t.User = user
+		rest = address
 		if t.User == "" {
 			return bad()
 		}

@@ -70,8 +70,8 @@ func withoutUser(url string) string {
 		return url
 	}
 	authority, path, slash := strings.Cut(rest, "/")
-	if i := strings.LastIndexByte(authority, '@'); i >= 0 {
-		authority = authority[i+1:]
+	if _, host, ok := strings.CutLast(authority, "@"); ok {
+		authority = host
 	}
 	if slash {
 		path = "/" + path

@@ -151,12 +151,19 @@ func (f Form) publicValue(n *yaml.Node) string {
 var subkeys = func() map[string][]string {
 	below := map[string][]string{}
 	for _, k := range Keys {
-		dot := strings.LastIndexByte(k.Path, '.')
-		parent := k.Path[:max(dot, 0)]
-		below[parent] = append(below[parent], k.Path[dot+1:])
+		parent, name := splitKeyPath(k.Path)
+		below[parent] = append(below[parent], name)
 	}
 	return below
 }()
+
+// splitKeyPath splits a Key.Path into the path of its parent and its own name. A top-level key has the parent "".
+func splitKeyPath(path string) (parent, name string) {
+	if parent, name, ok := strings.CutLast(path, "."); ok {
+		return parent, name
+	}
+	return "", path
+}
 
 func subkeysOf(path string) []string {
 	if rest, ok := strings.CutPrefix(path, "defaults"); ok {

@@ -19,15 +19,15 @@ const maxCountSum = 20_000
 // SplitNumberedName splits a name such as worker-3 into the name of its entry and its number. ok is false for a name that no
 // count gives.
 func SplitNumberedName(name string) (entry string, number int, ok bool) {
-	i := strings.LastIndexByte(name, '-')
-	if i < 1 || i == len(name)-1 || name[i+1] < '1' || name[i+1] > '9' {
+	entry, digits, _ := strings.CutLast(name, "-")
+	if entry == "" || digits == "" || digits[0] < '1' || digits[0] > '9' {
 		return name, 0, false
 	}
-	number, err := strconv.Atoi(name[i+1:])
+	number, err := strconv.Atoi(digits)
 	if err != nil {
 		return name, 0, false
 	}
-	return name[:i], number, true
+	return entry, number, true
 }
 
 func numberedName(entry string, number int) string { return entry + "-" + strconv.Itoa(number) }

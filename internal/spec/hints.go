@@ -339,7 +339,8 @@ func exampleAt(path string) string {
 	if form.Each == "[]" {
 		value = "[" + value + "]"
 	}
-	return fmt.Sprintf(" (e.g. %s: %s)", path[strings.LastIndexByte(path, '.')+1:], value)
+	_, key := splitKeyPath(path)
+	return fmt.Sprintf(" (e.g. %s: %s)", key, value)
 }
 
 // validKeysHint returns a message suffix that lists the valid keys, or points to the docs if there are

@@ -170,9 +170,9 @@ func hasUser(s string) bool {
 // maskCredentials hides the user and password of a URL in text. It hides everything from the scheme to the
 // last @, because the password in a malformed URL can contain slashes and spaces.
 func maskCredentials(text string) string {
-	if at := strings.LastIndex(text, "@"); at >= 0 {
-		if i := strings.Index(text[:at], "://"); i >= 0 {
-			return text[:i] + "://***" + text[at:]
+	if before, after, ok := strings.CutLast(text, "@"); ok {
+		if scheme, _, ok := strings.Cut(before, "://"); ok {
+			return scheme + "://***@" + after
 		}
 	}
 	return text
@@ -181,8 +181,8 @@ func maskCredentials(text string) string {
 // showURL quotes a URL for an error message. It hides the text before the last @ even if there is
 // no scheme, because that text may be a password.
 func showURL(s string) string {
-	if at := strings.LastIndex(s, "@"); at >= 0 && !strings.Contains(s[:at], "://") {
-		s = "***" + s[at:]
+	if before, after, ok := strings.CutLast(s, "@"); ok && !strings.Contains(before, "://") {
+		s = "***@" + after
 	}
 	return showValue(s)
 }

@@ -90,11 +90,7 @@ func wordOf(s string, words []string) string {
 var keysBelow = func() map[string]map[string]string {
 	all := map[string]map[string]string{}
 	for _, k := range Keys {
-		above := ""
-		key := k.Path
-		if dot := strings.LastIndexByte(k.Path, '.'); dot >= 0 {
-			above, key = k.Path[:dot], k.Path[dot+1:]
-		}
+		above, key := splitKeyPath(k.Path)
 		if all[above] == nil {
 			all[above] = map[string]string{}
 		}

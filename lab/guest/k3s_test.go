@@ -66,10 +66,7 @@ func etcdMembers(t *testing.T, c *clientv3.Client) []string {
 	}
 	var out []string
 	for _, m := range r.Members {
-		name := m.Name
-		if i := strings.LastIndex(name, "-"); i > 0 {
-			name = name[:i]
-		}
+		name, _, _ := strings.CutLast(m.Name, "-")
 		kind := "voter"
 		if m.IsLearner {
 			kind = "learner"

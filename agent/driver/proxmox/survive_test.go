@@ -187,8 +187,9 @@ func TestProxmoxTaskIsAwaitedOnlyWhileWorkerLives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	_, afterName, _ := strings.CutLast(string(stat), ")")
 	var start int64
-	if _, err := fmt.Sscan(strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))[19], &start); err != nil {
+	if _, err := fmt.Sscan(strings.Fields(afterName)[19], &start); err != nil {
 		t.Fatal(err)
 	}
 	task := func(start int64) string {

@@ -40,11 +40,11 @@ func (b *logBridge) Write(line []byte) (int, error) {
 
 // senderAddress returns the sender's IP address in a memberlist log line, or "" if the line has none.
 func senderAddress(text string) string {
-	i := strings.LastIndex(text, "from")
-	if i < 0 {
+	_, sender, ok := strings.CutLast(text, "from")
+	if !ok {
 		return ""
 	}
-	at, err := netip.ParseAddrPort(strings.TrimLeft(text[i+len("from"):], "= "))
+	at, err := netip.ParseAddrPort(strings.TrimLeft(sender, "= "))
 	if err != nil {
 		return ""
 	}

@@ -51,7 +51,7 @@ func TestEveryMethodOfTheFleetHasARule(t *testing.T) {
 
 func TestViewerGetsNoSecretsOrGuestOutput(t *testing.T) {
 	for _, m := range fleetMethods() {
-		name := m[strings.LastIndexByte(m, '/')+1:]
+		_, name, _ := strings.CutLast(m, "/")
 		for _, word := range []string{"Kubeconfig", "Exec", "Token", "Credential", "Log", "Secret", "Enrol", "Renew", "Audit"} {
 			if strings.Contains(name, word) && slices.Contains(rpc.Rules[m].Roles, pki.RoleViewer) {
 				t.Errorf("a viewer may call %s", m)

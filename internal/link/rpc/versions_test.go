@@ -17,7 +17,8 @@ func TestFrozenMethodsStay(t *testing.T) {
 	var got []string
 	for method, rule := range Rules {
 		if rule.AnyVersion {
-			got = append(got, method[strings.LastIndex(method, ".")+1:])
+			_, name, _ := strings.CutLast(method, ".")
+			got = append(got, name)
 		}
 	}
 	slices.Sort(got)

@@ -184,11 +184,11 @@ func ActiveTasks(text []byte) []UPID {
 // StartTime returns a process's start time from /proc/PID/stat: field 22, in clock ticks since
 // boot. The second field may contain spaces and parentheses.
 func StartTime(stat string) (ticks int64, ok bool) {
-	end := strings.LastIndexByte(stat, ')')
-	if end < 0 {
+	_, afterName, ok := strings.CutLast(stat, ")")
+	if !ok {
 		return 0, false
 	}
-	f := strings.Fields(stat[end+1:])
+	f := strings.Fields(afterName)
 	if len(f) < 20 {
 		return 0, false
 	}

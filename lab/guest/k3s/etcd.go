@@ -293,8 +293,8 @@ func (p *process) addMember(ctx context.Context, c *clientv3.Client, name string
 				memberName = name // ours, from an attempt that did not come up
 			}
 			nodeName := memberName
-			if i := strings.LastIndex(memberName, "-"); i > 1 {
-				nodeName = memberName[:i]
+			if before, _, _ := strings.CutLast(memberName, "-"); len(before) > 1 {
+				nodeName = before
 			}
 
 			switch {

@@ -102,7 +102,7 @@ func addLearner(ctx context.Context, c config) (others []string, err error) {
 	}
 	own := []string{c.peerURL().String()}
 	for _, m := range list.Members {
-		if node := m.Name[:max(0, strings.LastIndex(m.Name, "-"))]; node == c.Name {
+		if node, _, ok := strings.CutLast(m.Name, "-"); ok && node == c.Name {
 			return nil, errors.New("duplicate node name found, please use a unique name for this node")
 		}
 		if !slices.Equal(m.PeerURLs, own) {
