@@ -29,7 +29,7 @@ type ActiveRun struct {
 
 // Active returns the runs in progress, oldest first. It omits those that an earlier process of this controller has left.
 func (t RunTable) Active(ctx context.Context) ([]ActiveRun, error) {
-	all, err := listRecords(ctx, t.db, activePrefix, decode[ActiveRun])
+	all, err := t.db.listRecords(ctx, activePrefix, decode[ActiveRun])
 	return xslices.Without(all, func(a ActiveRun) bool { return t.db.isEarlierProcess(a.LockHolder) }), err
 }
 

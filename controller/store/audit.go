@@ -126,7 +126,7 @@ func (t *AuditTable) MarkInterrupted(ctx context.Context) error {
 			continue
 		}
 
-		a, err := getOrZero[AuditEntry](ctx, t.db, trailKey(n))
+		a, err := t.db.getOrZero[AuditEntry](ctx, trailKey(n))
 		if err != nil {
 			return err
 		}

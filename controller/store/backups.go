@@ -64,12 +64,12 @@ type BackupTable struct{ db *db }
 
 // Get returns the status, which is empty before the first backup.
 func (t BackupTable) Get(ctx context.Context) (BackupStatus, error) {
-	return getOrZero[BackupStatus](ctx, t.db, "backups")
+	return t.db.getOrZero[BackupStatus](ctx, "backups")
 }
 
 // Change changes the status, and returns the result. change may be called more than once.
 func (t BackupTable) Change(ctx context.Context, change func(*BackupStatus)) (BackupStatus, error) {
-	return changeJSON(ctx, t.db, "backups", func(s *BackupStatus, _ bool) error {
+	return t.db.changeJSON(ctx, "backups", func(s *BackupStatus, _ bool) error {
 		if s.Destinations == nil {
 			s.Destinations = map[controllerv1.BackupPlaceKind]BackupDestination{}
 		}

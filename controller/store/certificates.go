@@ -51,7 +51,7 @@ func (t CertificateTable) Put(ctx context.Context, i Certificate) error {
 			i = was
 		}
 
-		if ok, err := replaceJSON(ctx, t.db, "write a certificate", old, i); ok || err != nil {
+		if ok, err := t.db.replaceJSON(ctx, "write a certificate", old, i); ok || err != nil {
 			return err
 		}
 	}
@@ -65,5 +65,5 @@ func (t CertificateTable) Delete(ctx context.Context, serial string) error {
 
 // All returns the records of all certificates.
 func (t CertificateTable) All(ctx context.Context) ([]Certificate, error) {
-	return listRecords(ctx, t.db, issuedPrefix, decode[Certificate])
+	return t.db.listRecords(ctx, issuedPrefix, decode[Certificate])
 }

@@ -57,22 +57,22 @@ const unmanagedKind = "unmanaged-nodes"
 
 // UnmanagedNodes returns the nodes of the cluster that are no guests.
 func (t ClusterTable) UnmanagedNodes(ctx context.Context, id SpecID) ([]records.UnmanagedNode, error) {
-	return getOrZero[[]records.UnmanagedNode](ctx, t.db, id.key(unmanagedKind))
+	return t.db.getOrZero[[]records.UnmanagedNode](ctx, id.key(unmanagedKind))
 }
 
 // PutUnmanagedNodes replaces the unmanaged nodes. They come from an observation, so the write needs no lock.
 func (t ClusterTable) PutUnmanagedNodes(ctx context.Context, id SpecID, nodes []records.UnmanagedNode) error {
-	return putJSON(ctx, t.db, nil, id.key(unmanagedKind), nodes)
+	return t.db.putJSON(ctx, nil, id.key(unmanagedKind), nodes)
 }
 
 const checkKind = "check"
 
 // Check returns what the periodic checks know of a Spec's cluster.
 func (t ClusterTable) Check(ctx context.Context, id SpecID) (records.ClusterCheck, error) {
-	return getOrZero[records.ClusterCheck](ctx, t.db, id.key(checkKind))
+	return t.db.getOrZero[records.ClusterCheck](ctx, id.key(checkKind))
 }
 
 // PutCheck replaces that record. It comes from observations, so it needs no lock.
 func (t ClusterTable) PutCheck(ctx context.Context, id SpecID, check records.ClusterCheck) error {
-	return putJSON(ctx, t.db, nil, id.key(checkKind), check)
+	return t.db.putJSON(ctx, nil, id.key(checkKind), check)
 }

@@ -13,17 +13,17 @@ type DrainTable struct{ db *db }
 
 // All returns the drains that have not ended, by host.
 func (t DrainTable) All(ctx context.Context) (map[string]records.Drain, error) {
-	return mapJSON[records.Drain](ctx, t.db, "drains/")
+	return t.db.mapJSON[records.Drain](ctx, "drains/")
 }
 
 // Put records that a host is drained.
 func (t DrainTable) Put(ctx context.Context, lock *Lock, host string, d records.Drain) error {
-	return putJSON(ctx, t.db, lock, "drains/"+host, d)
+	return t.db.putJSON(ctx, lock, "drains/"+host, d)
 }
 
 // End records that the drain of that time no longer keeps the host's guests off. It needs no lock.
 func (t DrainTable) End(ctx context.Context, host string, at time.Time) error {
-	_, err := changeJSON(ctx, t.db, "drains/"+host, func(d *records.Drain, found bool) error {
+	_, err := t.db.changeJSON(ctx, "drains/"+host, func(d *records.Drain, found bool) error {
 		if !found || !d.At.Equal(at) {
 			return errUnchanged
 		}

@@ -18,7 +18,7 @@ func (t EpochTable) Get(ctx context.Context) (int64, error) {
 
 // Raise increments the epoch, raises it further to atLeast if needed, and returns it.
 func (t EpochTable) Raise(ctx context.Context, atLeast int64) (int64, error) {
-	return changeJSON(ctx, t.db, "epoch", func(v *int64, _ bool) error {
+	return t.db.changeJSON(ctx, "epoch", func(v *int64, _ bool) error {
 		*v = max(*v+1, atLeast)
 		return nil
 	})

@@ -40,5 +40,5 @@ func (t EventTable) PutEvidence(ctx context.Context, failed *homelabv1.Event, ev
 
 // Evidence returns that of a failed step, if it is still stored.
 func (t EventTable) Evidence(ctx context.Context, failed *homelabv1.Event) ([]*homelabv1.Evidence, error) {
-	return getOrZero[[]*homelabv1.Evidence](ctx, t.db, evidenceKey(failed))
+	return t.db.getOrZero[[]*homelabv1.Evidence](ctx, evidenceKey(failed))
 }

@@ -77,7 +77,7 @@ func (t GoalTable) ApplyEvent(ctx context.Context, id SpecID, goalID string, e g
 
 // ChangeFailed stores what change makes of a Spec's failed goals. It needs no lock, and may call change several times.
 func (t GoalTable) ChangeFailed(ctx context.Context, id SpecID, change func([]goal.Goal) []goal.Goal) error {
-	_, err := changeJSON(ctx, t.db, id.key(failedGoalsKind), func(all *[]goal.Goal, _ bool) error {
+	_, err := t.db.changeJSON(ctx, id.key(failedGoalsKind), func(all *[]goal.Goal, _ bool) error {
 		*all = change(*all)
 		return nil
 	})

@@ -65,7 +65,7 @@ func (t GuestEventTable) Append(ctx context.Context, guest string, e GuestEvent)
 // Latest returns the last limit entries of a guest's event log, oldest first. With a limit of 0, it returns all
 // entries.
 func (t GuestEventTable) Latest(ctx context.Context, guest string, limit int) ([]GuestEvent, error) {
-	entries, err := listRecords(ctx, t.db, guestEventPrefix(guest), decode[GuestEvent])
+	entries, err := t.db.listRecords(ctx, guestEventPrefix(guest), decode[GuestEvent])
 	if err != nil {
 		return nil, err
 	}

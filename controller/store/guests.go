@@ -15,12 +15,12 @@ type GuestTable struct{ db *db }
 
 // All returns the records of all guests, by name.
 func (t GuestTable) All(ctx context.Context) (map[string]records.Guest, error) {
-	return mapJSON[records.Guest](ctx, t.db, "guests/")
+	return t.db.mapJSON[records.Guest](ctx, "guests/")
 }
 
 // Generations returns the highest generation of each guest that has or had a record.
 func (t GuestTable) Generations(ctx context.Context) (map[string]int32, error) {
-	return mapJSON[int32](ctx, t.db, "generations/")
+	return t.db.mapJSON[int32](ctx, "generations/")
 }
 
 // Change applies change to the record of a guest, and stores the result. After a concurrent write, it calls change

@@ -11,7 +11,7 @@ type HistoryTable struct{ db *db }
 
 // All returns the histories, by guest.
 func (t HistoryTable) All(ctx context.Context) (map[string]assess.History, error) {
-	return mapJSON[assess.History](ctx, t.db, "history/")
+	return t.db.mapJSON[assess.History](ctx, "history/")
 }
 
 // Put stores the history of a guest, or removes it if h is empty.
@@ -19,5 +19,5 @@ func (t HistoryTable) Put(ctx context.Context, guest string, h assess.History) e
 	if len(h) == 0 {
 		return t.db.deleteKeys(ctx, nil, "forget the history of "+guest, "history/"+guest)
 	}
-	return putJSON(ctx, t.db, nil, "history/"+guest, h)
+	return t.db.putJSON(ctx, nil, "history/"+guest, h)
 }

@@ -29,12 +29,12 @@ type HostTable struct{ db *db }
 
 // All returns the hosts, by name.
 func (t HostTable) All(ctx context.Context) (map[string]Host, error) {
-	return mapJSON[Host](ctx, t.db, "hosts/")
+	return t.db.mapJSON[Host](ctx, "hosts/")
 }
 
 // Put stores the state of a host.
 func (t HostTable) Put(ctx context.Context, name string, h Host) error {
-	return putJSON(ctx, t.db, nil, "hosts/"+name, h)
+	return t.db.putJSON(ctx, nil, "hosts/"+name, h)
 }
 
 // Delete removes a host, its drain and the samples of its storages. An unknown host is not an error.

@@ -11,10 +11,10 @@ type ImageTable struct{ db *db }
 
 // All returns the images, by name.
 func (t ImageTable) All(ctx context.Context, id SpecID) (map[string]records.Image, error) {
-	return mapJSON[records.Image](ctx, t.db, id.prefix("images"))
+	return t.db.mapJSON[records.Image](ctx, id.prefix("images"))
 }
 
 // Put stores the file that an image name resolves to from now on.
 func (t ImageTable) Put(ctx context.Context, lock *Lock, id SpecID, i records.Image) error {
-	return putJSON(ctx, t.db, lock, id.prefix("images")+i.Name, i)
+	return t.db.putJSON(ctx, lock, id.prefix("images")+i.Name, i)
 }

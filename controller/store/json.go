@@ -24,7 +24,7 @@ func decode[T any](v value) (record T, err error) {
 }
 
 // getJSON reads a key, and reports whether it exists.
-func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bool, err error) {
+func (d *db) getJSON[T any](ctx context.Context, name string) (record T, found bool, err error) {
 	v, err := d.get(ctx, name)
 	if err == nil {
 		record, err = decode[T](v)
@@ -33,13 +33,13 @@ func getJSON[T any](ctx context.Context, d *db, name string) (record T, found bo
 }
 
 // getOrZero reads a key. A missing key gives the zero value.
-func getOrZero[T any](ctx context.Context, d *db, name string) (T, error) {
-	record, _, err := getJSON[T](ctx, d, name)
+func (d *db) getOrZero[T any](ctx context.Context, name string) (T, error) {
+	record, _, err := d.getJSON[T](ctx, name)
 	return record, err
 }
 
 // replaceJSON writes a key if it has not changed since old was read, and reports whether it did.
-func replaceJSON(ctx context.Context, d *db, what string, old value, record any) (bool, error) {
+func (d *db) replaceJSON(ctx context.Context, what string, old value, record any) (bool, error) {
 	data, err := json.Marshal(record)
 	if err != nil {
 		return false, fmt.Errorf("store: %s: %w", old.key, err)
@@ -48,7 +48,7 @@ func replaceJSON(ctx context.Context, d *db, what string, old value, record any)
 }
 
 // putJSON writes a key, unless the lock is lost. lock may be nil.
-func putJSON(ctx context.Context, d *db, lock *Lock, name string, record any) error {
+func (d *db) putJSON(ctx context.Context, lock *Lock, name string, record any) error {
 	data, err := json.Marshal(record)
 	if err != nil {
 		return fmt.Errorf("store: %s: %w", name, err)
@@ -57,7 +57,7 @@ func putJSON(ctx context.Context, d *db, lock *Lock, name string, record any) er
 }
 
 // listRecords reads and parses all keys with a prefix, in order.
-func listRecords[T any](ctx context.Context, d *db, prefix string, parse func(value) (T, error), opts ...clientv3.OpOption) ([]T, error) {
+func (d *db) listRecords[T any](ctx context.Context, prefix string, parse func(value) (T, error), opts ...clientv3.OpOption) ([]T, error) {
 	values, _, err := d.list(ctx, prefix, opts...)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func parseAll[T any](values []value, parse func(value) (T, error)) (all []T, err
 }
 
 // mapJSON reads all keys with a prefix into a map, whose keys lack that prefix.
-func mapJSON[T any](ctx context.Context, d *db, prefix string) (map[string]T, error) {
+func (d *db) mapJSON[T any](ctx context.Context, prefix string) (map[string]T, error) {
 	values, _, err := d.list(ctx, prefix)
 	if err != nil {
 		return nil, err
@@ -95,7 +95,7 @@ const changeAttempts = 16
 
 // changeJSON reads a key, applies change, and writes the result. It starts again after a concurrent write. found
 // tells change whether the key exists.
-func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T, found bool) error) (T, error) {
+func (d *db) changeJSON[T any](ctx context.Context, name string, change func(v *T, found bool) error) (T, error) {
 	var zero T
 	for range changeAttempts {
 		old, err := d.get(ctx, name)
@@ -110,7 +110,7 @@ func changeJSON[T any](ctx context.Context, d *db, name string, change func(v *T
 		if err := change(&v, old.rev != 0); err != nil {
 			return zero, err
 		}
-		ok, err := replaceJSON(ctx, d, "write "+name, old, v)
+		ok, err := d.replaceJSON(ctx, "write "+name, old, v)
 		if err != nil {
 			return zero, err
 		}

@@ -145,7 +145,7 @@ func busyError(h LockHolder) error {
 
 // Holder returns the holder of the run lock. ok is false if the lock is free.
 func (t LockTable) Holder(ctx context.Context) (h LockHolder, ok bool, err error) {
-	return getJSON[LockHolder](ctx, t.db, t.key)
+	return t.db.getJSON[LockHolder](ctx, t.key)
 }
 
 // Lost returns a channel that is closed when the lock is no longer held. The run must then start nothing new.

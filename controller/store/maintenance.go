@@ -15,7 +15,7 @@ type MaintenanceTable struct{ db *db }
 
 // All returns the records.
 func (t MaintenanceTable) All(ctx context.Context) (map[records.Machine]records.Maintenance, error) {
-	byKey, err := mapJSON[records.Maintenance](ctx, t.db, maintenancePrefix)
+	byKey, err := t.db.mapJSON[records.Maintenance](ctx, maintenancePrefix)
 	all := make(map[records.Machine]records.Maintenance, len(byKey))
 	for key, m := range byKey {
 		all[records.Machine(key)] = m
@@ -27,7 +27,7 @@ var errUnchanged = errors.New("unchanged")
 
 // Change stores what change makes of a record, if that differs. It needs no lock, and may call change several times.
 func (t MaintenanceTable) Change(ctx context.Context, of records.Machine, change func(*records.Maintenance)) error {
-	_, err := changeJSON(ctx, t.db, maintenancePrefix+string(of), func(m *records.Maintenance, _ bool) error {
+	_, err := t.db.changeJSON(ctx, maintenancePrefix+string(of), func(m *records.Maintenance, _ bool) error {
 		old := *m
 		change(m)
 		if reflect.DeepEqual(old, *m) {
@@ -54,7 +54,7 @@ func (t MaintenanceTable) Rename(ctx context.Context, lock *Lock, from, to recor
 // Forget deletes the record of a deleted machine, unless that record blocks package versions.
 func (t MaintenanceTable) Forget(ctx context.Context, of records.Machine) error {
 	key := maintenancePrefix + string(of)
-	m, found, err := getJSON[records.Maintenance](ctx, t.db, key)
+	m, found, err := t.db.getJSON[records.Maintenance](ctx, key)
 	if err != nil || !found || !m.BlockedVersions().IsZero() {
 		return err
 	}

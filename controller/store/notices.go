@@ -79,7 +79,7 @@ type NoticeTable struct{ db *db }
 
 // Change applies change to the notices, and returns the result. It calls change again after a concurrent write.
 func (t NoticeTable) Change(ctx context.Context, change func(*Notices)) (Notices, error) {
-	return changeJSON(ctx, t.db, "notices", func(n *Notices, _ bool) error {
+	return t.db.changeJSON(ctx, "notices", func(n *Notices, _ bool) error {
 		if n.Open == nil {
 			n.Open = make(map[string]Incident)
 		}

@@ -21,12 +21,12 @@ type NotifyURLTable struct{ db *db }
 
 // All returns the URLs by id.
 func (t NotifyURLTable) All(ctx context.Context) (map[string]NotifyURL, error) {
-	return mapJSON[NotifyURL](ctx, t.db, notifyURLsPrefix)
+	return t.db.mapJSON[NotifyURL](ctx, notifyURLsPrefix)
 }
 
 // Put stores a URL.
 func (t NotifyURLTable) Put(ctx context.Context, id string, u NotifyURL) error {
-	return putJSON(ctx, t.db, nil, notifyURLsPrefix+id, u)
+	return t.db.putJSON(ctx, nil, notifyURLsPrefix+id, u)
 }
 
 // Delete removes a URL, if it is stored.

@@ -18,12 +18,12 @@ type PauseTable struct{ db *db }
 
 // Get returns the pause. ok is false if changes are not paused.
 func (t PauseTable) Get(ctx context.Context) (p Pause, ok bool, err error) {
-	return getJSON[Pause](ctx, t.db, "pause")
+	return t.db.getJSON[Pause](ctx, "pause")
 }
 
 // Put begins a pause. It needs no lock, because people use it to stop a run.
 func (t PauseTable) Put(ctx context.Context, p Pause) error {
-	return putJSON(ctx, t.db, nil, "pause", p)
+	return t.db.putJSON(ctx, nil, "pause", p)
 }
 
 // End ends the pause, if there is one.

@@ -12,10 +12,10 @@ type ReplacedTable struct{ db *db }
 
 // All returns the replaced VMs, by uuid.
 func (t ReplacedTable) All(ctx context.Context) (map[string]records.ReplacedVM, error) {
-	return mapJSON[records.ReplacedVM](ctx, t.db, "replaced/")
+	return t.db.mapJSON[records.ReplacedVM](ctx, "replaced/")
 }
 
 // Put records that a VM is replaced.
 func (t ReplacedTable) Put(ctx context.Context, lock *Lock, vm records.ReplacedVM) error {
-	return putJSON(ctx, t.db, lock, "replaced/"+vm.UUID, vm)
+	return t.db.putJSON(ctx, lock, "replaced/"+vm.UUID, vm)
 }

@@ -43,7 +43,7 @@ type RunTable struct{ db *db }
 
 // Reserve returns a number that no other run has.
 func (t RunTable) Reserve(ctx context.Context) (int64, error) {
-	return changeJSON(ctx, t.db, "run", func(last *int64, _ bool) error {
+	return t.db.changeJSON(ctx, "run", func(last *int64, _ bool) error {
 		*last++
 		return nil
 	})
@@ -135,7 +135,7 @@ func (t RunTable) Put(ctx context.Context, lock *Lock, record *controllerv1.RunR
 
 // Latest returns at most limit runs, newest first.
 func (t RunTable) Latest(ctx context.Context, limit int) ([]*controllerv1.RunRecord, error) {
-	return listRecords(ctx, t.db, "runs/", decodeRun, newestFirst, clientv3.WithLimit(int64(limit)))
+	return t.db.listRecords(ctx, "runs/", decodeRun, newestFirst, clientv3.WithLimit(int64(limit)))
 }
 
 // LatestOfGoal returns the stored runs of a goal, newest first.

@@ -44,7 +44,7 @@ type SessionTable struct{ db *db }
 // Put stores a new session, or a changed one from Get. It returns false if the session was changed or revoked since
 // then.
 func (t SessionTable) Put(ctx context.Context, session Session) (ok bool, err error) {
-	return replaceJSON(ctx, t.db, "write a session", value{key: sessionsPrefix + session.ID, rev: session.rev}, session)
+	return t.db.replaceJSON(ctx, "write a session", value{key: sessionsPrefix + session.ID, rev: session.rev}, session)
 }
 
 // Get returns the session with that id, or ErrNotFound.
@@ -67,7 +67,7 @@ func readSession(v value) (Session, error) {
 
 // All returns all sessions.
 func (t SessionTable) All(ctx context.Context) ([]Session, error) {
-	return listRecords(ctx, t.db, sessionsPrefix, readSession)
+	return t.db.listRecords(ctx, sessionsPrefix, readSession)
 }
 
 // Delete removes a session.

@@ -43,10 +43,10 @@ type SnapshotTable struct{ db *db }
 
 // Get returns the status, which is empty before the first snapshot.
 func (t SnapshotTable) Get(ctx context.Context, id SpecID) (SnapshotStatus, error) {
-	return getOrZero[SnapshotStatus](ctx, t.db, id.key("snapshots"))
+	return t.db.getOrZero[SnapshotStatus](ctx, id.key("snapshots"))
 }
 
 // Put stores the status.
 func (t SnapshotTable) Put(ctx context.Context, id SpecID, snapshots SnapshotStatus) error {
-	return putJSON(ctx, t.db, nil, id.key("snapshots"), snapshots)
+	return t.db.putJSON(ctx, nil, id.key("snapshots"), snapshots)
 }

@@ -40,7 +40,7 @@ type largeText struct {
 // every version until its next compaction.
 func (t SpecTable) writeParts(ctx context.Context, lock *Lock, id SpecID, text []byte) (digest string, err error) {
 	digest = fmt.Sprintf("%x", sha256.Sum256(text))
-	if head, _, err := getJSON[specHead](ctx, t.db, id.key("spec")); err != nil || head.Digest == digest {
+	if head, _, err := t.db.getJSON[specHead](ctx, id.key("spec")); err != nil || head.Digest == digest {
 		return digest, err
 	}
 	var packed bytes.Buffer

@@ -54,7 +54,7 @@ func TestLargeSpecIsStoredOnceAndLeavesNothingBehind(t *testing.T) {
 	if parts := put(text[:maxInline]); len(parts) != 0 {
 		t.Errorf("%d parts after a Spec that needs none", len(parts))
 	}
-	if old, _, err := getJSON[Spec](ctx, s.db, "spec"); err != nil || len(old.Text) != maxInline {
+	if old, _, err := s.db.getJSON[Spec](ctx, "spec"); err != nil || len(old.Text) != maxInline {
 		t.Errorf("the key spec has %d bytes (%v), want %d", len(old.Text), err, maxInline)
 	}
 

@@ -24,10 +24,10 @@ type StorageUseTable struct{ db *db }
 
 // All returns the samples, by host.
 func (t StorageUseTable) All(ctx context.Context) (map[string]StorageUse, error) {
-	return mapJSON[StorageUse](ctx, t.db, "storage-use/")
+	return t.db.mapJSON[StorageUse](ctx, "storage-use/")
 }
 
 // Put stores the samples of a host.
 func (t StorageUseTable) Put(ctx context.Context, host string, use StorageUse) error {
-	return putJSON(ctx, t.db, nil, "storage-use/"+host, use)
+	return t.db.putJSON(ctx, nil, "storage-use/"+host, use)
 }

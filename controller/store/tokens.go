@@ -48,7 +48,7 @@ type TokenTable struct{ db *db }
 
 // Put stores a new token. It returns ErrExists if the ID is taken.
 func (t TokenTable) Put(ctx context.Context, token Token) error {
-	ok, err := replaceJSON(ctx, t.db, "write a token", value{key: tokensPrefix + token.ID}, token)
+	ok, err := t.db.replaceJSON(ctx, "write a token", value{key: tokensPrefix + token.ID}, token)
 	if err == nil && !ok {
 		err = errdefs.Errorf(errdefs.ErrExists, "store: there is a token %s already", token.ID)
 	}
@@ -76,7 +76,7 @@ func readToken(v value) (Token, error) {
 
 // All returns all tokens.
 func (t TokenTable) All(ctx context.Context) ([]Token, error) {
-	return listRecords(ctx, t.db, tokensPrefix, readToken)
+	return t.db.listRecords(ctx, tokensPrefix, readToken)
 }
 
 // Use stores a used token and the certificate issued for it in one transaction. It returns false if the token has

@@ -84,7 +84,7 @@ func (t TrustTable) PutOffer(ctx context.Context, sealed []byte) error {
 
 // IssuingCAs returns what the controllers have published about their issuing CAs.
 func (t TrustTable) IssuingCAs(ctx context.Context) ([]IssuingCA, error) {
-	return listRecords(ctx, t.db, issuingPrefix, decode[IssuingCA])
+	return t.db.listRecords(ctx, issuingPrefix, decode[IssuingCA])
 }
 
 // PutIssuingCA publishes a controller's issuing CA.

@@ -19,32 +19,32 @@ type VolumeTable struct{ db *db }
 
 // Get returns the volumes of a Spec.
 func (t VolumeTable) Get(ctx context.Context, id SpecID) (records.Volumes, error) {
-	return getOrZero[records.Volumes](ctx, t.db, id.key(volumesKind))
+	return t.db.getOrZero[records.Volumes](ctx, id.key(volumesKind))
 }
 
 // Put replaces the volumes of a Spec.
 func (t VolumeTable) Put(ctx context.Context, id SpecID, volumes records.Volumes) error {
-	return putJSON(ctx, t.db, nil, id.key(volumesKind), volumes)
+	return t.db.putJSON(ctx, nil, id.key(volumesKind), volumes)
 }
 
 // Archives returns the lists of all storages, by the keys of records.BackupStorages.
 func (t VolumeTable) Archives(ctx context.Context) (map[string]records.ArchiveList, error) {
-	return mapJSON[records.ArchiveList](ctx, t.db, archivesPrefix)
+	return t.db.mapJSON[records.ArchiveList](ctx, archivesPrefix)
 }
 
 // PutArchives replaces one list.
 func (t VolumeTable) PutArchives(ctx context.Context, key string, list records.ArchiveList) error {
-	return putJSON(ctx, t.db, nil, archivesPrefix+key, list)
+	return t.db.putJSON(ctx, nil, archivesPrefix+key, list)
 }
 
 // Protected returns the archives that homelab has protected, by volume id.
 func (t VolumeTable) Protected(ctx context.Context) (map[string]records.ProtectedArchive, error) {
-	return mapJSON[records.ProtectedArchive](ctx, t.db, protectedPrefix)
+	return t.db.mapJSON[records.ProtectedArchive](ctx, protectedPrefix)
 }
 
 // PutProtected records that homelab protects an archive.
 func (t VolumeTable) PutProtected(ctx context.Context, a records.ProtectedArchive) error {
-	return putJSON(ctx, t.db, nil, protectedPrefix+a.Volid, a)
+	return t.db.putJSON(ctx, nil, protectedPrefix+a.Volid, a)
 }
 
 // DeleteProtected forgets the protection of an archive.
@@ -54,12 +54,12 @@ func (t VolumeTable) DeleteProtected(ctx context.Context, volid string) error {
 
 // Damaged returns the damaged archives, by volume id.
 func (t VolumeTable) Damaged(ctx context.Context) (map[string]records.DamagedArchive, error) {
-	return mapJSON[records.DamagedArchive](ctx, t.db, damagedPrefix)
+	return t.db.mapJSON[records.DamagedArchive](ctx, damagedPrefix)
 }
 
 // PutDamaged records that an archive is damaged.
 func (t VolumeTable) PutDamaged(ctx context.Context, volid string, a records.DamagedArchive) error {
-	return putJSON(ctx, t.db, nil, damagedPrefix+volid, a)
+	return t.db.putJSON(ctx, nil, damagedPrefix+volid, a)
 }
 
 // DeleteDamaged forgets the damage of an archive.

@@ -18,10 +18,10 @@ type WindowTable struct{ db *db }
 
 // Get returns the last window, which is empty before the first.
 func (t WindowTable) Get(ctx context.Context, id SpecID) (Window, error) {
-	return getOrZero[Window](ctx, t.db, id.key(windowKind))
+	return t.db.getOrZero[Window](ctx, id.key(windowKind))
 }
 
 // Put stores the last window of a Spec.
 func (t WindowTable) Put(ctx context.Context, lock *Lock, id SpecID, w Window) error {
-	return putJSON(ctx, t.db, lock, id.key(windowKind), w)
+	return t.db.putJSON(ctx, lock, id.key(windowKind), w)
 }

@@ -20,7 +20,7 @@ type WorkloadTable struct{ db *db }
 
 // Get returns the moved workloads of a Spec.
 func (t WorkloadTable) Get(ctx context.Context, id SpecID) (records.Workloads, error) {
-	return getOrZero[records.Workloads](ctx, t.db, id.key(workloadsKind))
+	return t.db.getOrZero[records.Workloads](ctx, id.key(workloadsKind))
 }
 
 // Change stores what change returns, if that differs. It needs no lock, and may call change several times.
@@ -29,7 +29,7 @@ func (t WorkloadTable) Change(ctx context.Context, id SpecID, change func(record
 	if err != nil || reflect.DeepEqual(old, change(old)) {
 		return old, err
 	}
-	return changeJSON(ctx, t.db, id.key(workloadsKind), func(all *records.Workloads, _ bool) error {
+	return t.db.changeJSON(ctx, id.key(workloadsKind), func(all *records.Workloads, _ bool) error {
 		*all = change(*all)
 		return nil
 	})
