@@ -159,9 +159,9 @@ func TestApplicationWithAHostPathIsNotLeftToTheKubelet(t *testing.T) {
 
 func TestEachKindOfHookHasItsCommand(t *testing.T) {
 	for handler, want := range map[string]string{
-		`{"exec":{"command":["flush","now"]}}`:                                               "k3s crictl exec --sync c1 flush now",
-		`{"sleep":{"seconds":5}}`:                                                            "sleep 5",
-		`{"httpGet":{"port":"admin","path":"/bye"}}`:                                         " http://[fd00::7]:8081/bye",
+		`{"exec":{"command":["flush","now"]}}`:       "k3s crictl exec --sync c1 flush now",
+		`{"sleep":{"seconds":5}}`:                    "sleep 5",
+		`{"httpGet":{"port":"admin","path":"/bye"}}`: " http://[fd00::7]:8081/bye",
 		`{"httpGet":{"port":443,"scheme":"HTTPS","httpHeaders":[{"name":"A","value":"b"}]}}`: "--header A: b https://[fd00::7]:443/",
 	} {
 		c := container{ID: "c1"}
