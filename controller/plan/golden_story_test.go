@@ -244,7 +244,8 @@ func (s *story) readRecords(t *testing.T, text []byte) {
 			Name: name, Host: g.Host, VMID: g.VMID, UUID: uuidOf(g.VMID), Generation: max(g.Generation, 1), MachineID: g.Machine,
 			Joined: g.Joined, TrackedSinceCreation: g.Made, Unverified: g.Unverified, Mounts: g.Mounts, MemoryBytes: g.Memory,
 			ReadyAt: s.parseTime(t, g.Ready), Began: s.parseTime(t, g.Began), Failures: g.Failures, StoppedByHomelab: g.Resting, SQLite: g.SQLite, Recreating: g.Recreating, Cordoned: g.Cordoned,
-			BackAt: s.parseTime(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), ClusterDiscarded: g.GivenUp, Removed: g.Removed, EtcdMembers: g.Etcd, OldNode: g.OldNode,
+			BackAt: s.parseTime(t, g.Back), NodeName: g.Node, Role: spec.Role(g.Role), ClusterDiscarded: g.GivenUp, Removed: g.Removed,
+			EtcdMembers: g.Etcd, OldNode: g.OldNode,
 			Deleted: g.Deleted, LastSettings: g.Last, Restarting: g.Restarting,
 			VerifyFailure: g.Failed, ClusterUnverified: g.K3sVerify.Unverified, ClusterVerifyFailure: g.K3sVerify.Failed,
 		}

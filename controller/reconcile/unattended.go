@@ -19,7 +19,8 @@ import (
 // runUnattended runs and audits a plan that no person asked for. It returns an error unless the run ends as done.
 // Only Shutdown interrupts the run; the end of ctx does not.
 func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spec.Spec, p *homelabv1.Plan, options fleet.PlanOptions) error {
-	return r.runAudited(context.WithoutCancel(ctx), by, p, request.Stage{Spec: sp, Options: options, Digest: p.GetDigest(), Yes: true, By: by, What: what, Unattended: true, Number: 1})
+	stage := request.Stage{Spec: sp, Options: options, Digest: p.GetDigest(), Yes: true, By: by, What: what, Unattended: true, Number: 1}
+	return r.runAudited(context.WithoutCancel(ctx), by, p, stage)
 }
 
 // runAudited runs a stage and those that follow it. p is its expected plan, for the audit log.

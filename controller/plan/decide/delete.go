@@ -62,7 +62,8 @@ func removeStaleNode(p *planner, g *assess.Guest, cause Cause, reason string) bl
 	l, obstacle := checkStaleRemoval(p, g, "the VM no longer exists, but the node is still in the cluster")
 	if !obstacle.Blocks() {
 		via, _ := healthyServer(p, g)
-		p.add(Decision{Guest: assess.AsRecorded(g), Kind: RemoveStaleNode, Cause: cause, Departure: &NodeRemoval{Removal: l, Via: via, Reason: reason + ", and the VM no longer exists"}})
+		departure := &NodeRemoval{Removal: l, Via: via, Reason: reason + ", and the VM no longer exists"}
+		p.add(Decision{Guest: assess.AsRecorded(g), Kind: RemoveStaleNode, Cause: cause, Departure: departure})
 	}
 	return obstacle
 }
