@@ -30,7 +30,8 @@ var mains = []string{
 var pure = []string{
 	"controller/plan", "controller/plan/assess", "controller/plan/assess/cluster", "controller/plan/decide", "controller/plan/rollout", "controller/plan/steps",
 	"controller/plan/capacity", "controller/plan/blocker", "controller/plan/change", "controller/plan/inventory", "controller/records", "controller/records/correct", "controller/status", "controller/goal",
-	"agent/driver/proxmox/args", "internal/guestos/cloudinit", "internal/guestos/cloudinit/schema", "internal/guestos/cloudinit/yamlnode",
+	"agent/driver/proxmox/args", "agent/driver/proxmox/vmconfig",
+	"internal/guestos/cloudinit", "internal/guestos/cloudinit/schema", "internal/guestos/cloudinit/yamlnode",
 	"internal/pve/backupjob", "internal/pve/bridge", "internal/pve/calendar", "internal/pve/requirement", "internal/guestos/catalogue",
 	"internal/pve/diskslot", "internal/pve/fencing", "internal/pve/hardware", "internal/text/human", "internal/k3s", "internal/pve/loss", "internal/pve/mark",
 	"internal/guestos/packages", "internal/present/problem", "internal/pve/parse", "internal/sys/sh", "internal/setting", "internal/snapshot",

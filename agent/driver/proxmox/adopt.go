@@ -3,17 +3,15 @@ package proxmox
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
@@ -36,9 +34,7 @@ func (d *Driver) Adopt(ctx context.Context, req *driverv1.AdoptRequest, report d
 func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	vmid := s.id.GetVmid()
 	text := s.id.GetMark()
-	isDone := func(c *parse.Config) bool {
-		return c.Mark() == text && (req.Onboot == nil || c.OnBoot() == req.GetOnboot())
-	}
+	isDone := func(c *parse.Config) bool { return vmconfig.IsAdopted(c, req) }
 	c, err := s.readAdoptableConfig(req.GetDigest(), req.GetReplaces())
 	if err != nil || isDone(c) {
 		return err
@@ -52,10 +48,7 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 			return nil, err
 		}
 
-		want = descriptionWithMark(c.Main.Description, text)
-		if c.Mark() != "" {
-			want = strings.Replace(c.Main.Description, c.Mark(), text, 1)
-		}
+		want = vmconfig.DescriptionWithMark(c, text)
 		s.progressf(ctx, "adding the ownership marker to VM %d (%s)", vmid, c.Name())
 		call, err := args.SetMarker(vmid, want, req.GetName(), req.Onboot, digest)
 		return &call, err
@@ -79,15 +72,6 @@ func (s *session) adopt(ctx context.Context, req *driverv1.AdoptRequest) error {
 	return errdefs.Errorf(errdefs.ErrUnavailable, "the ownership marker was written, but is missing from the notes of VM %d (qm config %d)", vmid, vmid)
 }
 
-// descriptionWithMark appends the mark to a description, on a line of its own.
-func descriptionWithMark(description, mark string) string {
-	description = strings.TrimRight(description, " \t\r\n")
-	if description == "" {
-		return mark
-	}
-	return description + "\n" + mark
-}
-
 // readAdoptableConfig reads the VM's configuration and refuses a VM that may not be adopted. An already
 // adopted VM is not an error. replaces is an old mark that the VM may still have, from the guest's
 // former name.
@@ -98,73 +82,25 @@ func (s *session) readAdoptableConfig(digest, replaces string) (*parse.Config, e
 		return nil, err
 	}
 
-	refuse := func(format string, a ...any) error {
-		return errdefs.Errorf(errdefs.ErrRefused, "cannot adopt VM %d (%s): %s", vmid, c.Name(), fmt.Sprintf(format, a...))
+	if err := vmconfig.CheckAdoptable(s.id, c, digest, replaces); err != nil {
+		return nil, err
 	}
-	switch uuid := strings.ToLower(s.id.GetUuid()); {
-	case c.HalfBuilt():
-		return nil, s.halfBuiltError()
-	case c.UUID() == "":
-		return nil, refuse("it has no uuid, so homelab could not recognise it later; give it one and try again (qm set %d --smbios1 %s)", vmid, s.smbiosWithNewUUID(c))
-	case uuid == "":
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "the identity of VM %d has no uuid", vmid)
-	case c.UUID() != uuid:
-		return nil, refuse("its uuid is %s, not %s: it is not the VM that was checked (qm config %d)", c.UUID(), uuid, vmid)
-	}
-
-	marks := c.Marks()
-	if i := slices.IndexFunc(marks, func(m string) bool { return m != s.id.GetMark() && m != replaces }); i >= 0 {
-		return nil, refuse("%s; if no fleet manages it, first remove that line from its notes", s.describeOtherMark(marks[i]))
-	}
-	if slices.Contains(marks, s.id.GetMark()) {
+	if slices.Contains(c.Marks(), s.id.GetMark()) {
 		return c, nil // adopted already
-	}
-
-	switch {
-	case digest != "" && c.Digest != digest:
-		return nil, refuse("it changed since it was checked (qm config %d)", vmid)
-	case c.Lock() != "":
-		return nil, refuse("it is locked (%s)", c.Lock())
-	case !utf8.ValidString(c.Main.Description):
-		return nil, refuse("its description is not UTF-8 and would be changed by writing it again")
-	}
-	if _, ok := c.Pending.Keys["description"]; ok || slices.Contains(c.PendingDeletions(), "description") {
-		return nil, refuse("it has a pending change to its description (qm pending %d)", vmid)
 	}
 	return c, s.checkUnprotected(c)
 }
 
-// smbiosWithNewUUID returns the VM's smbios1 value with a new uuid added, for use in a shell command.
-func (s *session) smbiosWithNewUUID(c *parse.Config) string {
-	uuid := "uuid=$(cat /proc/sys/kernel/random/uuid)"
-	if rest := c.Main.Keys["smbios1"]; rest != "" {
-		return rest + "," + uuid
-	}
-	return uuid
-}
-
-// describeOtherMark describes an unexpected mark for an error message.
-func (s *session) describeOtherMark(text string) string {
-	m, err := mark.Parse(text)
-	switch {
-	case err != nil:
-		return fmt.Sprintf("its notes contain a damaged ownership marker (%v): %q", err, text)
-	case m.Fleet != s.id.GetFleet():
-		return fmt.Sprintf("it has the ownership marker of guest %s of another fleet, %s", m.Guest, m.Fleet)
-	}
-	return fmt.Sprintf("it has a copy of the ownership marker of guest %s, generation %d, probably because it is a clone", m.Guest, m.Generation)
-}
-
 // Config implements driver.Optional.
 func (d *Driver) Config(_ context.Context, id *homelabv1.Identity) ([]byte, error) {
-	if err := checkIdentity(id); err != nil {
+	if err := vmconfig.CheckIdentity(id); err != nil {
 		return nil, err
 	}
 	text, err := d.host.ConfigText(id.GetVmid())
 	if err != nil {
 		return nil, err
 	}
-	if err := checkOurs(id, parse.VM(text)); err != nil {
+	if err := vmconfig.CheckOurs(id, parse.VM(text)); err != nil {
 		return nil, err
 	}
 	return text, nil

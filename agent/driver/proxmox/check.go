@@ -3,8 +3,8 @@ package proxmox
 import (
 	"context"
 	"fmt"
-	"slices"
 
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -13,7 +13,7 @@ import (
 // CheckDestroy implements driver.Optional. Destroy and MoveDisk repeat the same checks, because the
 // VM may change in between.
 func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyRequest) error {
-	if err := checkIdentity(req.GetIdentity()); err != nil {
+	if err := vmconfig.CheckIdentity(req.GetIdentity()); err != nil {
 		return err
 	}
 	s := &session{d: d, id: req.GetIdentity(), report: discardEvent}
@@ -23,7 +23,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 	}
 
 	// The VM still has the disks that will be moved, so only Destroy can compare it with the plan's list of losses.
-	destroy := &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge(), Loss: lossOf(s.id.GetVmid(), c)}
+	destroy := &driverv1.DestroyRequest{Named: req.GetNamed(), Purge: req.GetPurge(), Loss: vmconfig.LossOf(s.id.GetVmid(), c)}
 	if err := s.checkDestroyable(c, destroy); err != nil {
 		return err
 	}
@@ -54,24 +54,8 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 // whyUnmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the
 // disk and its current VM, but not the target.
 func (d *Driver) whyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) (string, error) {
-	_, waits := c.Pending.Keys[disk.Slot]
-	switch {
-	case waits || slices.Contains(c.PendingDeletions(), disk.Slot):
-		return fmt.Sprintf("the disk has a pending change (qm pending %d)", vmid), nil
-	case !disk.IsVolume() || disk.CDROM:
-		return disk.Volid + " is not a disk on a storage", nil
-	case parse.Owner(disk.Volid) != vmid:
-		return fmt.Sprintf("its volume %s belongs to another VM", disk.Volid), nil
-	case disk.SizeBytes == 0 && !parse.IsUnusedSlot(disk.Slot):
-		return fmt.Sprintf("the configuration does not state its size (qm disk rescan --vmid %d)", vmid), nil
-	}
-
-	for _, snapshot := range c.Snapshots {
-		for _, other := range snapshot.Drives() {
-			if other.Volid == disk.Volid {
-				return fmt.Sprintf("snapshot %s uses the disk (qm delsnapshot %d %s)", snapshot.Name, vmid, snapshot.Name), nil
-			}
-		}
+	if why := vmconfig.WhyUnmovable(vmid, c, disk); why != "" {
+		return why, nil
 	}
 
 	storages, err := d.host.AllStorages()

@@ -4,16 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // clone creates a VM from a template. It runs pvesm status, qm clone, one qm set for the identity
@@ -71,7 +69,7 @@ func (d *Driver) clone(ctx context.Context, req *driverv1.CreateRequest, report 
 
 // isBareClone reports whether qm clone has finished the VM, which has our mark but none of its settings yet.
 func (s *session) isBareClone(c *parse.Config) bool {
-	return isHalfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
+	return vmconfig.IsHalfCloned(s.id, c) && c.Lock() == "" && !c.CloneBegun()
 }
 
 // hasBareClone is isBareClone for the VM's current configuration.
@@ -92,7 +90,7 @@ func (s *session) configureClone(ctx context.Context, req *driverv1.CreateReques
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm clone reported success, but there is no VM %d", vmid)
 		case err != nil:
 			return nil, err
-		case checkOurs(s.id, c) == nil:
+		case vmconfig.CheckOurs(s.id, c) == nil:
 			return nil, nil
 		case !begun || !s.isBareClone(c):
 			_, err := s.ownConfig()
@@ -111,33 +109,19 @@ func (s *session) configureClone(ctx context.Context, req *driverv1.CreateReques
 
 	c, readErr := s.d.host.Config(vmid)
 	switch {
-	case readErr == nil && checkOurs(s.id, c) == nil:
+	case readErr == nil && vmconfig.CheckOurs(s.id, c) == nil:
 		return nil
-	case readErr == nil && begun && isHalfCloned(s.id, c):
+	case readErr == nil && begun && vmconfig.IsHalfCloned(s.id, c):
 		// Never return ErrRefused here, because the clone already exists.
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d was cloned, but its settings were not applied: %w", vmid, err)
 	}
 	return err
 }
 
-// isHalfCloned reports whether a VM is an unfinished clone for this identity. Such a VM has either
-// the stub configuration that qm clone writes first, or a different uuid and only our mark as its
-// description. Anybody's clone of one of our VMs looks the same, so only an open intent proves that
-// the VM is ours.
-func isHalfCloned(id *homelabv1.Identity, c *parse.Config) bool {
-	if c.CloneBegun() {
-		return true
-	}
-	likeNewClone := !c.IsTemplate() && len(c.Snapshots) == 0 && (c.Lock() == "" || c.Lock() == "clone")
-	onlyOurMark := id.GetMark() != "" && c.Main.Description == id.GetMark()
-	return likeNewClone && onlyOurMark && c.UUID() != strings.ToLower(id.GetUuid())
-}
-
 // templateFaults reads the template's current configuration, and lists the reasons why it cannot be
 // cloned.
 func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.StorageConfig) ([]string, error) {
 	id := req.GetTemplate()
-	system := req.GetHardware().GetSystemDisk()
 	c, _, err := d.host.ClusterConfig(id.GetVmid())
 	if errors.Is(err, errdefs.ErrNotFound) {
 		return []string{fmt.Sprintf("there is no template %d", id.GetVmid())}, nil
@@ -145,39 +129,5 @@ func (d *Driver) templateFaults(req *driverv1.CreateRequest, storages []parse.St
 	if err != nil {
 		return nil, err
 	}
-	if other := checkOurs(id, c); other != nil {
-		return []string{other.Error()}, nil //nolint:nilerr // the error is returned as a fault
-	}
-
-	drive, ok := c.Drive(system.GetSlot())
-	switch {
-	case !c.IsTemplate():
-		return []string{fmt.Sprintf("no template has VMID %d: it is a regular VM", id.GetVmid())}, nil
-	case !ok || !isBaseVolume(drive.Volid):
-		return []string{fmt.Sprintf("template %d has no disk %s that can be cloned", id.GetVmid(), system.GetSlot())}, nil
-	}
-
-	var faults []string
-	for _, other := range c.Main.Drives() {
-		if other.Slot != system.GetSlot() && other.IsVolume() && !parse.IsISO(other.Volid) {
-			faults = append(faults, fmt.Sprintf("template %d has another disk, %s at %s, which each clone would get too", id.GetVmid(), other.Volid, other.Slot))
-		}
-	}
-	if drive.SizeBytes > system.GetSizeBytes() {
-		faults = append(faults, fmt.Sprintf("the system disk (%s) is smaller than the disk of template %d (%s)",
-			human.Size(system.GetSizeBytes()), id.GetVmid(), human.Size(drive.SizeBytes)))
-	}
-	if !req.GetLinked() {
-		return faults, nil
-	}
-
-	on := parse.Storage(drive.Volid)
-	i := slices.IndexFunc(storages, func(s parse.StorageConfig) bool { return s.Name == on })
-	switch {
-	case on != system.GetStorage():
-		faults = append(faults, fmt.Sprintf("the system disk must be on storage %s, but a linked clone of template %d is on %s", system.GetStorage(), id.GetVmid(), on))
-	case i >= 0 && !storages[i].SupportsTemplates():
-		faults = append(faults, fmt.Sprintf("storage %s, of type %s, does not support linked clones", on, storages[i].Type))
-	}
-	return faults, nil
+	return vmconfig.TemplateFaults(req, c, storages), nil
 }

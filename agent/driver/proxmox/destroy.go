@@ -4,18 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/pve/loss"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
@@ -61,7 +57,7 @@ func (s *session) destroy(ctx context.Context, req *driverv1.DestroyRequest) err
 				own = append(own, v)
 			}
 		}
-		if !req.GetPurge() && !req.GetTemplate() && !isPlaceholder(s.id, c) {
+		if !req.GetPurge() && !req.GetTemplate() && !vmconfig.IsPlaceholder(s.id, c) {
 			if err := s.saveAccessSettings(c); err != nil {
 				return nil, err
 			}
@@ -130,9 +126,9 @@ func (s *session) readDestroyableConfig(req *driverv1.DestroyRequest) (*parse.Co
 	case err != nil:
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 	case stray:
-		return nil, s.destroyRefusal(c, "it still runs, although its pid file is gone; stop process %d first (kill %d)", pid, pid)
+		return nil, vmconfig.DestroyRefusal(vmid, c, "it still runs, although its pid file is gone; stop process %d first (kill %d)", pid, pid)
 	case pid != 0:
-		return nil, s.destroyRefusal(c, "the VM still runs; stop it first")
+		return nil, vmconfig.DestroyRefusal(vmid, c, "the VM still runs; stop it first")
 	}
 	if err := s.checkDestroyable(c, req); err != nil {
 		return nil, err
@@ -140,28 +136,24 @@ func (s *session) readDestroyableConfig(req *driverv1.DestroyRequest) (*parse.Co
 	return c, nil
 }
 
-// lossOf lists what Proxmox would delete with a VM.
-func lossOf(vmid int32, c *parse.Config) *homelabv1.Loss {
-	return loss.Of(&homelabv1.VirtualMachine{Vmid: vmid, Volumes: dataVolumes(c), Snapshots: c.SnapshotNames()})
-}
-
 // checkDestroyable refuses a VM that must not be destroyed. It does not check whether the VM runs.
 func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest) error {
 	vmid := s.id.GetVmid()
-	refuse := func(format string, a ...any) error { return s.destroyRefusal(c, format, a...) }
+	refuse := func(format string, a ...any) error { return vmconfig.DestroyRefusal(vmid, c, format, a...) }
 	ha, err := s.d.host.HAManaged()
 	if err != nil {
 		return err
 	}
-	switch {
-	case ha[vmid] != parse.NotInHA:
+	if ha[vmid] != parse.NotInHA {
 		return refuse("Proxmox HA manages it")
-	case c.Protection():
-		return refuse("its protection is on (qm set %d --protection 0)", vmid)
-	case len(c.Snapshots) > 0 && !req.GetNamed():
-		return refuse("it has snapshots: %s", strings.Join(c.SnapshotNames(), ", "))
-	case len(c.Pending.Keys) > 0 && !req.GetNamed():
-		return refuse("it has pending changes: %s (qm pending %d)", strings.Join(slices.Sorted(maps.Keys(c.Pending.Keys)), ", "), vmid)
+	}
+
+	clones, err := s.d.host.LinkedClones(vmid, c, false)
+	if err != nil {
+		return err
+	}
+	if err := vmconfig.CheckDestroyable(s.id, c, req, clones); err != nil {
+		return err
 	}
 
 	if !req.GetPurge() {
@@ -174,34 +166,6 @@ func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest
 		}
 	}
 
-	if kept := volumeToKeep(vmid, c, req); kept != "" {
-		return refuse("it still holds %s, which must be retained", kept)
-	}
-	purgedByName := req.GetNamed() && req.GetPurge()
-	if isPlaceholder(s.id, c) && len(c.Volumes()) > 0 && !purgedByName {
-		return refuse("it is a placeholder VM and still holds %s", strings.Join(c.Volumes(), ", "))
-	}
-	if more := loss.Unlisted(req.GetLoss(), lossOf(vmid, c)); more != "" {
-		return refuse("it holds data that the plan did not list: %s", more)
-	}
-
-	clones, err := s.d.host.LinkedClones(vmid, c, false)
-	if err != nil {
-		return err
-	}
-	if len(clones) > 0 {
-		return refuse("other VMs are linked clones of its disks: %s", strings.Join(clones, ", "))
-	}
-
-	switch {
-	case c.IsTemplate() && !req.GetTemplate():
-		return refuse("it is a template")
-	case req.GetTemplate() && !c.IsTemplate():
-		return refuse("the VMID has a regular VM and no template")
-	case req.GetTemplate() && c.Lock() != "":
-		return errdefs.Errorf(errdefs.ErrBusy, "template %d is locked (%s)", vmid, c.Lock())
-	}
-
 	others, err := s.d.host.References(vmid)
 	if err != nil {
 		return err
@@ -212,36 +176,4 @@ func (s *session) checkDestroyable(c *parse.Config, req *driverv1.DestroyRequest
 		}
 	}
 	return nil
-}
-
-// volumeToKeep returns a volume that the request wants to keep but that the configuration still
-// references, or "" if there is none.
-func volumeToKeep(vmid int32, c *parse.Config, req *driverv1.DestroyRequest) string {
-	for _, v := range c.Volumes() {
-		if slices.Contains(req.GetKeep(), v) {
-			return v
-		}
-	}
-	for _, section := range c.Sections() {
-		for _, drive := range section.Drives() {
-			if slices.Contains(req.GetKeepSlots(), drive.Slot) && !drive.CDROM && !parse.IsForeign(drive.Volid, vmid) {
-				return fmt.Sprintf("%s at %s", drive.Volid, drive.Slot)
-			}
-		}
-	}
-	return ""
-}
-
-// isPlaceholder reports whether the identity or the mark identifies the VM as a placeholder VM.
-func isPlaceholder(id *homelabv1.Identity, c *parse.Config) bool {
-	m, err := mark.Parse(c.Mark())
-	markedAsPlaceholder := err == nil && strings.HasPrefix(m.Guest, placeholderPrefix)
-	return strings.HasPrefix(id.GetGuest(), placeholderPrefix) || markedAsPlaceholder
-}
-
-// placeholderPrefix is the prefix of the guest name in a placeholder VM's mark.
-const placeholderPrefix = "holder@"
-
-func (s *session) destroyRefusal(c *parse.Config, format string, a ...any) error {
-	return errdefs.Errorf(errdefs.ErrRefused, "cannot destroy VM %d (%s): %s", s.id.GetVmid(), c.Name(), fmt.Sprintf(format, a...))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
 	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/stall"
@@ -41,9 +42,9 @@ func (s *session) checkStoragesActive(ctx context.Context, c *parse.Config) erro
 		switch status[name] {
 		case "active":
 		case "":
-			return s.destroyRefusal(c, "its storage %s does not exist on this host, or does not allow disk images", name)
+			return vmconfig.DestroyRefusal(s.id.GetVmid(), c, "its storage %s does not exist on this host, or does not allow disk images", name)
 		default:
-			return s.destroyRefusal(c, "its storage %s is %s", name, status[name])
+			return vmconfig.DestroyRefusal(s.id.GetVmid(), c, "its storage %s is %s", name, status[name])
 		}
 	}
 	return nil
@@ -110,7 +111,8 @@ func (s *session) checkZFSHolds(c *parse.Config, moved ...string) error {
 	if len(held) == 0 {
 		return nil
 	}
-	return s.destroyRefusal(c, "a snapshot of its volumes has a ZFS hold\nto see the tag, run on the host: zfs holds %s\nif nothing needs the snapshot: zfs release TAG %[1]s", strings.Join(held, " "))
+	return vmconfig.DestroyRefusal(s.id.GetVmid(), c, "a snapshot of its volumes has a ZFS hold\nto see the tag, run on the host: zfs holds %s\n"+
+		"if nothing needs the snapshot: zfs release TAG %[1]s", strings.Join(held, " "))
 }
 
 // remainingVolumes returns the subset of volumes that still exist.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -23,7 +24,7 @@ func (d *Driver) DiscardRestore(ctx context.Context, req *driverv1.DiscardRestor
 	case errors.Is(err, errdefs.ErrNotFound):
 	case err != nil:
 		return nil, err
-	case !isDiscardable(id, c):
+	case !vmconfig.IsDiscardable(id, c):
 		return gone, nil // somebody else has taken the VMID
 	}
 
@@ -81,11 +82,4 @@ func (d *Driver) unplugDisks(ctx context.Context, req *driverv1.DiscardRestoreRe
 			return err
 		}
 	}
-}
-
-// isDiscardable reports whether a configuration has an identity, or is the stub that Proxmox writes until a backup is unpacked. The stub
-// has no identity, so only the caller's record proves whose it is.
-func isDiscardable(id *homelabv1.Identity, c *parse.Config) bool {
-	isStub := c.UUID() == "" && c.Name() == "" && c.Main.Description == "" && len(c.Volumes()) == 0
-	return isStub || checkOurs(id, c) == nil
 }

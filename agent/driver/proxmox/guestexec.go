@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -33,7 +34,7 @@ const (
 func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 	id := req.GetIdentity()
 	unmarked := req.GetUnmarked() && id.GetMark() == "" && id.GetUuid() != ""
-	if err := checkIdentity(id); err != nil && !unmarked {
+	if err := vmconfig.CheckIdentity(id); err != nil && !unmarked {
 		return nil, err
 	}
 	if len(req.GetArgv()) == 0 {
@@ -44,7 +45,7 @@ func (d *Driver) Exec(ctx context.Context, req *driverv1.ExecRequest) (*driverv1
 	if err != nil {
 		return nil, err
 	}
-	if err := checkOurs(id, c); err != nil {
+	if err := vmconfig.CheckOurs(id, c); err != nil {
 		return nil, err
 	}
 	if !c.HasGuestAgent() {

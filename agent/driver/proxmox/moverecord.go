@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/mark"
@@ -62,7 +63,7 @@ func (v recordedVM) identity() *homelabv1.Identity {
 // isPlaceholder reports whether the VM is a placeholder for data disks, or retains an old system disk.
 func (v recordedVM) isPlaceholder() bool {
 	_, kept := mark.ParseRetainedDisk(v.Guest)
-	return kept || strings.HasPrefix(v.Guest, placeholderPrefix)
+	return kept || strings.HasPrefix(v.Guest, vmconfig.PlaceholderPrefix)
 }
 
 func (r moveRecord) involves(vmid int32) bool { return r.From.VMID == vmid || r.To.VMID == vmid }

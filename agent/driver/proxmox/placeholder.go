@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -52,14 +53,8 @@ func (d *Driver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, re
 	from := req.GetFrom()
 	to := req.GetTo()
 	slot := req.GetSlot()
-	for _, id := range []*homelabv1.Identity{from, to} {
-		if err := checkIdentity(id); err != nil {
-			return nil, err
-		}
-	}
-	isSlot := args.IsDiskSlot(slot) || args.IsUnusedSlot(slot)
-	if from.GetVmid() == to.GetVmid() || !isSlot {
-		return nil, errdefs.Errorf(errdefs.ErrInvalid, "disk %q of VM %d cannot be moved to VM %d", slot, from.GetVmid(), to.GetVmid())
+	if err := vmconfig.CheckMoveRequest(req); err != nil {
+		return nil, err
 	}
 
 	return d.withVMLocks(ctx, []int32{from.GetVmid(), to.GetVmid()}, req.GetDeadline().AsDuration(), report,
@@ -167,33 +162,16 @@ func (m *move) run(ctx context.Context) error {
 	return m.checkArrived(out, err)
 }
 
-// addToBootOrder puts a disk first in the VM's boot order if it is missing there. qm removes a disk from
-// the boot order when the disk moves away, and does not add it back.
+// addToBootOrder puts a disk first in the VM's boot order if it is missing there.
 func (s *session) addToBootOrder(ctx context.Context, slot string) error {
 	_, err := s.attempt(ctx, func() (*args.Call, error) {
 		c, err := s.ownConfig()
 		if err != nil {
 			return nil, err
 		}
-		text, ordered := strings.CutPrefix(c.Main.Keys["boot"], "order=")
-		order := strings.FieldsFunc(text, func(r rune) bool { return r == ';' })
-		legacy := text != "" && !ordered // that format names no devices
-		if slices.Contains(order, slot) || legacy {
-			return nil, nil
-		}
-		return new(args.SetBootOrder(s.id.GetVmid(), append([]string{slot}, order...), c.Digest)), nil
+		return vmconfig.AddToBootOrder(slot)(s.id.GetVmid(), c), nil
 	})
 	return err
-}
-
-// targetSlot returns the slot that a disk gets in the target VM.
-func targetSlot(slot string, target *parse.Config) string {
-	for n := 0; parse.IsUnusedSlot(slot); n++ {
-		if free := fmt.Sprint("unused", n); target.Main.Keys[free] == "" {
-			return free
-		}
-	}
-	return slot
 }
 
 // checkMovable reads both VMs and checks that the disk may be moved. done is true if it was already moved.
@@ -203,7 +181,7 @@ func (m *move) checkMovable() (source, target *parse.Config, done bool, err erro
 	if target, err = m.to.ownConfig(); err != nil {
 		return nil, nil, false, err
 	}
-	m.toSlot = targetSlot(m.slot, target)
+	m.toSlot = vmconfig.TargetSlot(m.slot, target)
 	there, taken := target.Drive(m.toSlot)
 
 	source, err = m.from.ownConfig()

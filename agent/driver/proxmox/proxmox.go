@@ -1,7 +1,7 @@
 // Package proxmox is the driver for Proxmox VE. It creates, starts, stops and destroys VMs with qm.
 // It observes them without qm: from the host's files (package files), and through short connections
 // to QEMU and the guest agent (package qemu). Package programs runs qm. Package args builds the
-// argument lists and package parse parses the output; both are pure.
+// argument lists, package parse parses the output, and package vmconfig judges a VM's configuration; all three are pure.
 //
 // The design follows from these behaviours of Proxmox:
 //

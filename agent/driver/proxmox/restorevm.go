@@ -3,11 +3,11 @@ package proxmox
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -44,9 +44,7 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 		return err
 	}
 
-	access := parse.HostAccess(string(text), func(d parse.Drive) bool { return d.IsVolume() && parse.Owner(d.Volid) == vmid })
-	hasMoreAccess := slices.ContainsFunc(access, func(setting string) bool { return !slices.Contains(want.GetHostAccess(), setting) })
-	if checkOurs(s.id, parse.VM(text)) == nil && !hasMoreAccess {
+	if vmconfig.IsRestoredAsPlanned(s.id, text, want) {
 		return nil
 	}
 

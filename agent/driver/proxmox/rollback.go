@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
@@ -87,20 +87,11 @@ func (s *session) readHalfBuiltConfig(req *driverv1.DestroyRequest) (*parse.Conf
 		return nil, err
 	case c.HalfBuilt():
 		return c, nil
-	case s.from != nil && isHalfCloned(s.id, c), req.GetTemplate() && isHalfTemplate(s.id, c), s.discards && isDiscardable(s.id, c):
+	case s.isHalfBuilt(c), req.GetTemplate() && vmconfig.IsHalfTemplate(s.id, c):
 		return c, s.checkRemovable(c, req)
 	}
 
-	if err := checkOurs(s.id, c); err != nil {
-		return nil, err
-	}
-	return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is not rolled back, because the whole VM exists; repeat the creation to finish it", vmid)
-}
-
-// isHalfTemplate reports whether a VM was left by a killed qm template: it is marked as a template, but its
-// configuration has no base volume yet.
-func isHalfTemplate(id *homelabv1.Identity, c *parse.Config) bool {
-	return checkOurs(id, c) == nil && c.IsTemplate() && !slices.ContainsFunc(c.Volumes(), isBaseVolume)
+	return nil, vmconfig.RollbackRefusal(s.id, c)
 }
 
 // checkRemovable refuses a half-built VM if qm destroy would remove a volume that the interrupted create
@@ -111,25 +102,14 @@ func (s *session) checkRemovable(c *parse.Config, req *driverv1.DestroyRequest) 
 	case err != nil:
 		return errdefs.Errorf(errdefs.ErrUnavailable, "VM %d: %w", vmid, err)
 	case pid != 0:
-		return s.destroyRefusal(c, "the VM is incomplete, but still runs; stop it first")
-	case c.Protection():
-		return s.destroyRefusal(c, "its protection is on (qm set %d --protection 0)", vmid)
+		return vmconfig.DestroyRefusal(vmid, c, "the VM is incomplete, but still runs; stop it first")
 	}
 
 	others, err := s.d.host.References(vmid)
 	if err != nil {
 		return err
 	}
-	for _, v := range c.Volumes() {
-		switch {
-		case parse.Owner(v) != vmid:
-		case slices.Contains(req.GetVolumesBefore(), v), slices.Contains(req.GetKeep(), v):
-			return s.destroyRefusal(c, "volume %s existed before the VM was created (qm config %d)", v, vmid)
-		case isBaseVolume(v), others.Has(v):
-			return s.destroyRefusal(c, "other VMs use its volume %s", v)
-		}
-	}
-	return nil
+	return vmconfig.CheckRemovable(vmid, c, req, others.Has)
 }
 
 // listVolumes lists the VMID's volumes on the request's storages, or on all storages if it names none.
@@ -160,17 +140,9 @@ func (s *session) freeNewVolumes(ctx context.Context, req *driverv1.DestroyReque
 
 	var free []string
 	for _, v := range listed {
-		// Free only volumes with a name that Proxmox generates. A file that a user put into the
-		// folder does not come from a create.
-		stays := slices.Contains(req.GetVolumesBefore(), v.Volid) || slices.Contains(req.GetKeep(), v.Volid)
-		if !parse.HasGeneratedName(v.Volid) || stays || named.Has(v.Volid) {
-			continue
+		if vmconfig.IsFreedByRollback(v.Volid, req) && !named.Has(v.Volid) {
+			free = append(free, v.Volid)
 		}
-		// Linked clones may depend on a base volume, so only a template's rollback frees it.
-		if isBaseVolume(v.Volid) && !req.GetTemplate() {
-			continue
-		}
-		free = append(free, v.Volid)
 	}
 
 	failures := map[string]string{}

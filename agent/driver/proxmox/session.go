@@ -1,12 +1,10 @@
 package proxmox
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -14,10 +12,10 @@ import (
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
-	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
@@ -42,7 +40,7 @@ type session struct {
 func (d *Driver) changeVM(ctx context.Context, phase string, id *homelabv1.Identity, deadline time.Duration, report driver.Report,
 	call func(context.Context, *session) (*homelabv1.VirtualMachine, error),
 ) (*homelabv1.VirtualMachine, error) {
-	if err := checkIdentity(id); err != nil {
+	if err := vmconfig.CheckIdentity(id); err != nil {
 		return nil, err
 	}
 	return d.withVMLocks(ctx, []int32{id.GetVmid()}, deadline, report, func(ctx context.Context) (*homelabv1.VirtualMachine, error) {
@@ -117,14 +115,6 @@ func (d *Driver) withVMLocks(ctx context.Context, vmids []int32, deadline time.D
 		return nil, err
 	}
 	return call(ctx)
-}
-
-// checkIdentity rejects an incomplete identity, which could match another VM.
-func checkIdentity(id *homelabv1.Identity) error {
-	if id.GetVmid() < 100 || id.GetUuid() == "" || !args.IsValidMark(id.GetMark()) {
-		return errdefs.Errorf(errdefs.ErrInvalid, "the identity is incomplete: VMID %d, uuid %q, mark %q", id.GetVmid(), id.GetUuid(), id.GetMark())
-	}
-	return nil
 }
 
 // awaitIdle waits until no program works on the VM and its configuration is unlocked, and reports what
@@ -243,35 +233,9 @@ func (s *session) attemptOnce(ctx context.Context, next func() (*args.Call, erro
 	return err
 }
 
-// checkOurs compares a VM's uuid and mark with the identity. If they differ, it returns ErrRefused with
-// a description of the VM it found.
-func checkOurs(id *homelabv1.Identity, c *parse.Config) error {
-	var differs []string
-	if c.UUID() != strings.ToLower(id.GetUuid()) {
-		differs = append(differs, fmt.Sprintf("its uuid is %s, not %s", orNone(c.UUID()), id.GetUuid()))
-	}
-	if c.Mark() != id.GetMark() {
-		differs = append(differs, fmt.Sprintf("its ownership marker is %s, not %s", orNone(c.Mark()), id.GetMark()))
-	}
-	if len(differs) == 0 {
-		return nil
-	}
-
-	whose := "a VM without a name"
-	if c.Name() != "" {
-		whose = fmt.Sprintf("VM %q", c.Name())
-	}
-	return errdefs.Errorf(errdefs.ErrRefused, "VMID %d is %s, which is not guest %s of fleet %s: %s; it was not touched (see it with: qm config %d)",
-		id.GetVmid(), whose, id.GetGuest(), id.GetFleet(), strings.Join(differs, ", "), id.GetVmid())
-}
-
-func orNone(s string) string {
-	return cmp.Or(s, "none")
-}
-
 // isHalfBuilt reports whether a configuration is that of a half-built VM, or of this session's unfinished clone.
 func (s *session) isHalfBuilt(c *parse.Config) bool {
-	return c.HalfBuilt() || (s.from != nil && isHalfCloned(s.id, c)) || (s.discards && isDiscardable(s.id, c))
+	return c.HalfBuilt() || (s.from != nil && vmconfig.IsHalfCloned(s.id, c)) || (s.discards && vmconfig.IsDiscardable(s.id, c))
 }
 
 // ownConfig reads the VM's current configuration, and returns an error unless the VM is complete and
@@ -282,9 +246,9 @@ func (s *session) ownConfig() (*parse.Config, error) {
 		return nil, err
 	}
 	if s.isHalfBuilt(c) {
-		return nil, s.halfBuiltError()
+		return nil, vmconfig.HalfBuiltError(s.id.GetVmid())
 	}
-	return c, checkOurs(s.id, c)
+	return c, vmconfig.CheckOurs(s.id, c)
 }
 
 // readChangeableConfig is like ownConfig, but also refuses an HA-managed VM, a protected VM and a template.
@@ -305,17 +269,8 @@ func (s *session) checkUnprotected(c *parse.Config) error {
 		return err
 	case ha[vmid] == parse.ManagedByHA:
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because Proxmox HA manages it (to remove it from HA: ha-manager remove vm:%d)", vmid, vmid)
-	case c.Protection():
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is not changed, because it is protected (to change that: qm set %d --protection 0)", vmid, vmid)
-	case c.IsTemplate():
-		return errdefs.Errorf(errdefs.ErrRefused, "VM %d is a template", vmid)
 	}
-	return nil
-}
-
-func (s *session) halfBuiltError() error {
-	return errdefs.Errorf(errdefs.ErrRefused, "VM %d is incomplete (half-built), because its creation or deletion was interrupted; %v",
-		s.id.GetVmid(), remediation.Apply.To("to roll it back first"))
+	return vmconfig.CheckUnprotected(vmid, c)
 }
 
 // progressf reports what the call does now, and how much time it has left.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -20,9 +21,6 @@ import (
 func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest) error {
 	hw := req.GetHardware()
 	vmid := s.id.GetVmid()
-	set := func(c *parse.Config) (args.Call, error) {
-		return args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
-	}
 	if req.GetAtOnce() {
 		if err := s.revertPending(ctx, req); err != nil {
 			return err
@@ -35,20 +33,14 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		if err != nil {
 			return nil, err
 		}
-		for _, name := range req.GetSettings() {
-			slot := setting.ParseName(name).Device
-			if d, ok := c.Drive(slot); ok && parse.IsForeign(d.Volid, vmid) {
-				return nil, errdefs.Errorf(errdefs.ErrRefused, "%s of VM %d is not changed: its volume %s belongs to VMID %d", slot, vmid, d.Volid, parse.Owner(d.Volid))
-			}
-		}
 
-		call, err := set(c)
-		keys = call.Keys()
-		waited = pendingSettings(c)
-		if len(call.Args) == 0 {
-			return nil, err
+		call, err := vmconfig.ChangeSettings(vmid, c, req)
+		keys = nil
+		if call != nil {
+			keys = call.Keys()
 		}
-		return &call, err
+		waited = vmconfig.PendingSettings(c)
+		return call, err
 	})
 	if err != nil {
 		return err
@@ -59,8 +51,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		return err
 	}
 	why := out.Reason()
-	// A further change to a key that is already pending stays pending with it. A revert would discard both.
-	stuck := slices.DeleteFunc(pendingSettings(c), func(key string) bool { return !slices.Contains(keys, key) || slices.Contains(waited, key) })
+	stuck := vmconfig.NewlyPending(c, keys, waited)
 	if req.GetAtOnce() && len(stuck) > 0 {
 		if _, err := s.d.programs.Run(ctx, args.Revert(vmid, stuck, c.Digest), nil, s.report); err != nil {
 			return err
@@ -68,7 +59,7 @@ func (s *session) applySettings(ctx context.Context, req *driverv1.UpdateRequest
 		return errdefs.Errorf(errdefs.ErrRefused, "VM %d cannot change %s while it is running: %s; the change was reverted", vmid, strings.Join(stuck, ", "), why)
 	}
 
-	left, err := set(c)
+	left, err := args.Change(vmid, hw, req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
 	if err != nil {
 		return err
 	}
@@ -106,20 +97,7 @@ func (s *session) revertPending(ctx context.Context, req *driverv1.UpdateRequest
 		if err != nil {
 			return nil, err
 		}
-
-		forNext, nextErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.AtNextStart().Main.Keys, c.Digest)
-		forRunning, runningErr := args.Change(vmid, req.GetHardware(), req.GetSettings(), c.Main.Keys, c.Digest)
-		differing := forNext.Keys()
-		if setting.ContainsName(req.GetSettings(), setting.CPUs) && c.CPUs() == req.GetHardware().GetCpus() {
-			differing = append(differing, "cores", "sockets", "vcpus") // each of them changes the number
-		}
-		keys := slices.DeleteFunc(pendingSettings(c), func(key string) bool {
-			return !slices.Contains(differing, key) || slices.Contains(forRunning.Keys(), key)
-		})
-		if len(keys) == 0 || runningErr != nil {
-			return nil, nextErr
-		}
-		return new(args.Revert(vmid, keys, c.Digest)), nextErr
+		return vmconfig.RevertNeedlessPending(vmid, c, req)
 	})
 	return err
 }

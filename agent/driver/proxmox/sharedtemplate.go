@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	"github.com/homeiac/homelab/agent/driver/proxmox/programs"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 )
@@ -27,7 +28,7 @@ func (d *Driver) routeClone(clone args.Call) (call args.Call, node string, err e
 func (s *session) remoteFailure(node string, out programs.Output, failed error) error {
 	vmid := s.id.GetVmid()
 	switch c, on, err := s.d.host.ClusterConfig(vmid); {
-	case err == nil && on == node && isHalfCloned(s.id, c):
+	case err == nil && on == node && vmconfig.IsHalfCloned(s.id, c):
 		// The error has no kind, so that the step is not tried again.
 		return fmt.Errorf("the clone of VM %d did not finish on host %s, which has its template; when the VM has no running task, run on that host: qm unlock %[1]d; qm destroy %[1]d", vmid, node)
 	case errors.Is(err, errdefs.ErrNotFound) && !errors.Is(failed, errdefs.ErrRefused):

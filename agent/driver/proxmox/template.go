@@ -9,6 +9,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -108,14 +109,7 @@ func (s *session) readConvertibleConfig() (*parse.Config, error) {
 // recorded its new name.
 func hasBaseDisk(c *parse.Config) bool {
 	drive, ok := c.Drive(args.SystemSlot)
-	return ok && isBaseVolume(drive.Volid)
-}
-
-// isBaseVolume reports whether a volume is a base volume, which linked clones use. Only its template's
-// rollback frees a base volume by name.
-func isBaseVolume(volid string) bool {
-	name := parse.VolumeName(volid)
-	return strings.HasPrefix(name, "base-") || strings.HasPrefix(name, "basevol-")
+	return ok && vmconfig.IsBaseVolume(drive.Volid)
 }
 
 // checkTemplateRequest checks the image and the storage before a template is created, and lists all

@@ -1,6 +1,7 @@
 package proxmox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -75,7 +76,8 @@ func (s *session) freeClone(ctx context.Context, clone parse.Drive) error {
 			return nil, err
 		}
 		if d, _ := c.Drive(clone.Slot); !d.IsDisk() || parse.Base(d.Volid) != "" || d.SizeBytes < clone.SizeBytes {
-			return nil, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)", s.id.GetVmid(), orNone(d.Volid))
+			return nil, errdefs.Errorf(errdefs.ErrRefused, "Proxmox reported success, but VM %d has %s there (qm config %[1]d)",
+				s.id.GetVmid(), cmp.Or(d.Volid, "none"))
 		}
 
 		drives := c.Main.Drives()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
+	"github.com/homeiac/homelab/agent/driver/proxmox/vmconfig"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -15,7 +16,7 @@ import (
 // BackUp implements driver.Optional with vzdump. It does not take the driver's lock on the VMID, for which a repair would have to wait.
 func (d *Driver) BackUp(ctx context.Context, req *driverv1.BackUpRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
 	id := req.GetIdentity()
-	if err := checkIdentity(id); err != nil {
+	if err := vmconfig.CheckIdentity(id); err != nil {
 		return nil, err
 	}
 	jobs, err := d.readBackupJobs()
