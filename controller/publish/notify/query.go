@@ -56,6 +56,19 @@ func (q *query) set(key, value string) {
 	*q = append(*q, key+"="+url.QueryEscape(value))
 }
 
+// replaceItems replaces each item in the comma-separated value of a key. It does nothing if the key is missing.
+func (q *query) replaceItems(key string, replace func(string) string) {
+	if !q.has(key) {
+		return
+	}
+
+	items := strings.Split(q.get(key), ",")
+	for i, item := range items {
+		items[i] = replace(item)
+	}
+	q.set(key, strings.Join(items, ","))
+}
+
 // withoutRepeatedKeys returns the first pair of each key.
 func (q query) withoutRepeatedKeys() query {
 	var first query

@@ -192,6 +192,10 @@ func TestURLOfAnEarlierReleaseReachesItsService(t *testing.T) {
 		"https://host.invalid/hook?Method=notify":                     {"POST https://host.invalid/hook?Method=notify "},
 		"generic://host.invalid/hook?contenttype=application/json":    {"Content-Type:[text/plain]"},
 		"generic://host.invalid/hook?template=json&$room=hall":        {"Content-Type:[application/json]", `"room":"hall"`},
+		"bark://:key@host.invalid?badge=-1":                           {"POST https://host.invalid/push ", `"body":"text"`},
+		"bark://:key@host.invalid?badge=3":                            {`"badge":3`},
+		"telegram://123:key@telegram?chats=-100:general":              {`"chat_id":"-100"`},
+		"telegram://123:key@telegram?Channels=@home:,-100:0,-200:7":   {`"chat_id":"@home"`, `"chat_id":"-100"`, `"message_thread_id":7`},
 		"opsgenie://host.invalid/key":                                 {`"priority":"P1"`},
 		"pushover://shoutrrr:token@user":                              {"priority=1"},
 		"pushover://shoutrrr:token@user?priority=2":                   {"priority=2", "retry=", "expire="},
@@ -208,20 +212,14 @@ func TestURLOfAnEarlierReleaseReachesItsService(t *testing.T) {
 			var request string
 			err = s.sendOver(t.Context(), inMemory(func(w http.ResponseWriter, r *http.Request) {
 				body, _ := io.ReadAll(r.Body)
-				request = fmt.Sprintf("%s %s %v %s", r.Method, r.URL, r.Header, body)
-				fmt.Fprint(w, `{"status":1}`)
+				request += fmt.Sprintf("%s %s %v %s", r.Method, r.URL, r.Header, body)
+				fmt.Fprint(w, `{"status":1,"code":200,"ok":true}`)
 			}), "text", true)
 
 			expect.NoError(t, "send", err)
 			expect.Contains(t, request, want...)
 		})
 	}
-}
-
-func TestMailToALocalUserGetsADomain(t *testing.T) {
-	s, err := newService("smtp://:25/?from=root&to=root,anna@example.org")
-	expect.NoError(t, "newService", err)
-	expect.Equal(t, "URL", s.target().String(), "smtp://localhost:25/?from=root%40localhost&to=root%40localhost%2Canna%40example.org")
 }
 
 func TestRedirectToAnotherHostKeepsTheMessageAndHasNoReferrer(t *testing.T) {

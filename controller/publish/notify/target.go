@@ -65,12 +65,21 @@ var (
 )
 
 var adapters = map[string]func(*target){
+	"bark":     (*target).adaptBark,
 	"generic":  (*target).adaptWebhook,
 	"gotify":   (*target).adaptGotify,
 	"ntfy":     (*target).adaptNtfy,
 	"pushover": (*target).adaptPushover,
 	"smtp":     (*target).adaptSMTP,
 	"teams":    (*target).adaptTeams,
+	"telegram": (*target).adaptTelegram,
+}
+
+// adaptBark sends no badge in place of a negative one.
+func (t *target) adaptBark() {
+	if strings.HasPrefix(t.query.get("badge"), "-") {
+		t.query.remove("badge")
+	}
 }
 
 // webhookKeys are settings of the library if they are in lower case. Any other spelling is a parameter of the webhook.
@@ -145,22 +154,29 @@ func (t *target) adaptPushover() {
 	}
 }
 
-// adaptSMTP adds a domain to the name of a local user, such as root. The library requires one.
+// adaptSMTP adds what the library requires: a host, quotes around a sender's name with a comma, and a domain for a local user.
 func (t *target) adaptSMTP() {
-	for _, key := range []string{"from", "fromaddress", "to", "toaddresses"} {
-		addresses := strings.Split(t.query.get(key), ",")
-		if !slices.ContainsFunc(addresses, localUser.MatchString) {
-			continue
-		}
+	t.address = withoutHost.ReplaceAllString(t.address, "${1}localhost$2")
 
-		for i, address := range addresses {
-			addresses[i] = localUser.ReplaceAllString(address, "$0@localhost")
+	for _, key := range []string{"from", "fromaddress"} {
+		if t.query.has(key) {
+			sender := nameWithComma.ReplaceAllString(t.query.get(key), `"$1" $2`)
+			t.query.set(key, withDomain(sender))
 		}
-		t.query.set(key, strings.Join(addresses, ","))
 	}
+
+	t.query.replaceItems("to", withDomain)
+	t.query.replaceItems("toaddresses", withDomain)
 }
 
-var localUser = regexp.MustCompile(`^[\w.-]+$`)
+var (
+	withoutHost   = regexp.MustCompile(`^([^/]*//(?:[^/]*@)?)(/.*)?$`)
+	nameWithComma = regexp.MustCompile(`^([^"<]*,[^"<]*?) *(<[^<>]+>)$`)
+	localUser     = regexp.MustCompile(`^[\w.-]+$`)
+)
+
+// withDomain turns the name of a local user, such as root, into an email address.
+func withDomain(address string) string { return localUser.ReplaceAllString(address, "$0@localhost") }
 
 // teamsConnector matches teams://GROUP@TENANT/ID/OWNER/SIGNATURE, the URL of an Office 365 connector.
 var teamsConnector = regexp.MustCompile(`^(?i:teams)://([^/@]+@[^/]+)/([^/]+/[^/]+/[^/]+)/?$`)
@@ -187,4 +203,18 @@ func (t *target) adaptTeams() {
 		card.set("$themeColor", color)
 	}
 	t.query = card
+}
+
+// adaptTelegram sends to the chat itself if the thread in CHAT:THREAD is not a positive number.
+func (t *target) adaptTelegram() {
+	t.query.replaceItems("chats", withoutInvalidThread)
+	t.query.replaceItems("channels", withoutInvalidThread)
+}
+
+func withoutInvalidThread(chat string) string {
+	id, thread, _ := strings.Cut(chat, ":")
+	if number, err := strconv.Atoi(thread); err != nil || number < 1 {
+		return id
+	}
+	return chat
 }
