@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/homeiac/homelab/cli/command"
+	"github.com/homeiac/homelab/internal/text/flaghelp"
 )
 
 // docs/reference/commands.md is generated from the help of the commands.
@@ -63,9 +63,9 @@ func commandReference(root *cobra.Command) string {
 	b.WriteString(strings.Join(links, ",\n"))
 	b.WriteString("\n\nCommands that show a list have the other name `ls`: `hlctl guests ls` is `hlctl guests`.\n\n")
 	b.WriteString(lastParagraph(root.Long))
-	fmt.Fprintf(&b, "\n\n## Common flags\n\nEvery command has these flags:\n\n```\n%s```\n", command.FlagUsages(root.PersistentFlags(), 0))
+	fmt.Fprintf(&b, "\n\n## Common flags\n\nEvery command has these flags:\n\n```\n%s```\n", flaghelp.Usages(root.PersistentFlags(), 0))
 	shared := sharedFlags(root)
-	fmt.Fprintf(&b, "\nSeveral commands have these, and name them below:\n\n```\n%s```\n", command.FlagUsages(shared, 100))
+	fmt.Fprintf(&b, "\nSeveral commands have these, and name them below:\n\n```\n%s```\n", flaghelp.Usages(shared, 100))
 	b.WriteString(askingText)
 
 	var o applyOptions
@@ -151,7 +151,7 @@ func writeCommandSection(b *strings.Builder, c *cobra.Command, heading string, a
 	if usage == c.CommandPath() {
 		usage = "" // the heading says it
 	}
-	usage = strings.Trim(usage+"\n\n"+command.FlagUsages(flags, 100), "\n")
+	usage = strings.Trim(usage+"\n\n"+flaghelp.Usages(flags, 100), "\n")
 
 	fmt.Fprintf(b, "%s.\n", c.Short)
 	if asks {

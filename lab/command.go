@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/text/flaghelp"
 )
 
 // exitError carries the exit code of a simulated program through cobra.
@@ -41,6 +42,7 @@ and nothing outside the folder is touched. It needs no root.
   hl-lab down --dir /tmp/lab`,
 		SilenceUsage: true, SilenceErrors: true,
 	}
+	flaghelp.Install(root)
 
 	root.AddCommand(upCommand(), downCommand(), qmCommand(), faultCommand(), tourCommand(), demoCommand(), networkCommand(), hostCommand(), rebootCommand(), etcdCommand(), impostorCommand(), furnishCommand())
 	return root

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/text/flaghelp"
 )
 
 const (
@@ -47,24 +48,9 @@ func (l layout) labelWithText(label, text string) string {
 // labelledLine splits an indented line after its last gap of two spaces, or else after its number or its indentation.
 var labelledLine = regexp.MustCompile(`^( +\S.*  +| +\d\. | +)(\S.*)$`)
 
-// FlagUsages lists flags as pflag does, but without the [=true|false] that pflag adds to every switch. The lines are
-// wrapped at the given width, unless it is 0.
-func FlagUsages(flags *pflag.FlagSet, width int) string {
-	plain := pflag.NewFlagSet("", pflag.ContinueOnError)
-	plain.SortFlags = flags.SortFlags
-	flags.VisitAll(func(f *pflag.Flag) {
-		shown := *f
-		if f.Value.Type() == "bool" {
-			shown.Value = struct{ pflag.Value }{f.Value} // hides IsBoolFlag, by which pflag recognises a switch
-		}
-		plain.AddFlag(&shown)
-	})
-	return plain.FlagUsagesWrapped(width)
-}
-
 func (l layout) formatFlags(flags *pflag.FlagSet) string {
 	var lines []string
-	for line := range strings.SplitSeq(FlagUsages(flags, 0), "\n") {
+	for line := range strings.SplitSeq(flaghelp.Usages(flags, 0), "\n") {
 		if m := labelledLine.FindStringSubmatch(line); m != nil {
 			lines = append(lines, l.labelWithText(m[1], m[2]))
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/version"
+	"github.com/homeiac/homelab/internal/text/flaghelp"
 )
 
 // Command returns a daemon's root command, with --config FILE (default: file), --verbose and the
@@ -55,6 +56,7 @@ func Command(name, short, file string, run func(ctx context.Context, file string
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), version.String()) },
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true // the Debian package installs the completions
+	flaghelp.Install(root)
 	manual.Add(root, "8")
 	return root
 }
