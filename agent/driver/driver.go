@@ -63,7 +63,7 @@ type Driver interface {
 	Update(ctx context.Context, req *driverv1.UpdateRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Start starts the VM, unless it runs. A missing VM is NotFound. A paused VM is Refused, unless resume is set. If it
 	// pauses again at once, the error is Unavailable and includes QEMU's reason. A VM that Observe reports as
-	// hibernated is woken.
+	// hibernated is woken. A stopped VM whose QEMU status is prelaunch is started without a wait for its backup.
 	Start(ctx context.Context, req *driverv1.StartRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Stop stops the VM, and succeeds if it is stopped or missing. Without force it asks the guest to shut down: a
 	// paused VM is Refused, and after a timeout the VM keeps running and the error is Unavailable. With force it cuts

@@ -49,7 +49,7 @@ type Optional interface {
 	// DeleteArchive deletes a backup with its log and its notes. It is Refused for a protected backup.
 	DeleteArchive(ctx context.Context, req *driverv1.DeleteArchiveRequest, report Report) error
 	// BackUp writes a protected backup of a VM to a storage, and deletes no archive. Each call writes another archive. It is Refused if
-	// the VM does not have that identity. If ctx ends, the backup continues.
+	// the VM does not have that identity. If ctx ends, the backup is aborted.
 	BackUp(ctx context.Context, req *driverv1.BackUpRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// SetBackupJob creates or changes a job, and keeps the job's other settings. It adds no VMID that has no VM, and removes a
 	// job that has no VMID left.

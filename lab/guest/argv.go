@@ -35,7 +35,7 @@ type command struct {
 	qmp, qga, serial string // sockets on the host, "" without
 	memory           int64  // bytes
 	cpus             int
-	paused           bool // -S
+	prelaunch        bool // -S
 	drives           []drive
 	nics             []nic
 }
@@ -141,7 +141,7 @@ func parseKVMCommand(argv []string) (*command, error) {
 		}
 		i++
 	}
-	c.paused = slices.Contains(argv[1:], "-S")
+	c.prelaunch = slices.Contains(argv[1:], "-S")
 
 	for _, d := range devices {
 		if id := d.p["drive"]; files[id] != "" {

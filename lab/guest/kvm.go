@@ -83,8 +83,8 @@ func runVM(ctx context.Context, c *command, program string) error {
 		go v.serial.serve(l, disk != nil)
 	}
 
-	if c.paused {
-		v.status = "paused"
+	if c.prelaunch {
+		v.status = "prelaunch"
 	} else if err := v.powerOn(); err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 
 // varyingInBackups matches what differs between two runs, and the lines that only QEMU's own backup causes.
 var varyingInBackups = regexp.MustCompile(`(?m)` + strings.Join([]string{
-	`^.*INFO: (starting backup via|started backup task|transferred| *\d+% ).*\n`,
+	`^.*INFO: (starting kvm to|stopping kvm after|starting backup via|started backup task|transferred| *\d+% ).*\n`,
 	`^#.*\n`, `^\n`, `2027[-_]01[-_]04[- ][\d:_]{8}`, `\b[0-9A-F]{8}\b`, `file size: .*`, `\(00:00:\d\d\)`,
 	`"(next-run|size|ctime)":\d+,`,
 	`new backup job: vzdump[ \d]* --.*`, // Perl gives the options in no order

@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 type fakeKVM struct {
 	mu     sync.Mutex
 	name   string
-	paused bool
+	status string
 	quit   chan struct{}
 	pids   map[int]map[string]any
 }
@@ -53,7 +53,10 @@ func standInKVM(argv []string) int {
 		return 1
 	}
 	name, _, _ := strings.Cut(arg("-name"), ",")
-	k := &fakeKVM{name: name, quit: make(chan struct{}), pids: map[int]map[string]any{}}
+	k := &fakeKVM{name: name, status: "running", quit: make(chan struct{}), pids: map[int]map[string]any{}}
+	if slices.Contains(argv, "-S") {
+		k.status = "prelaunch"
+	}
 
 	run := "run/qemu-server/" + arg("-id")
 	qmp, err := net.Listen("unix", run+".qmp")
@@ -124,13 +127,9 @@ func (k *fakeKVM) command(c net.Conn, q request) {
 	defer k.mu.Unlock()
 	switch q.Execute {
 	case "query-status":
-		status := "running"
-		if k.paused {
-			status = "paused"
-		}
-		reply(c, map[string]any{"status": status, "running": !k.paused})
+		reply(c, map[string]any{"status": k.status, "running": k.status == "running"})
 	case "stop", "cont":
-		k.paused = q.Execute == "stop"
+		k.status = map[string]string{"stop": "paused", "cont": "running"}[q.Execute]
 		reply(c, struct{}{})
 	case "quit":
 		reply(c, struct{}{})
@@ -166,7 +165,7 @@ func (k *fakeKVM) guest(c net.Conn) {
 			return
 		}
 		k.mu.Lock()
-		mute := k.name == "deaf" || k.paused
+		mute := k.name == "deaf" || k.status != "running"
 		k.mu.Unlock()
 		if !mute {
 			k.agent(c, q)

@@ -32,6 +32,8 @@ type World struct {
 	ISO string
 	// Storage names a storage for disks. It has some free space, but less than 1 PiB.
 	Storage string
+	// BackupStorage names a storage for archives, which has none yet.
+	BackupStorage string
 	// Bridge names a bridge that exists and is up.
 	Bridge string
 	// MakeForeign creates a VM that does not belong to the fleet.
@@ -58,6 +60,16 @@ type World struct {
 	Blind func() (see func())
 	// Digest returns a string that changes whenever the VM's configuration changes.
 	Digest func(vmid int32) string
+	// Crash kills the process of a running VM, and waits until it has ended.
+	Crash func(vmid int32)
+	// Jobs returns the host's backup jobs.
+	Jobs func() []*homelabv1.BackupJob
+	// RunJobs runs each backup job to its end. Each run writes newer archives than the last.
+	RunJobs func()
+	// StallBackup makes the VM's next backup wait before it copies the disks, until release is called. await returns once it waits.
+	StallBackup func(vmid int32) (await, release func())
+	// StallRestore is StallBackup for a restore with that VMID.
+	StallRestore func(vmid int32) (await, release func())
 }
 
 // VMIDs and sizes that the tests use.
@@ -174,12 +186,18 @@ func (c *caller) resetVM(req *driverv1.ResetRequest) (*homelabv1.VirtualMachine,
 	return c.w.Driver.Reset(c.context(), req, c.report)
 }
 
-// must fails the test on an error.
-func (c *caller) must(vm *homelabv1.VirtualMachine, err error) *homelabv1.VirtualMachine {
+// check fails the test on an error.
+func (c *caller) check(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
+}
+
+// must is check for a call that returns a VM.
+func (c *caller) must(vm *homelabv1.VirtualMachine, err error) *homelabv1.VirtualMachine {
+	c.t.Helper()
+	c.check(err)
 	return vm
 }
 
@@ -273,6 +291,9 @@ func Run(t *testing.T, newWorld func(t *testing.T) World) {
 	run(t, basicContracts, newWorld)
 	run(t, optionalContracts, newWorld)
 	run(t, cloneContracts, newWorld)
+	run(t, archiveContracts, newWorld)
+	run(t, jobContracts, newWorld)
+	run(t, taskContracts, newWorld)
 }
 
 // RunVolumes runs only the volume tests. Use it for further storage types, once a driver passes Run

@@ -64,10 +64,30 @@ func (h *host) addVolume(vmid int32) (id string) {
 	return id
 }
 
+// expectChange returns a function that waits for the next change of a kind.
+func (h *host) expectChange(kind memorytest.ChangeKind) (await func()) {
+	happened := make(chan struct{})
+	h.change(func() {
+		h.site.OnChange = func(c memorytest.Change) {
+			if c.Kind == kind {
+				h.site.OnChange = nil
+				close(happened)
+			}
+		}
+	})
+	return func() { <-happened }
+}
+
+// stallNAS makes a transfer wait, which begins with a change of that kind.
+func (h *host) stallNAS(begins memorytest.ChangeKind) (await, release func()) {
+	h.change(func() { h.site.SetNAS(memorytest.NASStalls) })
+	return h.expectChange(begins), func() { h.change(func() { h.site.SetNAS(memorytest.NASOnline) }) }
+}
+
 // world adapts the host to the contract tests.
 func (h *host) world() drivertest.World {
 	w := drivertest.World{
-		Storage: memorytest.LocalStorage, Bridge: memorytest.Bridge, UserData: "local:snippets/u.yaml",
+		Storage: memorytest.LocalStorage, BackupStorage: memorytest.NASStorage, Bridge: memorytest.Bridge, UserData: "local:snippets/u.yaml",
 		Image: "/var/lib/vz/template/homelab/noble.raw", ISO: "local:iso/tools.iso",
 		MakeForeign: func(vmid int32, name string) {
 			h.change(func() {
@@ -107,6 +127,18 @@ func (h *host) world() drivertest.World {
 			})
 			return text
 		},
+		Crash: func(vmid int32) { h.change(func() { h.CrashVM(h.VMs[vmid]) }) },
+		Jobs: func() (jobs []*homelabv1.BackupJob) {
+			h.change(func() { jobs = h.Jobs() })
+			return jobs
+		},
+		RunJobs: func() {
+			await := h.expectChange(memorytest.ArchiveWritten)
+			h.change(h.site.RunJobs)
+			await()
+		},
+		StallBackup:  func(int32) (await, release func()) { return h.stallNAS(memorytest.BackupBegins) },
+		StallRestore: func(int32) (await, release func()) { return h.stallNAS(memorytest.RestoreBegins) },
 	}
 	h.change(func() { w.Driver = h.NewDriver() })
 	return w

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // HostConfig describes a new host.
@@ -116,7 +117,7 @@ func (h *Host) finishBoot() {
 	slices.SortStableFunc(vms, func(a, b *VM) int { return cmp.Compare(startupOrder(a), startupOrder(b)) })
 
 	for _, v := range vms {
-		if v.Lock == backupLock {
+		if v.Lock == parse.BackupLock {
 			h.setLock(v, "")
 		}
 		if v.config.OnBoot() && !v.Template {

@@ -90,7 +90,7 @@ func (h *Host) listLeftoverVMIDs() (vmids []int32) {
 func (h *Host) observeVM(v *VM) *homelabv1.VirtualMachine {
 	vm := h.describeVM(v.VMID)
 	isIdle := len(vm.GetTasks()) == 0
-	jobMayUnlock := v.Lock == backupLock && h.IsBackingUp()
+	jobMayUnlock := v.Lock == parse.BackupLock && h.IsBackingUp()
 	vm.StaleLock = v.Lock != "" && !vm.GetHalfBuilt() && isIdle && !jobMayUnlock
 
 	for _, drive := range vm.GetDrives() {

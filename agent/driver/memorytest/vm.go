@@ -41,8 +41,6 @@ const (
 	ProcessUnknown
 )
 
-const backupLock = "backup"
-
 // VM is a VM, or the stub of one. It stays the same value through a restore from its stub, and through a migration.
 type VM struct {
 	VMID int32
@@ -162,7 +160,7 @@ func (v *VM) checkUnlocked() error {
 }
 
 // isOpenForBackup reports whether the VM has a process during a backup. Proxmox then starts or resumes the VM despite its lock.
-func (v *VM) isOpenForBackup() bool { return v.Lock == backupLock && v.State != Stopped }
+func (v *VM) isOpenForBackup() bool { return v.Lock == parse.BackupLock && v.State != Stopped }
 
 // start does the work of qm start, and of qm resume.
 func (h *Host) start(v *VM, by Actor) error {

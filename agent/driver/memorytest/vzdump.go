@@ -136,7 +136,7 @@ func (b backup) saveVM(t *task, vmid int32) error {
 // started the guest meanwhile.
 func (t *task) writeArchive(v *VM, a *Archive) error {
 	h := t.host
-	h.setLock(v, backupLock)
+	h.setLock(v, parse.BackupLock)
 	defer func() {
 		if t.killed {
 			return

@@ -13,7 +13,6 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/lab/disk"
-	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -106,13 +105,6 @@ func (w *restoreHost) wantCleanDiscardWith(d *proxmox.Driver) {
 // images leaves out the files inside the disks, which the running guest changes.
 func (w *restoreHost) images() []string {
 	return slices.DeleteFunc(w.host.images(), func(name string) bool { return strings.Contains(name, disk.Tree("")+"/") })
-}
-
-func (w *restoreHost) pauseAt(point string) {
-	w.t.Helper()
-	if err := w.pve.Update(func(c *node.Config) { c.Faults.Pause = point }); err != nil {
-		w.t.Fatal(err)
-	}
 }
 
 // beginRestore returns when the restored VM has its volumes, and the unpacking is paused.

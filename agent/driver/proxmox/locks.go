@@ -27,5 +27,5 @@ func (d *Driver) mayReleaseLock(vm *homelabv1.VirtualMachine) bool {
 	// The task of a backup job with several VMs names none of them.
 	tasks, err := d.host.Tasks()
 	jobRuns := slices.ContainsFunc(tasks, func(t parse.UPID) bool { return t.Type == "vzdump" && len(t.VMIDs()) == 0 })
-	return err != nil || (jobRuns && vm.GetLock() == "backup")
+	return err != nil || (jobRuns && vm.GetLock() == parse.BackupLock)
 }

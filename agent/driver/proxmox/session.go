@@ -30,7 +30,7 @@ type session struct {
 	from *homelabv1.Identity
 	// overrule is true if the call does not wait for a shutdown in progress.
 	overrule bool
-	// wakes is true if the call does not wait for the lock of a hibernated VM.
+	// wakes is true if the call waits neither for the lock of a hibernated VM, nor for the backup of a VM that has a process.
 	wakes bool
 	// discards is true if a restored VM is to be removed, whether it is complete or not.
 	discards bool
@@ -145,6 +145,10 @@ func (s *session) awaitIdle(ctx context.Context) error {
 
 // whyBusy names the program or the lock that awaitIdle waits for, or returns "".
 func (s *session) whyBusy(vmid int32) (string, error) {
+	if s.wakes && s.d.qemu.IsOpenForBackup(vmid) {
+		return "", nil
+	}
+
 	who, err := s.d.programs.Worker(vmid)
 	if err != nil {
 		return "", err

@@ -21,6 +21,8 @@ import (
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/drivertest"
 	"github.com/homeiac/homelab/agent/driver/proxmox"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/lab/disk"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
@@ -261,8 +263,9 @@ func eventually(t testing.TB, what string, ok func() bool) {
 // world adapts the host to the contract tests.
 func (h *host) world(d driver.Full, storage string) drivertest.World {
 	t := h.t
+	daysAgo := 10
 	return drivertest.World{
-		Driver: d, Storage: storage, Bridge: "vmbr0", UserData: "local:snippets/u.yaml",
+		Driver: d, Storage: storage, BackupStorage: "local", Bridge: "vmbr0", UserData: "local:snippets/u.yaml",
 		Image: "/var/lib/vz/template/homelab/noble.raw", ISO: "local:iso/tools-001122334455.iso",
 		MakeForeign: func(vmid int32, name string) {
 			h.qm("create", fmt.Sprint(vmid), "--name", name, "--memory", "64")
@@ -311,7 +314,55 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 			}
 		},
 		Digest: func(vmid int32) string { return h.read(h.configPath(vmid)) },
+		Crash:  h.crash,
+		Jobs:   func() []*homelabv1.BackupJob { return parse.BackupJobs(h.read("etc/pve/jobs.cfg"), "", "") },
+		RunJobs: func() {
+			daysAgo--
+			if err := h.pve.RunBackupJobs(1, daysAgo); err != nil {
+				t.Fatal(err)
+			}
+		},
+		StallBackup: func(vmid int32) (await, release func()) {
+			return h.stallAt("backup writing", fmt.Sprintf("var/log/vzdump/qemu-%d.log", vmid), "started backup task")
+		},
+		StallRestore: func(vmid int32) (await, release func()) {
+			return h.stallAt("restore unpacking", h.configPath(vmid), "memory: 128")
+		},
 	}
+}
+
+// pauseAt makes the lab's programs wait at a point, or at none if point is empty.
+func (h *host) pauseAt(point string) {
+	if err := h.pve.Update(func(c *node.Config) { c.Faults.Pause = point }); err != nil {
+		h.t.Error(err)
+	}
+}
+
+// stallAt makes programs wait at a point. A program has got there once a file contains a text.
+func (h *host) stallAt(point, file, text string) (await, release func()) {
+	h.pauseAt(point)
+	release = func() { h.pauseAt("") }
+	h.t.Cleanup(release)
+	return func() {
+		eventually(h.t, "a program waits at "+point, func() bool { return strings.Contains(h.read(file), text) })
+	}, release
+}
+
+// crash kills the kvm process of a VM.
+func (h *host) crash(vmid int32) {
+	h.t.Helper()
+	pid, err := strconv.Atoi(strings.TrimSpace(h.read(fmt.Sprintf("run/qemu-server/%d.pid", vmid))))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+		h.t.Fatal(err)
+	}
+
+	eventually(h.t, "the process has ended", func() bool {
+		cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		return len(cmdline) == 0
+	})
 }
 
 // alloc allocates a volume as a user would, and returns its id.

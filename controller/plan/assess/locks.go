@@ -22,6 +22,11 @@ func (g *Guest) CheckWakeable() blocker.Reason {
 	return g.CheckLockAndTasks(TasksBesidesStart(g.VM))
 }
 
+// IsStoppedInBackup reports whether Proxmox has started QEMU only to back up the guest's VM. Such a VM can be started despite its lock.
+func (g *Guest) IsStoppedInBackup() bool {
+	return g.VM.GetPower() == homelabv1.Power_POWER_STOPPED && g.VM.GetQemuStatus() == parse.Prelaunch
+}
+
 func checkLockAndTasks(host string, vm *homelabv1.VirtualMachine, tasks []string) blocker.Reason {
 	locked := fmt.Sprintf("VM %d is locked (%s)", vm.GetVmid(), vm.GetLock())
 	switch {

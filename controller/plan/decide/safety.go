@@ -326,7 +326,10 @@ func checkUsable(p *planner, g *assess.Guest) blocker.Reason {
 // that has just booted may be starting the VM itself.
 func checkStartPermitted(p *planner, g *assess.Guest) blocker.Reason {
 	busy := g.CheckLockAndTasks(assess.TasksBesidesStart(g.VM))
-	if p.Desired.Operation.Is(assess.OpStart) {
+	switch {
+	case g.IsStoppedInBackup():
+		busy = blocker.Reason{}
+	case p.Desired.Operation.Is(assess.OpStart):
 		busy = g.CheckWakeable()
 	}
 	return cmp.Or(g.Host.Blocked, p.CheckPowerProtection(g.Host.Name, g.VM.GetVmid(), g.VM), busy, p.CheckUnclaimed(g),

@@ -310,7 +310,7 @@ const (
 	Power_POWER_UNSPECIFIED Power = 0
 	// The kvm process runs, and the guest executes.
 	Power_POWER_RUNNING Power = 1
-	// There is no kvm process.
+	// There is no kvm process, or only one that backs up the stopped VM (QEMU's status is then prelaunch).
 	Power_POWER_STOPPED Power = 2
 	// The kvm process runs, but the guest is paused.
 	Power_POWER_PAUSED Power = 3
@@ -1973,7 +1973,7 @@ type VirtualMachine struct {
 	// The status from QEMU (running, paused, io-error, internal-error, guest-panicked...); empty when QEMU did not
 	// answer or does not run.
 	QemuStatus string `protobuf:"bytes,28,opt,name=qemu_status,json=qemuStatus,proto3" json:"qemu_status,omitempty"`
-	// Whether its kvm process exists, by the pid file and the arguments of the process.
+	// Whether its kvm process exists, by the pid file and the arguments of the process. No while its power is stopped.
 	Process *Fact `protobuf:"bytes,29,opt,name=process,proto3" json:"process,omitempty"`
 	// When the kvm process started; unset when there is none, or when the time is not known.
 	ProcessStarted *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=process_started,json=processStarted,proto3" json:"process_started,omitempty"`

@@ -184,6 +184,12 @@ func (c *Config) Name() string { return c.Main.Keys["name"] }
 // HibernationLock is the lock of a VM that is suspended to disk. The next start removes it.
 const HibernationLock = "suspended"
 
+// BackupLock is the lock of a VM during its backup.
+const BackupLock = "backup"
+
+// Prelaunch is QEMU's status before the guest has run. Proxmox starts QEMU in that state to back up a stopped VM.
+const Prelaunch = "prelaunch"
+
 // Lock returns the configuration's lock, or "" if it is unlocked.
 func (c *Config) Lock() string { return c.Main.Keys["lock"] }
 

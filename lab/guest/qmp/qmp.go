@@ -14,7 +14,7 @@ import (
 )
 
 // VM is what the monitor commands. Status is one of QEMU's run states:
-// "running", "paused", "shutdown", "internal-error", "guest-panicked".
+// "running", "paused", "prelaunch", "shutdown", "internal-error", "guest-panicked".
 type VM interface {
 	Status() string
 	Stop() error

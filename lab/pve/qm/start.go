@@ -41,7 +41,7 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 		return fail.With(255, "you can't start a vm if it's a template")
 	}
 	if r.RunningPID(vmid) != 0 {
-		// A running VM under backup is resumed, and nothing said.
+		// A VM that has a process during its backup is resumed, and nothing said.
 		if c.main["lock"] == "backup" && !skiplock {
 			_, err := r.monitor(vmid, "cont", nil)
 			return err
@@ -58,7 +58,11 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 	if err := c.checkLockUnless(skiplock); err != nil {
 		return err
 	}
+	return r.coldStart(vmid, c)
+}
 
+// coldStart applies the pending changes, writes the cloud-init drive and starts kvm, with further arguments if there are any.
+func (r *VMs) coldStart(vmid string, c *conf, more ...string) error {
 	if len(c.pending) > 0 || len(c.deleting) > 0 {
 		if err := r.applyPending(vmid, c); err != nil {
 			return err
@@ -73,7 +77,7 @@ func (r *VMs) startLocked(vmid string, skiplock bool) error {
 			return err
 		}
 	}
-	return r.boot(vmid, c.main)
+	return r.boot(vmid, c.main, more...)
 }
 
 func (c *conf) checkLockUnless(skiplock bool) error {
@@ -86,7 +90,7 @@ func (c *conf) checkLockUnless(skiplock bool) error {
 var machineVersion = regexp.MustCompile(`-(\d+)\.(\d+)(\+pve\d+)?$`)
 
 // boot checks what the real start checks, execs kvm and waits until it answers.
-func (r *VMs) boot(vmid string, s section) error {
+func (r *VMs) boot(vmid string, s section, more ...string) error {
 	if m := machineVersion.FindStringSubmatch(s["machine"]); m != nil && schema.IntOr(m[1], 0) > 10 {
 		machine := s["machine"]
 		if m[3] == "" {
@@ -131,7 +135,7 @@ func (r *VMs) boot(vmid string, s section) error {
 	if err := r.plugNICs(vmid, s); err != nil {
 		return err
 	}
-	pid, err := r.execKVM(vmid, args)
+	pid, err := r.execKVM(vmid, append(args, more...))
 	if err != nil {
 		return errors.Join(err, r.RemoveTaps(vmid))
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/homeiac/homelab/lab/disk"
@@ -317,7 +318,7 @@ func (d *dump) logDisks(c *conf) (total int64) {
 }
 
 // writeArchive writes the archive, and beside it the folder from which the lab restores the VM.
-func (d *dump) writeArchive(c *conf, total int64) error {
+func (d *dump) writeArchive(c *conf, total int64) (err error) {
 	size := total / usedFraction
 	if archiveSuffixes[d.options["compress"]] != "" {
 		size /= compressionRatio
@@ -325,6 +326,13 @@ func (d *dump) writeArchive(c *conf, total int64) error {
 	file := d.Path(d.archive.Path())
 
 	d.infof("creating vzdump archive '%s'", d.archive.Path())
+	if hasDisks := total > 0; hasDisks && c.main["template"] != "1" && d.RunningPID(d.vmid) == 0 {
+		if err := d.launchKVM(); err != nil {
+			return err
+		}
+		defer func() { err = cmp.Or(err, d.endKVM()) }()
+	}
+
 	d.infof("starting backup via QMP command")
 	d.infof("started backup task '%s'", randomUUID())
 	if d.StatusOf(d.target).Free() <= size {
@@ -363,6 +371,41 @@ func (d *dump) writeArchive(c *conf, total int64) error {
 	}
 	d.infof("archive file size: %s", archiveSize(size))
 	return nil
+}
+
+// launchKVM starts the process of a stopped VM in the state prelaunch, because QEMU writes the archive. The guest does not run.
+func (d *dump) launchKVM() error {
+	d.infof("starting kvm to execute backup task")
+	return d.WithLock(d.vmid, func() error {
+		c, err := d.loadConfig(d.vmid)
+		if err != nil {
+			return err
+		}
+		return d.runQuietly(func(q *VMs) error { return q.coldStart(d.vmid, c, "-S") })
+	})
+}
+
+// endKVM ends the process of launchKVM, unless somebody has started the guest meanwhile. It also works after SIGTERM.
+func (d *dump) endKVM() error {
+	return d.WithLock(d.vmid, func() error {
+		pid := d.RunningPID(d.vmid)
+		if pid == 0 {
+			return nil
+		}
+		if status := d.qmpStatus(d.vmid); status != "prelaunch" {
+			d.infof("kvm status changed after backup ('%s') - keep VM running", status)
+			return nil
+		}
+
+		d.infof("stopping kvm after backup task")
+		if err := node.Terminate(pid, syscall.SIGKILL); err != nil {
+			return err
+		}
+		for d.IsKVM(pid, d.vmid) {
+			time.Sleep(time.Millisecond) // the lab's clock may be simulated
+		}
+		return d.RemoveRunFiles(d.vmid)
+	})
 }
 
 func archiveSize(n int64) string {

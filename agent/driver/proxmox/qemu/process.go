@@ -41,7 +41,7 @@ type State struct {
 	PID    int // 0 when there is no process
 	// Status is QEMU's run state, or empty if QEMU did not answer.
 	Status string
-	// Process reports whether the VM has a process.
+	// Process reports whether the VM has a process, other than one that only writes the backup of a stopped VM.
 	Process *homelabv1.Fact
 }
 
@@ -144,7 +144,20 @@ func (v *VMs) State(ctx context.Context, vmid int32) State {
 	if status == "running" {
 		return State{PID: pid, Process: fact.Yes(""), Status: status, Power: homelabv1.Power_POWER_RUNNING}
 	}
+	if status == parse.Prelaunch && v.IsOpenForBackup(vmid) {
+		return State{PID: pid, Process: fact.Nof("QEMU runs only for a backup"), Status: status, Power: homelabv1.Power_POWER_STOPPED}
+	}
 	return State{PID: pid, Process: fact.Yes(""), Status: status, Power: homelabv1.Power_POWER_PAUSED, Reason: "QEMU says " + status}
+}
+
+// IsOpenForBackup reports whether a VM has a process and the lock of a backup. Proxmox starts or resumes such a VM despite its lock
+// (PVE/QemuServer.pm, vm_start).
+func (v *VMs) IsOpenForBackup(vmid int32) bool {
+	if pid, _ := v.PID(vmid); pid == 0 {
+		return false
+	}
+	c, err := v.host.Config(vmid)
+	return err == nil && c.Lock() == parse.BackupLock
 }
 
 // isRecent reports whether an observation may still use a cached probe.
@@ -180,8 +193,11 @@ func (v *VMs) Probe(ctx context.Context, vmid int32, config *parse.Config, fresh
 
 	p := Probe{at: time.Now(), State: v.State(ctx, vmid)}
 	p.pid = p.State.PID
-	if p.pid != 0 {
+	if p.pid != 0 && p.State.Power != homelabv1.Power_POWER_STOPPED {
 		p.ticks, p.Started = v.startTime(p.pid, last)
+		if last.pid == p.pid && last.State.Power == homelabv1.Power_POWER_STOPPED {
+			p.Started = p.at // the guest has begun to boot in the process of a backup, which may be hours old
+		}
 	}
 	switch {
 	case !config.HasGuestAgent():

@@ -45,7 +45,8 @@ func TemplateFaults(req *driverv1.CreateRequest, c *parse.Config, storages []par
 	i := slices.IndexFunc(storages, func(s parse.StorageConfig) bool { return s.Name == on })
 	switch {
 	case on != system.GetStorage():
-		faults = append(faults, fmt.Sprintf("the system disk must be on storage %s, but a linked clone of template %d is on %s", system.GetStorage(), id.GetVmid(), on))
+		faults = append(faults, fmt.Sprintf("the system disk must be on storage %s, but a linked clone of template %d is on %s",
+			system.GetStorage(), id.GetVmid(), on))
 	case i >= 0 && !storages[i].SupportsTemplates():
 		faults = append(faults, fmt.Sprintf("storage %s, of type %s, does not support linked clones", on, storages[i].Type))
 	}

@@ -61,7 +61,8 @@ func UnsupportedChanges(vmid int32, c *parse.Config, hw *homelabv1.Hardware) str
 		case parse.Storage(drive.Volid) != disk.GetStorage():
 			add(true, "disk %s cannot be moved from %s to %s", disk.GetSlot(), parse.Storage(drive.Volid), disk.GetStorage())
 		default:
-			add(disk.GetSizeBytes() < drive.SizeBytes, "disk %s cannot be reduced from %s to %s", disk.GetSlot(), human.Size(drive.SizeBytes), human.Size(disk.GetSizeBytes()))
+			add(disk.GetSizeBytes() < drive.SizeBytes, "disk %s cannot be reduced from %s to %s",
+				disk.GetSlot(), human.Size(drive.SizeBytes), human.Size(disk.GetSizeBytes()))
 		}
 	}
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,7 +19,7 @@ import (
 // there is one, and exits on request. Files next to the host's root control it, where N is the
 // VMID:
 //
-//   - status-N is the answer to query-status. The commands stop and cont change it.
+//   - status-N is the answer to query-status. The commands stop and cont change it. With -S, the answer is prelaunch until cont.
 //   - sticky-N resets the status to its content after each query.
 //   - mute-qmp-N and mute-qga-N silence the sockets.
 //   - deaf-N makes the guest ignore a shutdown.
@@ -110,6 +111,7 @@ func kvm(argv []string) int {
 		}()
 		return nil
 	}
+	prelaunch := slices.Contains(argv, "-S")
 	if err := serve("qmp", "{\"QMP\": {}}\n{\"event\": \"NICE\"}\n", func(command string, _ json.RawMessage) any {
 		switch command {
 		case "query-status":
@@ -120,10 +122,14 @@ func kvm(argv []string) int {
 			if status == "" {
 				status = "running"
 			}
+			if prelaunch {
+				status = "prelaunch"
+			}
 			return map[string]any{"status": status, "running": status == "running"}
 		case "stop":
 			set("status", "paused", os.O_TRUNC)
 		case "cont":
+			prelaunch = false
 			set("status", "running", os.O_TRUNC)
 		case "system_reset":
 			set("resets", "r", os.O_APPEND)
