@@ -11,7 +11,6 @@ import (
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -19,13 +18,11 @@ import (
 // An adoption changes nothing but the mark and the authorized keys.
 func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	w := newWorld(t)
-	vm := newRunningVM(w)
-	vm.Mark = ""
-	vm.Digest = "abc"
-	vm.GuestAgent = fact.Yes("")
+	vm := w.addRunningVM()
 	vm.Addresses = []string{"127.0.0.1"}
-	vm.Macs = []string{"BC:24:11:00:00:09"}
-	w.hyp.vms[201] = vm
+	w.setGuestAgent(true)
+	w.setVM(201, "description", "")
+	w.setVM(201, "net0", "virtio=BC:24:11:00:00:09,bridge=vmbr0")
 
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return 0 })
 	srv.Lock()
@@ -40,7 +37,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	const machineID = "0123456789abcdef0123456789abcdef"
 	ignoresKey := false // whether its SSH server looks elsewhere for keys
 	var scripts []string
-	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.answerExec(func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		script := req.GetArgv()[2]
 		scripts = append(scripts, script)
 		switch {
@@ -55,7 +52,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 			return &driverv1.ExecResponse{Stdout: []byte("ubuntu\n")}, nil
 		}
 		return &driverv1.ExecResponse{}, nil
-	}
+	})
 
 	req := w.request(adoptStep)
 	req.Want.Identity.Generation = 0
@@ -112,9 +109,9 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	}
 	expect.Contains(t, s.result.GetText(), "add this line to ~ubuntu/.ssh/authorized_keys in the guest: "+w.svc.guests.Keys.AgentLine())
 
-	w.hyp.exec = func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.answerExec(func(*driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "qm guest exec: Agent error: Command guest-exec has been disabled: the command is not allowed")
-	}
+	})
 	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("its guest agent runs no commands: %v", err)
@@ -128,7 +125,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	}
 	expect.Contains(t, s.result.GetText(), "start a host that the guest ran on", w.svc.guests.Keys.AgentLine())
 
-	vm.GuestAgent = fact.No("no answer")
+	w.setGuestAgent(false)
 	s, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("its agent mute: %v", err)
@@ -144,7 +141,7 @@ func TestAdoptWritesMarkAndAuthorizesAgent(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("another mark: got %v, want ErrRefused", err)
 	}
-	if got, want := vm.GetMark(), "hl1:home:k3s-1:0:abcd"; got != want {
+	if got, want := vm.Mark, "hl1:home:k3s-1:0:abcd"; got != want {
 		t.Errorf("another mark: mark = %q, want %q", got, want)
 	}
 }

@@ -31,7 +31,7 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
-			w.hyp.vms[201] = newRunningVM(w)
+			w.addRunningVM()
 			w.svc.guests.SSHPort = 1 // nothing listens there
 			req := request(t, w)
 

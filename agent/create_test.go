@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -38,7 +39,7 @@ func TestFetchCreateAndStartAreIdempotent(t *testing.T) {
 	}
 
 	s = w.mustRun(createStep)
-	if got, want := s.calls(), []string{"snippet write", "qm create"}; !slices.Equal(got, want) {
+	if got, want := s.calls(), []string{"snippet write", "qm create", "qm disk"}; !slices.Equal(got, want) {
 		t.Errorf("create: calls = %q, want %q", got, want)
 	}
 	l := s.result.GetLearned()
@@ -123,18 +124,19 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 		{"PCI", "PCI device 0000:b3:00.0 is not known to exist", func(_ *world, g *homelabv1.GuestWant) { g.Hardware.Pci = []string{"0000:b3:00.0,pcie=1"} }},
 		{"image", "image other is not on storage local", func(_ *world, g *homelabv1.GuestWant) { g.Image.Name = "other" }},
 		{"VMID of a container", "VMID 201 is in use on host pve2 (lxc)", func(w *world, _ *homelabv1.GuestWant) {
-			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}
+			w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}
 		}},
 		{"VMID of somebody else's VM", "VM 201 (router) is not guest k3s-1", func(w *world, _ *homelabv1.GuestWant) {
-			w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, Name: "router", Uuid: "x", Readable: fact.Yes("")}
+			w.writeConfig(201, "name: router\n")
 		}},
 		{"a clone of ours", "VM 201 (k3s-1) is not guest k3s-1", func(w *world, g *homelabv1.GuestWant) {
-			w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, Name: "k3s-1", Uuid: "other", Mark: g.GetIdentity().GetMark(), Readable: fact.Yes("")}
+			w.addVM(g.GetIdentity(), "k3s-1")
+			w.setUUID("other")
 		}},
 		{"half-built", "VM 201 is incomplete", func(w *world, _ *homelabv1.GuestWant) {
-			w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Readable: fact.Yes("")}
+			w.writeConfig(201, "lock: create\n")
 		}},
-		{"VMs that cannot be listed", "cannot be listed", func(w *world, _ *homelabv1.GuestWant) { w.hyp.listFails = true }},
+		{"VMs that cannot be listed", "cannot be listed", func(w *world, _ *homelabv1.GuestWant) { w.host.Unreadable = true }},
 		{"no quorum", "no quorum", func(w *world, _ *homelabv1.GuestWant) {
 			w.writeFile("etc/pve/.members", `{"nodename":"pve1","cluster":{"name":"home","quorate":0},"nodelist":{}}`)
 		}},
@@ -151,7 +153,7 @@ func TestCreateChecksPreconditionsBeforeAnyChange(t *testing.T) {
 				t.Errorf("kind %q", k)
 			}
 			expect.None(t, "afterwards: calls", s.calls())
-			expect.None(t, "afterwards: driver's calls", w.hyp.calls)
+			expect.None(t, "afterwards: driver's calls", w.driver.calls)
 			expect.None(t, "afterwards: intents", w.svc.intents.List())
 			if _, err := os.Stat(filepath.Join(w.root, "var/lib/vz/snippets")); !os.IsNotExist(err) {
 				t.Error("a snippet was written")
@@ -169,28 +171,23 @@ func wasKilled(err error) bool { return err != nil && strings.Contains(err.Error
 // It then kills the agent, and does what the planner would do next.
 func TestInterruptedCreateConverges(t *testing.T) {
 	const foreign = "local:201/vm-201-disk-9.raw"
-	for _, where := range []string{"before create", "half-built", "created"} {
-		t.Run(where, func(t *testing.T) {
+	for _, where := range []memorytest.Boundary{memorytest.BeforeCommand, memorytest.HalfCreated, memorytest.AfterCommand} {
+		t.Run(string(where), func(t *testing.T) {
 			w := newWorld(t)
-			w.hyp.volumes[201] = []string{foreign}
+			w.addVolumes(foreign)
 			w.mustRun(fetchStep)
-			w.hyp.atBoundary = func(at string) error {
-				if at == where {
-					return errKilled
-				}
-				return nil
-			}
+			w.killAt(where, "qm create 201")
 
 			// A half-built VM must be rolled back before the create is retried.
 			_, err := w.runStep(w.request(createStep))
 			if !wasKilled(err) {
 				t.Fatalf("create: got %v, want the kill", err)
 			}
-			if errors.Is(err, errdefs.ErrUnavailable) == (where == "half-built") {
+			if errors.Is(err, errdefs.ErrUnavailable) == (where == memorytest.HalfCreated) {
 				t.Fatalf("create: got %v, want ErrUnavailable if and only if the VM is not half-built", err)
 			}
 
-			w.hyp.atBoundary = func(string) error { return nil }
+			w.site.AtBoundary = nil
 			w.relaunch()
 			w.run++
 			open := w.svc.intents.List()
@@ -211,26 +208,26 @@ func TestInterruptedCreateConverges(t *testing.T) {
 				t.Errorf("intents[0] worker = %v, want no", got)
 			}
 
-			if vm := w.hyp.vms[201]; vm == nil || vm.GetHalfBuilt() {
+			if vm := w.vm(201); vm == nil || vm.GetHalfBuilt() {
 				w.mustRun(rollbackStep)
-				if want := []string{foreign}; !slices.Equal(w.hyp.volumes[201], want) {
-					t.Errorf("after the rollback: volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
+				if want := []string{foreign}; !slices.Equal(w.volumes(201), want) {
+					t.Errorf("after the rollback: volumes of VM 201 = %q, want %q", w.volumes(201), want)
 				}
-				if w.hyp.vms[201] != nil {
-					t.Errorf("after the rollback: VM 201 = %v, want none", w.hyp.vms[201])
+				if w.vm(201) != nil {
+					t.Errorf("after the rollback: VM 201 = %v, want none", w.vm(201))
 				}
 			}
 
 			w.mustRun(createStep)
-			vm := w.hyp.vms[201]
+			vm := w.vm(201)
 			if vm.GetHalfBuilt() {
 				t.Error("in the end: half built = true, want false")
 			}
 			if got, want := vm.GetUuid(), w.want().GetIdentity().GetUuid(); got != want {
 				t.Errorf("in the end: uuid = %v, want %v", got, want)
 			}
-			if len(w.hyp.volumes[201]) != 2 {
-				t.Errorf("left: volumes of VM 201 = %v, want 2 of them", w.hyp.volumes[201])
+			if len(w.volumes(201)) != 2 {
+				t.Errorf("left: volumes of VM 201 = %v, want 2 of them", w.volumes(201))
 			}
 			expect.None(t, "left: intents", w.svc.intents.List())
 		})
@@ -239,12 +236,12 @@ func TestInterruptedCreateConverges(t *testing.T) {
 
 func TestRollbackNeedsAnIntent(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Lock: "create", Readable: fact.Yes("")}
+	w.writeConfig(201, "lock: create\n")
 	s, err := w.runStep(w.request(rollbackStep))
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("rollback: got %v, want ErrRefused", err)
 	}
-	if w.hyp.vms[201] == nil {
+	if w.vm(201) == nil {
 		t.Error("VM 201 is missing")
 	}
 	expect.None(t, "calls", s.calls())
@@ -257,7 +254,7 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("rollback: got %v, want ErrRefused", err)
 	}
-	if w.hyp.vms[201] == nil {
+	if w.vm(201) == nil {
 		t.Error("VM 201 is missing")
 	}
 	if _, err := w.runStep(w.request(createStep)); !errors.Is(err, errdefs.ErrRefused) {
@@ -268,7 +265,7 @@ func TestRollbackNeedsAnIntent(t *testing.T) {
 func TestRefusedCreateLeavesNothingBehind(t *testing.T) {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
-	w.hyp.atBoundary = func(string) error {
+	w.site.AtBoundary = func(memorytest.Boundary, string) error {
 		return errdefs.Errorf(errdefs.ErrRefused, "storage local: 10 GiB needed, 1 GiB available")
 	}
 
@@ -299,11 +296,11 @@ func TestRollbackFreesOnlyVolumesOfHalfBuiltVM(t *testing.T) {
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1"}); err != nil {
 		t.Fatal(err)
 	}
-	w.hyp.volumes[201] = []string{foreign}
+	w.addVolumes(foreign)
 
 	s := w.mustRun(rollbackStep)
-	if want := []string{foreign}; !slices.Equal(w.hyp.volumes[201], want) {
-		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
+	if want := []string{foreign}; !slices.Equal(w.volumes(201), want) {
+		t.Errorf("volumes of VM 201 = %q, want %q", w.volumes(201), want)
 	}
 	expect.None(t, "calls", s.calls())
 	expect.Contains(t, s.result.GetText(), foreign)
@@ -316,31 +313,27 @@ func TestRollbackFreesOnlyVolumesOfHalfBuiltVM(t *testing.T) {
 // The rollback is interrupted after the VM is destroyed, and before its volumes are freed.
 func TestInterruptedRollbackResumes(t *testing.T) {
 	w := newWorld(t)
-	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{"before"}}); err != nil {
+	intent := &homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{foreignVolume}}
+	if err := w.svc.intents.Write(intent); err != nil {
 		t.Fatal(err)
 	}
-	w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
-	w.hyp.volumes[201] = []string{"before", "local:201/vm-201-disk-0.raw"}
+	w.writeConfig(201, "lock: create\n")
+	w.addVolumes(foreignVolume, "local:201/vm-201-disk-0.raw")
 
-	w.hyp.atBoundary = func(at string) error {
-		if at == "destroyed" {
-			return errKilled
-		}
-		return nil
-	}
+	w.killAt(memorytest.AfterCommand, "qm destroy 201")
 	_, err := w.runStep(w.request(rollbackStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Fatalf("rollback: got %v, want ErrUnavailable", err)
 	}
-	if w.hyp.vms[201] != nil {
-		t.Fatalf("VM 201 = %v, want none", w.hyp.vms[201])
+	if w.vm(201) != nil {
+		t.Fatalf("VM 201 = %v, want none", w.vm(201))
 	}
 
-	w.hyp.atBoundary = func(string) error { return nil }
+	w.site.AtBoundary = nil
 	w.relaunch()
 	w.mustRun(rollbackStep)
-	if want := []string{"before"}; !slices.Equal(w.hyp.volumes[201], want) {
-		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
+	if want := []string{foreignVolume}; !slices.Equal(w.volumes(201), want) {
+		t.Errorf("volumes of VM 201 = %q, want %q", w.volumes(201), want)
 	}
 	expect.None(t, "intents", w.svc.intents.List())
 }

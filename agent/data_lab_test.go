@@ -140,3 +140,13 @@ func TestRecreateKeepsGuestData(t *testing.T) {
 		t.Errorf("orphans = %v, want none", got)
 	}
 }
+
+// volumeInSlot returns the volume in a slot of a VM, or "".
+func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
+	for _, v := range vm.GetVolumes() {
+		if v.GetSlot() == slot {
+			return v.GetVolid()
+		}
+	}
+	return ""
+}

@@ -2,16 +2,15 @@ package agent
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -21,9 +20,8 @@ import (
 
 // removeDataDisk removes the data disk from guest k3s-1's VM, as a detach does.
 func (w *world) removeDataDisk() {
-	vm := w.hyp.vms[201]
-	w.hyp.freeVolume(201, vm.GetVolumes()[1].GetVolid())
-	vm.Volumes = slices.Delete(vm.GetVolumes(), 1, 2)
+	w.setVM(201, "scsi1", "")
+	w.setVM(201, "unused0", "")
 }
 
 func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
@@ -34,24 +32,24 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 	}{
 		{
 			name: "it runs", want: "must be stopped before it can be destroyed", purge: true,
-			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_RUNNING },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.setState(memorytest.Running) },
 		},
 		{
 			name: "power not known", want: "must be stopped before it can be destroyed", purge: true,
-			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.setFault(memorytest.ProcessUnknown) },
 		},
 		{
 			name: "a data disk stands in it",
 			want: "data disk scsi1 (local:201/vm-201-disk-1.raw) is still in VM 201", purge: true,
 			mutate: func(w *world, _ *agentv1.RunRequest) {
-				w.hyp.vms[201].Volumes = append(w.hyp.vms[201].Volumes, &homelabv1.Volume{Volid: "local:201/vm-201-disk-1.raw", Slot: "scsi1"})
+				w.setVM(201, "scsi1", "local:1")
 			},
 		},
 		{
 			name: "its storage is gone", want: "volume tank:vm-201-disk-1: storage tank does not exist",
 			purge: true,
 			mutate: func(w *world, _ *agentv1.RunRequest) {
-				w.hyp.vms[201].Volumes = append(w.hyp.vms[201].Volumes, &homelabv1.Volume{Volid: "tank:vm-201-disk-1", Slot: "scsi2"})
+				w.setVM(201, "scsi2", "tank:vm-201-disk-1")
 			},
 		},
 		{
@@ -64,16 +62,16 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 		{
 			name: "no room", want: "storage local: ", purge: false,
 			mutate: func(w *world, _ *agentv1.RunRequest) {
-				w.writeFile("etc/pve/.rrd", fmt.Sprintf("pve-storage-9.0/pve1/local:%d:100000000000:99999999000\n", time.Now().Unix()))
+				w.change(func() { w.host.SetUsedBytes(memorytest.LocalBytes - 1000) })
 			},
 		},
 		{
-			name: "protected", want: "is protected", purge: true,
-			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Protection = true },
+			name: "protected", want: "its protection is on", purge: true,
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.setVM(201, "protection", "1") },
 		},
 		{
 			name: "VMs that cannot be listed", want: "cannot be listed", purge: true,
-			mutate: func(w *world, _ *agentv1.RunRequest) { w.hyp.listFails = true },
+			mutate: func(w *world, _ *agentv1.RunRequest) { w.host.Unreadable = true },
 		},
 		{
 			name: "no image", want: "image other is not on storage local", purge: false,
@@ -115,26 +113,26 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 				req := w.recreateRequest(destroyStep)
 				req.Purge = purge
 				tc.mutate(w, req)
-				vm := proto.CloneOf(w.hyp.vms[201])
-				volumes := slices.Clone(w.hyp.volumes[201])
+				vm := w.vm(201)
+				volumes := w.volumes(201)
 
 				s, err := w.runStep(req)
 				if purge && !tc.purge {
 					if err != nil {
 						t.Fatalf("one that goes for good: %v", err)
 					}
-					if w.hyp.vms[201] != nil {
-						t.Errorf("one that goes for good: VM 201 = %v, want none", w.hyp.vms[201])
+					if w.vm(201) != nil {
+						t.Errorf("one that goes for good: VM 201 = %v, want none", w.vm(201))
 					}
 					continue
 				}
 				expect.ErrorText(t, "destroy", err, tc.want)
 				expect.None(t, "calls", s.calls())
-				if !proto.Equal(w.hyp.vms[201], vm) {
-					t.Errorf("afterwards: VM 201 = %v, want %v", w.hyp.vms[201], vm)
+				if !proto.Equal(w.vm(201), vm) {
+					t.Errorf("afterwards: VM 201 = %v, want %v", w.vm(201), vm)
 				}
-				if !slices.Equal(w.hyp.volumes[201], volumes) {
-					t.Errorf("afterwards: volumes of VM 201 = %v, want %v", w.hyp.volumes[201], volumes)
+				if !slices.Equal(w.volumes(201), volumes) {
+					t.Errorf("afterwards: volumes of VM 201 = %v, want %v", w.volumes(201), volumes)
 				}
 				expect.None(t, "afterwards: intents", w.svc.intents.List())
 			}
@@ -146,9 +144,9 @@ func TestDestroyRefusesAVMThatCannotBeRecreated(t *testing.T) {
 func TestMemoryOfDestroyedVMIsAvailableToReplacement(t *testing.T) {
 	w := newDataWorld(t)
 	w.removeDataDisk()
-	w.hyp.otherGuestsMemory = 12 << 30
-	w.hyp.vms[201].Onboot = true
-	w.hyp.vms[201].MemoryBytes = 4 << 30
+	w.writeConfig(300, "memory: 12288\nonboot: 1\n")
+	w.setVM(201, "onboot", "1")
+	w.setVM(201, "memory", "4096")
 	if _, err := w.runStep(w.recreateRequest(destroyStep)); err != nil {
 		t.Error(err)
 	}
@@ -160,24 +158,19 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-1.yaml", "host key")
 	w.writeFile("var/lib/vz/snippets/hl-home-k3s-1-2.yaml", "the next one's")
 
-	w.hyp.atBoundary = func(where string) error {
-		if where == "destroying" {
-			return errKilled
-		}
-		return nil
-	}
+	w.killAt(memorytest.VolumesLeft, "qm destroy 201")
 	_, err := w.runStep(w.recreateRequest(destroyStep))
 	if !errors.Is(err, errKilled) {
 		t.Fatalf("destroy: got %v, want errKilled", err)
 	}
-	if w.hyp.vms[201] != nil {
-		t.Fatalf("VM 201 = %v, want none", w.hyp.vms[201])
+	if w.vm(201) != nil {
+		t.Fatalf("VM 201 = %v, want none", w.vm(201))
 	}
-	if len(w.hyp.volumes[201]) != 2 {
-		t.Fatalf("volumes of VM 201 = %v, want 2 of them", w.hyp.volumes[201])
+	if len(w.volumes(201)) != 2 {
+		t.Fatalf("volumes of VM 201 = %v, want 2 of them", w.volumes(201))
 	}
 
-	w.hyp.atBoundary = func(string) error { return nil }
+	w.site.AtBoundary = nil
 	w.relaunch()
 	open := w.svc.intents.List()
 	if len(open) != 1 {
@@ -197,11 +190,11 @@ func TestDestroyFreesLeftoverVolumesByName(t *testing.T) {
 	if err != nil {
 		t.Fatalf("destroy: %v", err)
 	}
-	if want := []string{foreignVolume}; !slices.Equal(w.hyp.volumes[201], want) {
-		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
+	if want := []string{foreignVolume}; !slices.Equal(w.volumes(201), want) {
+		t.Errorf("volumes of VM 201 = %q, want %q", w.volumes(201), want)
 	}
 	expect.None(t, "intents", w.svc.intents.List())
-	if got, want := s.calls(), []string{"qm free", "snippet remove"}; !slices.Equal(got, want) {
+	if got, want := s.calls(), []string{"pvesm free", "snippet remove"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
 	}
 	left, _ := os.ReadDir(filepath.Join(w.root, "var/lib/vz/snippets"))
@@ -224,7 +217,7 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 	}
 
 	w := begun(t)
-	volumes := slices.Clone(w.hyp.volumes[201])
+	volumes := w.volumes(201)
 	_, err := w.runStep(w.recreateRequest(rollbackStep))
 	expect.ErrorOf(t, "rollback", err, errdefs.ErrRefused, "VM 201 is complete")
 
@@ -239,16 +232,16 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 
 	for name, modify := range map[string]func(*world){
 		"a container": func(w *world) {
-			delete(w.hyp.vms, 201)
-			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve1"}}
+			w.removeConfig(201)
+			w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve1"}}
 		},
 		"our VM on another node": func(w *world) {
-			delete(w.hyp.vms, 201)
-			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2", Mark: w.want().GetIdentity().GetMark()}}
+			w.removeConfig(201)
+			w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2", Mark: w.want().GetIdentity().GetMark()}}
 		},
-		"somebody else's VM": func(w *world) { w.hyp.vms[201].Uuid = "other" },
+		"somebody else's VM": func(w *world) { w.setUUID("other") },
 		"somebody else's half-built VM": func(w *world) {
-			w.hyp.vms[201] = &homelabv1.VirtualMachine{Vmid: 201, HalfBuilt: true, Lock: "create", Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
+			w.writeConfig(201, "lock: create\n")
 		},
 	} {
 		w := begun(t)
@@ -260,11 +253,11 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 		if s.result.GetChanged() {
 			t.Errorf("%s: changed = true, want false", name)
 		}
-		if !slices.Equal(w.hyp.volumes[201], volumes) {
-			t.Errorf("%s: volumes of VM 201 = %v, want %v", name, w.hyp.volumes[201], volumes)
+		if !slices.Equal(w.volumes(201), volumes) {
+			t.Errorf("%s: volumes of VM 201 = %v, want %v", name, w.volumes(201), volumes)
 		}
-		if len(w.hyp.calls) != 0 {
-			t.Errorf("%s: driver's calls = %v, want none", name, w.hyp.calls)
+		if len(w.driver.calls) != 0 {
+			t.Errorf("%s: driver's calls = %v, want none", name, w.driver.calls)
 		}
 		if got := w.svc.intents.List(); len(got) != 0 {
 			t.Errorf("%s: intents = %v, want none", name, got)
@@ -273,8 +266,8 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 
 	// Nothing is decided while the state is unknown.
 	w = begun(t)
-	delete(w.hyp.vms, 201)
-	w.hyp.listFails = true
+	w.removeConfig(201)
+	w.host.Unreadable = true
 	_, err = w.runStep(w.recreateRequest(rollbackStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("unseen: got %v, want ErrUnavailable", err)
@@ -287,21 +280,19 @@ func TestRollbackOfDestroyNeverDestroysVM(t *testing.T) {
 func TestDestroyRefusesVMThatMovedAway(t *testing.T) {
 	for _, a := range []homelabv1.Action{destroyStep, stopStep} {
 		w := newDataWorld(t)
-		delete(w.hyp.vms, 201)
-		w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2"}}
+		w.removeConfig(201)
+		w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "qemu", Node: "pve2"}}
 		_, err := w.runStep(w.recreateRequest(a))
 		expect.ErrorOf(t, a.String(), err, errdefs.ErrRefused, "in use on host pve2")
 	}
 }
 
 func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
-	placeholderVM := func(w *world, slots ...string) *homelabv1.VirtualMachine {
-		h := &homelabv1.VirtualMachine{Vmid: 290, Name: "hl-holder-k3s-1", Uuid: w.placeholder().GetUuid(), Mark: w.placeholder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
+	placeholderVM := func(w *world, slots ...string) {
+		w.addVM(w.placeholder(), "hl-holder-k3s-1")
 		for _, slot := range slots {
-			h.Volumes = append(h.Volumes, &homelabv1.Volume{Volid: w.hyp.allocateVolume(290), Slot: slot})
+			w.setVM(290, slot, "local:1")
 		}
-		w.hyp.vms[290] = h
-		return h
 	}
 
 	for _, tc := range []struct {
@@ -312,16 +303,16 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 			r.DataDisks = append(r.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "local"})
 		}},
 		{"both have it", "have a disk scsi1, so none is moved", func(w *world, _ *agentv1.RunRequest) { placeholderVM(w, "scsi1") }},
-		{"the VM runs", "VM 201 is running", func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Power = homelabv1.Power_POWER_RUNNING }},
-		{"its storage is gone", "storage tank does not exist", func(w *world, _ *agentv1.RunRequest) { w.hyp.vms[201].Volumes[1].Volid = "tank:vm-201-disk-1" }},
+		{"the VM runs", "VM 201 is running", func(w *world, _ *agentv1.RunRequest) { w.setState(memorytest.Running) }},
+		{"its storage is gone", "storage tank does not exist", func(w *world, _ *agentv1.RunRequest) { w.setVM(201, "scsi1", "tank:vm-201-disk-1") }},
 		{"somebody else's VM at the holder's VMID", "VM 290 (router) is not guest holder@k3s-1", func(w *world, _ *agentv1.RunRequest) {
-			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, Name: "router", Uuid: "x", Readable: fact.Yes("")}
+			w.writeConfig(290, "name: router\n")
 		}},
 		{"somebody else's half-built VM there", "incomplete and was not created by this host agent", func(w *world, _ *agentv1.RunRequest) {
-			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, HalfBuilt: true, Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")}
+			w.writeConfig(290, "lock: create\n")
 		}},
 		{"a container at the holder's VMID", "VMID 290 is in use on host pve2 (lxc)", func(w *world, _ *agentv1.RunRequest) {
-			w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 290, Type: "lxc", Node: "pve2"}}
+			w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 290, Type: "lxc", Node: "pve2"}}
 		}},
 		{"the system disk", `"scsi0" is not the slot of a data disk`, func(_ *world, r *agentv1.RunRequest) { r.DataDisks[0].Slot = "scsi0" }},
 		{"the guest's own VM as its holder", "the placeholder VM is the guest's own VM", func(_ *world, r *agentv1.RunRequest) { r.Holder.Vmid = 201 }},
@@ -334,7 +325,7 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 			tc.mutate(w, req)
 			s, err := w.runStep(req)
 			expect.ErrorText(t, "detach", err, tc.want)
-			expect.None(t, "driver's calls", w.hyp.calls)
+			expect.None(t, "driver's calls", w.driver.calls)
 			expect.None(t, "calls", s.calls())
 			expect.None(t, "intents", w.svc.intents.List())
 		})
@@ -343,34 +334,34 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 	t.Run("a holder with more stays", func(t *testing.T) {
 		w := newDataWorld(t)
 		w.removeDataDisk()
-		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
+		w.setVM(201, "description", w.nextGeneration().GetMark())
 		placeholderVM(w, "scsi1", "unused0")
 		s, err := w.runStep(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
-		if w.hyp.vms[290] == nil {
+		if w.vm(290) == nil {
 			t.Error("VM 290 is missing")
 		}
 		expect.Contains(t, s.result.GetText(), "placeholder VM 290 was not removed, because it has local:290/vm-290-disk-1.raw")
-		if volumeInSlot(w.hyp.vms[201], "scsi1") == "" {
+		if w.host.VMs[201].Disks["scsi1"] == nil {
 			t.Error("disk scsi1 of VM 201 is missing")
 		}
-		if slices.Contains(w.hyp.calls, "destroy") {
-			t.Errorf("driver's calls = %q, want it without destroy", w.hyp.calls)
+		if slices.Contains(w.driver.calls, "qm destroy 290") {
+			t.Errorf("driver's calls = %q, want it without destroy", w.driver.calls)
 		}
 	})
 
 	t.Run("a holder with an unlisted volume stays", func(t *testing.T) {
 		w := newDataWorld(t)
-		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
+		w.setVM(201, "description", w.nextGeneration().GetMark())
 		placeholderVM(w)
-		w.hyp.allocateVolume(290)
+		w.addVolumes("local:290/vm-290-disk-0.raw")
 		_, err := w.runStep(w.recreateRequest(attachStep))
 		if err != nil {
 			t.Fatalf("attach: %v", err)
 		}
-		if w.hyp.vms[290] == nil {
+		if w.vm(290) == nil {
 			t.Error("VM 290 is missing")
 		}
 	})
@@ -378,25 +369,25 @@ func TestDisksMoveOnlyWhenAllAreAccountedFor(t *testing.T) {
 	t.Run("an attach without its disk", func(t *testing.T) {
 		w := newDataWorld(t)
 		w.removeDataDisk()
-		w.hyp.vms[201].Mark = w.nextGeneration().GetMark()
+		w.setVM(201, "description", w.nextGeneration().GetMark())
 		placeholderVM(w)
 		_, err := w.runStep(w.recreateRequest(attachStep))
 		if !errors.Is(err, errdefs.ErrRefused) {
 			t.Errorf("attach: got %v, want ErrRefused", err)
 		}
-		if w.hyp.vms[290] == nil {
+		if w.vm(290) == nil {
 			t.Error("VM 290 is missing")
 		}
-		expect.None(t, "driver's calls", w.hyp.calls)
+		expect.None(t, "driver's calls", w.driver.calls)
 	})
 }
 
 func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 	w := newDataWorld(t)
-	w.hyp.volumes[300] = []string{"local:300/vm-300-disk-0.raw"}
-	w.hyp.volumes[301] = []string{"local:301/vm-301-disk-0.raw"}
-	w.hyp.volumes[302] = []string{"local:302/before.raw", "local:302/vm-302-disk-0.raw"}
-	w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 301, Type: "lxc", Node: "pve1"}}
+	w.addVolumes("local:300/vm-300-disk-0.raw")
+	w.addVolumes("local:301/vm-301-disk-0.raw")
+	w.addVolumes("local:302/before.raw", "local:302/vm-302-disk-0.raw")
+	w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 301, Type: "lxc", Node: "pve1"}}
 	for _, vmid := range []int32{201, 301, 302} {
 		id := w.want().GetIdentity()
 		id.Vmid = vmid
@@ -449,9 +440,10 @@ func TestOrphansAreOursOnlyByAnOpenIntent(t *testing.T) {
 		t.Errorf("ours: guest = %q, want k3s-1", got)
 	}
 
-	w.hyp.listFails = true
-	if o := guestProbe()["local:302/vm-302-disk-0.raw"]; !fact.IsUnknown(o.GetOurs()) {
-		t.Errorf("unseen: ours = %v, want unknown", o.GetOurs())
+	w.host.Unreadable = true
+	r, err := w.svc.Orphans(t.Context(), &agentv1.OrphansRequest{})
+	if err != nil || !fact.IsUnknown(r.GetKnown()) || len(r.GetOrphans()) > 0 {
+		t.Errorf("unseen: Orphans = %v, %v, want an unknown and empty list", r, err)
 	}
 }
 
@@ -462,52 +454,50 @@ func TestNamedLeftoversAreFreed(t *testing.T) {
 		if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1", VolumesBefore: []string{foreignVolume}}); err != nil {
 			t.Fatal(err)
 		}
-		w.hyp.volumes[201] = []string{foreignVolume, "local:201/vm-201-disk-0.raw"}
+		w.addVolumes(foreignVolume, "local:201/vm-201-disk-0.raw")
 	}
 
 	write()
-	w.hyp.cluster = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}
+	w.host.OtherGuests = []*homelabv1.ClusterVmid{{Vmid: 201, Type: "lxc", Node: "pve2"}}
 	req := w.request(rollbackStep)
 	req.Named = true
 	_, err := w.runStep(req)
 	if !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("a container has the VMID: got %v, want ErrRefused", err)
 	}
-	if len(w.hyp.volumes[201]) != 2 {
-		t.Errorf("a container has the VMID: volumes of VM 201 = %v, want 2 of them", w.hyp.volumes[201])
+	if len(w.volumes(201)) != 2 {
+		t.Errorf("a container has the VMID: volumes of VM 201 = %v, want 2 of them", w.volumes(201))
 	}
 
-	w.hyp.cluster = nil
+	w.host.OtherGuests = nil
 	_, err = w.runStep(req)
 	if err != nil {
 		t.Fatalf("rollback: %v", err)
 	}
-	if want := []string{foreignVolume}; !slices.Equal(w.hyp.volumes[201], want) {
-		t.Errorf("volumes of VM 201 = %q, want %q", w.hyp.volumes[201], want)
+	if want := []string{foreignVolume}; !slices.Equal(w.volumes(201), want) {
+		t.Errorf("volumes of VM 201 = %q, want %q", w.volumes(201), want)
 	}
 	expect.None(t, "intents", w.svc.intents.List())
 }
 
 // The destruction of the placeholder VM was interrupted, and then the guest is recreated again.
 func TestDetachRemovesTheRemainsOfAnEarlierPlaceholder(t *testing.T) {
-	for _, vm := range []*homelabv1.VirtualMachine{
-		nil, {Vmid: 290, HalfBuilt: true, Lock: "destroyed", Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes("")},
-	} {
+	for _, leftStub := range []bool{false, true} {
 		w := newDataWorld(t)
 		earlier := w.placeholder()
 		earlier.Uuid = "of the one before"
 		if err := w.svc.intents.Write(&homelabv1.Intent{Identity: earlier, Step: "attach/pve1/k3s-1", Destroying: true}); err != nil {
 			t.Fatal(err)
 		}
-		if vm != nil {
-			w.hyp.vms[290] = vm
+		if leftStub {
+			w.writeConfig(290, "lock: destroyed\n")
 		}
 
 		_, err := w.runStep(w.recreateRequest(detachStep))
 		if err != nil {
 			t.Fatalf("detach: %v", err)
 		}
-		if got := w.hyp.data[volumeInSlot(w.hyp.vms[290], "scsi1")]; got != diskContent {
+		if got := w.dataOf(290); got != diskContent {
 			t.Errorf("content of the data disk = %v, want %v", got, diskContent)
 		}
 		expect.None(t, "intents", w.svc.intents.List())
@@ -521,5 +511,5 @@ func TestStepWithoutAListOfLossesDestroysNothing(t *testing.T) {
 
 	err := w.svc.Run(req, &stream{ctx: t.Context()})
 	expect.Error(t, err, errdefs.ErrRefused, "data that the plan did not list: volume local:201/vm-201-disk-0.raw")
-	expect.Equal(t, "the VM exists", w.hyp.vms[201] != nil, true)
+	expect.Equal(t, "the VM exists", w.vm(201) != nil, true)
 }

@@ -27,9 +27,8 @@ import (
 // guest agent. No command may run on the impostor.
 func startImpostor(t *testing.T, w *world, in *guestState) {
 	t.Helper()
-	vm := newRunningVM(w)
-	vm.GuestAgent = fact.Yes("")
-	w.hyp.vms[201] = vm
+	w.addRunningVM()
+	w.setGuestAgent(true)
 	if _, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1); err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +41,7 @@ func startImpostor(t *testing.T, w *world, in *guestState) {
 	w.svc.guests.SSHPort = srv.Port()
 	w.svc.cluster.WrongHostKeyGrace = 50 * time.Millisecond
 
-	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.answerExec(func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		if got, want := req.GetIdentity().GetUuid(), w.want().GetIdentity().GetUuid(); got != want {
 			t.Errorf("identity uuid = %v, want %v", got, want)
 		}
@@ -64,7 +63,7 @@ func startImpostor(t *testing.T, w *world, in *guestState) {
 			exit = in.answer(sshtest.Command{Line: "sudo -n sh -c '" + strings.ReplaceAll(argv[2], "'", `'\''`) + "'", Stdout: &out, Stderr: &errs})
 		}
 		return &driverv1.ExecResponse{Stdout: []byte(out.String()), Stderr: []byte(errs.String()), Exit: int32(exit)}, nil
-	}
+	})
 }
 
 func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
@@ -112,7 +111,7 @@ func TestGuestAgentIsUsedWhenAnotherMachineAnswersSSH(t *testing.T) {
 	}
 
 	// Without the QEMU guest agent, the guest is unreachable.
-	w.hyp.vms[201].GuestAgent = fact.No("no answer")
+	w.setGuestAgent(false)
 	if _, err := w.runStep(w.request(bootStep)); !errors.Is(err, errdefs.ErrDenied) {
 		t.Errorf("its agent mute: %v", err)
 	}

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
@@ -24,7 +24,7 @@ import (
 func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	hangs := make(chan struct{})
 	w.startGuestSSH(func(c sshtest.Command) int {
@@ -61,7 +61,7 @@ func TestSlowCheckDoesNotHideOtherChecks(t *testing.T) {
 // A login costs a slow guest seconds. Like each sudo, it writes to the guest's journal.
 func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	srv := w.startGuestSSH(healthyGuestState().answer)
 	var channels atomic.Int32
 	srv.Lock()
@@ -109,7 +109,7 @@ func TestNextProbeNeedsNoLoginOrSudo(t *testing.T) {
 
 func TestCloudInitResultIsReadOnce(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	var mu sync.Mutex
 	var ran []string
@@ -142,9 +142,8 @@ func TestCloudInitResultIsReadOnce(t *testing.T) {
 // The boot step switches as soon as the SSH login succeeds.
 func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	w := newWorld(t)
-	vm := newRunningVM(w)
-	vm.GuestAgent = fact.Yes("")
-	w.hyp.vms[201] = vm
+	w.addRunningVM()
+	w.setGuestAgent(true)
 	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	srv.Lock()
@@ -152,7 +151,7 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 	srv.Authorized = nil
 	srv.Unlock()
 
-	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.answerExec(func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		var s guesttest.Sections
 		if script := req.GetArgv()[2]; isCheck(script) {
 			busy := *in
@@ -163,7 +162,7 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 			srv.Unlock()
 		}
 		return &driverv1.ExecResponse{Stdout: s.Bytes()}, nil
-	}
+	})
 
 	s := w.mustRun(bootStep)
 	if want := "booted, reached over SSH"; s.result.GetText() != want {
@@ -174,10 +173,8 @@ func TestBootSwitchesFromGuestAgentToSSH(t *testing.T) {
 // The boot fails only if the VM is known not to run.
 func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 	w := newWorld(t)
-	vm := newRunningVM(w)
-	vm.Power = homelabv1.Power_POWER_UNSPECIFIED
-	vm.PowerReason = "no response in 300 ms"
-	w.hyp.vms[201] = vm
+	w.addRunningVM()
+	w.setFault(memorytest.QEMUHangs)
 	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	w.mustRun(bootStep)
@@ -186,7 +183,7 @@ func TestBootToleratesMissedQEMUAnswer(t *testing.T) {
 // Otherwise the controller would reset a guest that a step still waits for.
 func TestBootTimeoutIsReportedToController(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	w.svc.guests.SSHPort = 1 // nothing answers there
 	want := w.want()
 	want.BootTimeout = nil

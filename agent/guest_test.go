@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	"github.com/homeiac/homelab/agent/guest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -113,7 +114,7 @@ func (i *guestState) answer(c sshtest.Command) int {
 
 func TestBootWaitsForGuestAndReportsLearnedFacts(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	var probes atomic.Int32
 	w.startGuestSSH(func(c sshtest.Command) int {
@@ -180,7 +181,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		{
 			name: "stopped meanwhile", want: "VM 201 is stopped", kind: errdefs.ErrUnavailable,
 			mutate: func(w *world, _ *guestState, _ *homelabv1.GuestWant) {
-				w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
+				w.setState(memorytest.Stopped)
 			},
 		},
 		{
@@ -197,7 +198,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)
-			w.hyp.vms[201] = newRunningVM(w)
+			w.addRunningVM()
 			in := healthyGuestState()
 			w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 			req := w.request(bootStep)
@@ -217,7 +218,7 @@ func TestBootFailsWithTheCause(t *testing.T) {
 // After a power cut, k3s waits for the other servers and cloud-init waits for k3s, so the boot must not wait for cloud-init.
 func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	in.cloudInit = `{"status":"running"}`
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
@@ -248,21 +249,20 @@ func TestLaterBootDoesNotWaitForCloudInit(t *testing.T) {
 
 func TestBootUsesGuestAgentWhenSSHIsUnreachable(t *testing.T) {
 	w := newWorld(t)
-	vm := newRunningVM(w)
-	vm.GuestAgent = fact.Yes("")
-	w.hyp.vms[201] = vm
+	w.addRunningVM()
+	w.setGuestAgent(true)
 	w.svc.guests.SSHPort = 1
 	if _, err := w.svc.guests.Keys.MakeHostKey("home", "k3s-1", 1); err != nil {
 		t.Fatal(err)
 	}
 	in := healthyGuestState()
-	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.answerExec(func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		var out strings.Builder
 		if isCheck(req.GetArgv()[2]) {
 			in.probe(&out)
 		}
 		return &driverv1.ExecResponse{Stdout: []byte(out.String())}, nil
-	}
+	})
 	s := w.mustRun(bootStep)
 	expect.Contains(t, s.result.GetText(), "guest agent only (ssh at 127.0.0.1:1: refused")
 }
@@ -283,7 +283,7 @@ func TestProbeReportsGuestState(t *testing.T) {
 		t.Errorf("looked into a guest that is not there: %v", probes)
 	}
 
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	guestProbe := func() *homelabv1.GuestLook {
@@ -351,7 +351,7 @@ func TestProbeReportsGuestState(t *testing.T) {
 	expect.Contains(t, l.GetSsh().GetReason(), "refused")
 
 	// A foreign VM with that VMID is not probed.
-	w.hyp.vms[201].Uuid = "other"
+	w.setUUID("other")
 	if probes := w.observe(false).GetLooks(); len(probes) != 0 {
 		t.Errorf("looked into somebody else's VM: %v", probes)
 	}
@@ -363,9 +363,12 @@ func TestObserveReportsAgentState(t *testing.T) {
 	if err := w.svc.intents.Write(&homelabv1.Intent{Identity: w.want().GetIdentity(), Step: "create/pve1/k3s-1"}); err != nil {
 		t.Fatal(err)
 	}
-	vm := newRunningVM(w)
-	vm.Tasks = []string{"UPID:pve1:1"}
-	w.hyp.vms[201] = vm
+	vm := w.addRunningVM()
+	w.setVM(201, "scsi0", "local:1")
+	w.change(func() {
+		w.site.SetNAS(memorytest.NASStalls)
+		expect.NoError(t, "BackUpVM", w.host.BackUpVM(vm)) // its task keeps running
+	})
 
 	o := w.observe(false)
 	if got := o.GetHost(); got != "pve1" {
@@ -390,7 +393,7 @@ func TestObserveReportsAgentState(t *testing.T) {
 		t.Errorf("a task that runs is a worker: %v", o.GetIntents()[0])
 	}
 
-	w.hyp.listFails = true
+	w.host.Unreadable = true
 	o = w.observe(false)
 	if got := o.GetVmsKnown(); !fact.IsUnknown(got) {
 		t.Errorf("unseen: VMs known = %v, want unknown", got)
@@ -431,7 +434,7 @@ func (s *execStream) Send(m *agentv1.ExecResponse) error {
 
 func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if !strings.HasPrefix(c.Line, `sudo -n sh -c 'PATH=$PATH:/usr/local/sbin:/usr/local/bin; exec "$@"' sh 'wc' '-c'`) {
@@ -466,7 +469,7 @@ func TestExecKeepsStreamsAndExitCode(t *testing.T) {
 
 func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int {
 		if script, ok := guesttest.Script(c); ok && script == k3s.ReadFileScript(k3s.ServerToken) {
@@ -510,7 +513,7 @@ func TestCredentialsComeFromTheRightServerOnly(t *testing.T) {
 
 func TestVerifyCommandsMustSucceed(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 
@@ -531,7 +534,7 @@ func TestVerifyCommandsMustSucceed(t *testing.T) {
 
 func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	var attempts atomic.Int32
 	w.startGuestSSH(func(c sshtest.Command) int {
@@ -561,7 +564,7 @@ func TestVerifyCommandIsRetriedUntilTimeout(t *testing.T) {
 // A clone without k3s answers at the guest's address, with the guest's host key. The probe must not report that the guest has no k3s.
 func TestProbeOfCloneReportsNothingAboutGuest(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	w.startGuestSSH(func(c sshtest.Command) int { return in.answer(c) })
 	want := w.want()

@@ -102,7 +102,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
+		if err != nil || !d.Type().IsRegular() {
 			return err
 		}
 		data, err := os.ReadFile(path)
@@ -160,8 +160,8 @@ func TestHostileTextInAnyFieldIsRefusedWithoutEffect(t *testing.T) {
 	if n < 20000 {
 		t.Errorf("only %d requests were tried", n)
 	}
-	if len(w.hyp.calls) != 0 {
-		t.Errorf("qm was called: %v", w.hyp.calls)
+	if len(w.driver.calls) != 0 {
+		t.Errorf("qm was called: %v", w.driver.calls)
 	}
 	if diff := cmp.Diff(before, readTree(t, dir)); diff != "" {
 		t.Errorf("files changed: %s", diff)
@@ -334,7 +334,7 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 	if n < 1000 {
 		t.Errorf("requests tried = %v, want at least 1000", n)
 	}
-	expect.None(t, "driver's calls", w.hyp.calls)
+	expect.None(t, "driver's calls", w.driver.calls)
 	if diff := cmp.Diff(before, readTree(t, dir)); diff != "" {
 		t.Errorf("files changed: %s", diff)
 	}
@@ -343,7 +343,7 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 // The guest is not probed, but the rest of the observation is returned.
 func TestObserveSkipsProbesWithHostileText(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	w.startGuestSSH(func(c sshtest.Command) int { t.Errorf("ran %q", c.Line); return 0 })
 
 	n := 0

@@ -214,7 +214,7 @@ func newK3sGuest(t *testing.T, w *world) *k3sGuest {
 // newBareGuest returns a running guest without etcd.
 func newBareGuest(t *testing.T, w *world) *k3sGuest {
 	t.Helper()
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	g := &k3sGuest{inside: healthyGuestState(), files: map[string]string{}, install: successfulInstall}
 	g.srv = w.startGuestSSH(g.answer)
 	w.writeFile("../files/install.sh", "#!/bin/sh\n")

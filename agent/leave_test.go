@@ -118,7 +118,7 @@ func (c *k3sCluster) answer(cmd sshtest.Command) int {
 // newCluster returns a cluster of n servers. The first is the world's guest k3s-1.
 func newCluster(t *testing.T, w *world, n int) *k3sCluster {
 	t.Helper()
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	c := &k3sCluster{inside: healthyGuestState(), pki: etcdtest.NewCA(t), nodes: map[string]string{}, secrets: map[string]bool{}, token: fullToken}
 	hosts := []string{"127.79.0.1", "127.79.0.2", "127.79.0.3"}[:n]
 	c.etcd = etcdtest.StartCluster(t, c.pki, hosts...)

@@ -12,10 +12,10 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	"github.com/homeiac/homelab/agent/guest/guesttest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 	"github.com/homeiac/homelab/test/expect"
@@ -23,38 +23,38 @@ import (
 
 func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 	for _, tc := range []struct {
-		name  string
-		force bool
-		power homelabv1.Power
-		mute  bool // SSH does not answer
-		agent bool // the guest agent answers
-		hangs bool
-		busy  bool // its k3s does not stop
-		stops []string
-		quiet int // how often k3s was asked to stop
-		text  string
+		name   string
+		force  bool
+		state  memorytest.VMState
+		absent bool
+		mute   bool // SSH does not answer
+		agent  bool // the guest agent answers
+		hangs  bool
+		busy   bool // its k3s does not stop
+		stops  []string
+		quiet  int // how often k3s was asked to stop
+		text   string
 	}{
-		{name: "well", power: homelabv1.Power_POWER_RUNNING, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
-		{name: "k3s does not stop", power: homelabv1.Power_POWER_RUNNING, busy: true, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
-		{name: "does not shut down", power: homelabv1.Power_POWER_RUNNING, hangs: true, stops: []string{"shutdown", "shutdown", "stop"}, quiet: 1, text: "powered off VM 201"},
-		{name: "mute", power: homelabv1.Power_POWER_RUNNING, mute: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
-		{name: "mute, but its agent answers", power: homelabv1.Power_POWER_RUNNING, mute: true, agent: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
-		{name: "paused", power: homelabv1.Power_POWER_PAUSED, stops: []string{"stop"}, text: "powered off VM 201"},
-		{name: "forced", power: homelabv1.Power_POWER_RUNNING, force: true, stops: []string{"stop"}, text: "powered off VM 201"},
-		{name: "stopped", power: homelabv1.Power_POWER_STOPPED, text: "is stopped"},
-		{name: "absent", power: homelabv1.Power_POWER_ABSENT, text: "there is no VM 201"},
+		{name: "well", state: memorytest.Running, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
+		{name: "k3s does not stop", state: memorytest.Running, busy: true, stops: []string{"shutdown"}, quiet: 1, text: "shut down VM 201"},
+		{name: "does not shut down", state: memorytest.Running, hangs: true, stops: []string{"shutdown", "shutdown", "stop"}, quiet: 1, text: "powered off VM 201"},
+		{name: "mute", state: memorytest.Running, mute: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
+		{name: "mute, but its agent answers", state: memorytest.Running, mute: true, agent: true, stops: []string{"shutdown"}, text: "shut down VM 201"},
+		{name: "paused", state: memorytest.Paused, stops: []string{"stop"}, text: "powered off VM 201"},
+		{name: "forced", state: memorytest.Running, force: true, stops: []string{"stop"}, text: "powered off VM 201"},
+		{name: "stopped", state: memorytest.Stopped, text: "is stopped"},
+		{name: "absent", absent: true, text: "there is no VM 201"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newWorld(t)
-			vm := newRunningVM(w)
-			vm.Power = tc.power
-			if tc.agent {
-				vm.GuestAgent = fact.Yes("")
+			w.addRunningVM()
+			w.setState(tc.state)
+			w.setGuestAgent(tc.agent)
+			if tc.hangs {
+				w.setFault(memorytest.IgnoresShutdown)
 			}
-			w.hyp.hangs = tc.hangs
-			w.hyp.vms[201] = vm
-			if tc.power == homelabv1.Power_POWER_ABSENT {
-				delete(w.hyp.vms, 201)
+			if tc.absent {
+				w.removeConfig(201)
 			}
 
 			in := healthyGuestState()
@@ -83,8 +83,8 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			if got, want := s.result.GetChanged(), len(tc.stops) > 0; got != want {
 				t.Errorf("changed = %v, want %v", got, want)
 			}
-			if !slices.Equal(w.hyp.stops, tc.stops) {
-				t.Errorf("driver's stops = %v, want %v", w.hyp.stops, tc.stops)
+			if !slices.Equal(w.driver.stops, tc.stops) {
+				t.Errorf("driver's stops = %v, want %v", w.driver.stops, tc.stops)
 			}
 			if got := int(quiet.Load()); got != tc.quiet {
 				t.Errorf("stops of k3s = %v, want %v", got, tc.quiet)
@@ -97,7 +97,7 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 				t.Errorf("warned of a cut: %t", warned)
 			}
 
-			w.hyp.stops = nil
+			w.driver.stops = nil
 			s, err = w.runStep(req)
 			if err != nil {
 				t.Fatalf("again: %v", err)
@@ -105,22 +105,22 @@ func TestStopTriesAShutdownBeforeCuttingPower(t *testing.T) {
 			if s.result.GetChanged() {
 				t.Error("again: changed = true, want false")
 			}
-			expect.None(t, "again: driver's stops", w.hyp.stops)
+			expect.None(t, "again: driver's stops", w.driver.stops)
 		})
 	}
 }
 
 func TestStopOfAMoveNeverCutsPower(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
-	w.hyp.hangs = true
+	w.addRunningVM()
+	w.setFault(memorytest.IgnoresShutdown)
 	w.startGuestSSH(healthyGuestState().answer)
 	req := w.request(stopStep)
 	req.Step.Target = "pve2"
 
 	_, err := w.runStep(req)
 	expect.Contains(t, fmt.Sprint(err), "does not move", "hlctl guests stop")
-	expect.Absent(t, strings.Join(w.hyp.stops, " "), "stop")
+	expect.Absent(t, strings.Join(w.driver.stops, " "), "stop")
 }
 
 func TestShutdownUsesProxmoxTimeout(t *testing.T) {
@@ -137,9 +137,8 @@ func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 		{"kubelet\n", 900, 15 * time.Minute},
 	} {
 		w := newWorld(t)
-		vm := newRunningVM(w)
-		vm.Hardware = &homelabv1.Hardware{Startup: &homelabv1.Startup{DownSeconds: tc.down}}
-		w.hyp.vms[201] = vm
+		w.addRunningVM()
+		w.setVM(201, "startup", fmt.Sprint("down=", tc.down))
 		w.startGuestSSH(func(c sshtest.Command) int {
 			if script, _ := guesttest.Script(c); script != k3s.GracefulStopScript {
 				return healthyGuestState().answer(c)
@@ -149,7 +148,7 @@ func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 		})
 
 		w.mustRun(stopStep)
-		if got := w.hyp.stopTimeout.Round(time.Minute); got != tc.want {
+		if got := w.driver.stopTimeout.Round(time.Minute); got != tc.want {
 			t.Errorf("%+v: time limit = %v, want %v", tc, got, tc.want)
 		}
 	}
@@ -157,13 +156,13 @@ func TestShutdownUsesProxmoxTimeout(t *testing.T) {
 
 func TestVMWithUnknownPowerIsNotStopped(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_UNSPECIFIED
+	w.addRunningVM()
+	w.setFault(memorytest.ProcessUnknown)
 	_, err := w.runStep(w.request(stopStep))
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("stop: got %v, want ErrUnavailable", err)
 	}
-	expect.None(t, "driver's stops", w.hyp.stops)
+	expect.None(t, "driver's stops", w.driver.stops)
 
 	req := w.request(stopStep)
 	req.Force = true
@@ -171,12 +170,12 @@ func TestVMWithUnknownPowerIsNotStopped(t *testing.T) {
 	if !errors.Is(err, errdefs.ErrUnavailable) {
 		t.Errorf("forced, and nobody knows whether it has a process: got %v, want ErrUnavailable", err)
 	}
-	expect.None(t, "forced, and nobody knows whether it has a process: driver's stops", w.hyp.stops)
+	expect.None(t, "forced, and nobody knows whether it has a process: driver's stops", w.driver.stops)
 }
 
 func TestResetAndResume(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	s := w.mustRun(resetStep)
 	if got, want := s.calls(), []string{"qm reset"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
@@ -190,7 +189,7 @@ func TestResetAndResume(t *testing.T) {
 	}
 	expect.None(t, "one that runs: calls", s.calls())
 
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_PAUSED
+	w.setState(memorytest.Paused)
 	s = w.mustRun(resumeStep)
 	if got, want := s.calls(), []string{"qm resume"}; !slices.Equal(got, want) {
 		t.Errorf("calls = %q, want %q", got, want)
@@ -199,16 +198,16 @@ func TestResetAndResume(t *testing.T) {
 		t.Error("changed = false, want true")
 	}
 
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_PAUSED
+	w.setState(memorytest.Paused)
 	s = w.mustRun(resetStep)
 	if got, want := s.calls(), []string{"qm reset", "qm resume"}; !slices.Equal(got, want) {
 		t.Errorf("one that crashed: calls = %q, want %q", got, want)
 	}
-	if got := w.hyp.vms[201].GetPower(); got != homelabv1.Power_POWER_RUNNING {
+	if got := w.vm(201).GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("one that crashed: VMs[201] power = %v, want running", got)
 	}
 
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
+	w.setState(memorytest.Stopped)
 	for _, a := range []homelabv1.Action{resetStep, resumeStep} {
 		s, err := w.runStep(w.request(a))
 		if !errors.Is(err, errdefs.ErrRefused) {
@@ -219,7 +218,7 @@ func TestResetAndResume(t *testing.T) {
 		}
 	}
 
-	delete(w.hyp.vms, 201)
+	w.removeConfig(201)
 	for _, a := range []homelabv1.Action{resetStep, resumeStep} {
 		if _, err := w.runStep(w.request(a)); !errors.Is(err, errdefs.ErrNotFound) {
 			t.Errorf("%s of no VM: %v", a, err)
@@ -287,11 +286,11 @@ func TestSoakFailsWhenGuestBecomesUnhealthy(t *testing.T) {
 		g.mu.Unlock()
 	}
 
-	w.hyp.vms[201].Power = homelabv1.Power_POWER_STOPPED
+	w.setState(memorytest.Stopped)
 	_, err = w.runStep(req)
 	expect.ErrorOf(t, "stopped", err, errdefs.ErrRefused, "VM 201 is stopped")
 
-	w.hyp.vms[201].Uuid = "other"
+	w.setUUID("other")
 	_, err = w.runStep(req)
 	expect.ErrorOf(t, "another VM", err, errdefs.ErrRefused, "is not guest k3s-1")
 }
@@ -314,7 +313,7 @@ func TestSoakOutlastsUnreachableAPI(t *testing.T) {
 func TestSoakWithoutK3sRequiresReachableGuest(t *testing.T) {
 	w := newWorld(t)
 	w.svc.cluster.SoakGrace = 200 * time.Millisecond
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	srv := w.startGuestSSH(func(c sshtest.Command) int {
 		if script, _ := guesttest.Script(c); script == ":" {

@@ -12,10 +12,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -63,51 +63,34 @@ const (
 	foreignVolume = "local:201/vm-201-disk-9.raw"
 )
 
-// newStoppedVMWithData adds guest k3s-1's stopped VM with a data disk, and a foreign volume with the same VMID.
-func newStoppedVMWithData(w *world) *homelabv1.VirtualMachine {
-	vm := newRunningVM(w)
-	vm.Power = homelabv1.Power_POWER_STOPPED
-	w.hyp.volumes[201] = []string{foreignVolume}
-	vm.Volumes = []*homelabv1.Volume{{Volid: w.hyp.allocateVolume(201), Slot: "scsi0"}, {Volid: w.hyp.allocateVolume(201), Slot: "scsi1"}, {Volid: "none", Slot: "ide2"}}
-	w.hyp.data[vm.GetVolumes()[1].GetVolid()] = diskContent
-	w.hyp.vms[201] = vm
-	return vm
-}
-
-// newDataWorld returns a world with the VM of newStoppedVMWithData and the guest's image.
+// newDataWorld returns a world with guest k3s-1's image and its stopped VM, which has a data disk. A foreign volume has the same VMID.
 func newDataWorld(t *testing.T) *world {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
-	newStoppedVMWithData(w)
+	w.addVolumes(foreignVolume)
+	vm := w.addVM(w.want().GetIdentity(), "k3s-1")
+	w.setVM(201, "scsi0", "local:10")
+	w.setVM(201, "scsi1", "local:20")
+	w.change(func() { vm.Disks["scsi1"].Content = diskContent })
 	return w
 }
 
-// checkData fails the test unless the data is on exactly one volume, which a VM configuration references.
+// checkData fails the test unless the data is in exactly one VM, and the foreign volume still exists.
 func (w *world) checkData(when string) {
 	w.t.Helper()
-	var on []string
-	for volid, what := range w.hyp.data {
-		if what == diskContent {
-			on = append(on, volid)
-		}
+	inGuest := w.dataOf(201) == diskContent
+	inPlaceholder := w.dataOf(290) == diskContent
+	if inGuest == inPlaceholder {
+		w.t.Fatalf("%s: the data is in the guest: %t, and in the placeholder: %t", when, inGuest, inPlaceholder)
 	}
-	if len(on) != 1 {
-		w.t.Fatalf("%s: the data are on %v", when, on)
+	if !slices.Contains(w.volumes(201), foreignVolume) {
+		w.t.Fatalf("%s: somebody else's volume is gone", when)
 	}
-	for _, vm := range w.hyp.vms {
-		if slices.ContainsFunc(vm.GetVolumes(), func(v *homelabv1.Volume) bool { return v.GetVolid() == on[0] && v.GetSlot() == "scsi1" }) {
-			if !slices.Contains(w.hyp.volumes[201], foreignVolume) {
-				w.t.Fatalf("%s: somebody else's volume is gone", when)
-			}
-			return
-		}
-	}
-	w.t.Fatalf("%s: no VM has the data", when)
 }
 
 // nextRequests returns the steps that the planner would plan for guest k3s-1 now, or none if the recreation is complete.
 func (w *world) nextRequests() []*agentv1.RunRequest {
-	vm := w.hyp.vms[201]
+	vm := w.vm(201)
 	intent := w.svc.intents.Get(201)
 	reqs := func(actions ...homelabv1.Action) (out []*agentv1.RunRequest) {
 		for _, a := range actions {
@@ -124,7 +107,7 @@ func (w *world) nextRequests() []*agentv1.RunRequest {
 		return reqs(rollbackStep)
 	case vm.GetMark() == w.want().GetIdentity().GetMark():
 		return reqs(saveStep, stopStep, detachStep, destroyStep, createStep, attachStep, startStep)
-	case vm.GetPower() != homelabv1.Power_POWER_RUNNING || intent != nil || w.hyp.vms[290] != nil:
+	case vm.GetPower() != homelabv1.Power_POWER_RUNNING || intent != nil || w.vm(290) != nil:
 		return reqs(createStep, attachStep, startStep)
 	}
 	return nil
@@ -153,7 +136,7 @@ func (w *world) converge() {
 			}
 		}
 	}
-	w.t.Fatalf("it does not converge: VMs %v, intents %v", w.hyp.vms, w.svc.intents.List())
+	w.t.Fatalf("it does not converge: VM 201 is %v, intents %v", w.vm(201), w.svc.intents.List())
 }
 
 // The guest must not be left stopped for a reason that was known in advance.
@@ -163,9 +146,9 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 		change func(*world)
 		kind   errdefs.Kind
 	}{
-		{"replication job", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrRefused, "pvesr delete 201-0") }, errdefs.ErrRefused},
-		{"its storage cannot be listed", func(w *world) { w.hyp.unlisted = map[string]string{"local": "pvesr delete 201-0"} }, errdefs.ErrUnavailable},
-		{"a driver without the check", func(w *world) { w.hyp.destroyErr = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
+		{"replication job", func(w *world) { w.driver.destroyErr = errdefs.Errorf(errdefs.ErrRefused, "pvesr delete 201-0") }, errdefs.ErrRefused},
+		{"its storage cannot be listed", func(w *world) { w.host.Unlisted = map[string]string{"local": "pvesr delete 201-0"} }, errdefs.ErrUnavailable},
+		{"a driver without the check", func(w *world) { w.driver.destroyErr = errdefs.Errorf(errdefs.ErrUnsupported, "unknown method") }, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newDataWorld(t)
@@ -175,8 +158,8 @@ func TestSaveRefusesAVMThatDestroyWouldRefuse(t *testing.T) {
 				return
 			}
 			expect.ErrorOf(t, "save", err, c.kind, "pvesr delete 201-0")
-			if c.name == "replication job" && !slices.Equal(w.hyp.checked.GetMoveSlots(), []string{"scsi1"}) {
-				t.Errorf("checked: %v", w.hyp.checked)
+			if c.name == "replication job" && !slices.Equal(w.driver.checked.GetMoveSlots(), []string{"scsi1"}) {
+				t.Errorf("checked: %v", w.driver.checked)
 			}
 		})
 	}
@@ -195,14 +178,14 @@ func TestMissingHookScriptIsRefusedBeforeStop(t *testing.T) {
 // All hosts share one storage.cfg, so it can list storages that this host lacks.
 func TestStorageAbsentFromHostBlocksNothing(t *testing.T) {
 	w := newDataWorld(t)
-	w.hyp.unlisted = map[string]string{"local-lvm": "no such volume group 'pve'"}
+	w.host.Unlisted = map[string]string{"local-lvm": "no such volume group 'pve'"}
 	w.converge()
-	vm := w.hyp.vms[201]
+	vm := w.vm(201)
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("power = %v, want running", got)
 	}
-	if w.hyp.vms[290] != nil {
-		t.Errorf("VM 290 = %v, want none", w.hyp.vms[290])
+	if w.vm(290) != nil {
+		t.Errorf("VM 290 = %v, want none", w.vm(290))
 	}
 }
 
@@ -212,9 +195,9 @@ func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 	run := func(t *testing.T, cuts ...int) (boundaries int) {
 		w := newDataWorld(t)
 		var at []string
-		w.hyp.atBoundary = func(where string) error {
+		w.site.AtBoundary = func(where memorytest.Boundary, command string) error {
 			boundaries++
-			at = append(at, where)
+			at = append(at, fmt.Sprint(where, " ", command))
 			if slices.Contains(cuts, boundaries) {
 				return errKilled
 			}
@@ -222,24 +205,24 @@ func TestInterruptedRecreateConvergesWithoutDataLoss(t *testing.T) {
 		}
 
 		w.converge()
-		vm := w.hyp.vms[201]
+		vm := w.vm(201)
 		if got, want := vm.GetMark(), w.nextGeneration().GetMark(); got != want {
 			t.Errorf("cut at %v of %q: mark = %v, want %v", cuts, at, got, want)
 		}
 		if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 			t.Errorf("cut at %v of %q: power = %v, want running", cuts, at, got)
 		}
-		if got := w.hyp.data[volumeInSlot(vm, "scsi1")]; got != diskContent {
+		if got := w.dataOf(201); got != diskContent {
 			t.Errorf("cut at %v of %q: content of the data disk = %v, want %v", cuts, at, got, diskContent)
 		}
-		if w.hyp.vms[290] != nil {
-			t.Errorf("cut at %v of %q: VM 290 = %v, want none", cuts, at, w.hyp.vms[290])
+		if w.vm(290) != nil {
+			t.Errorf("cut at %v of %q: VM 290 = %v, want none", cuts, at, w.vm(290))
 		}
-		if len(w.hyp.volumes[290]) != 0 {
-			t.Errorf("cut at %v of %q: volumes of VM 290 = %v, want none", cuts, at, w.hyp.volumes[290])
+		if len(w.volumes(290)) != 0 {
+			t.Errorf("cut at %v of %q: volumes of VM 290 = %v, want none", cuts, at, w.volumes(290))
 		}
-		if len(w.hyp.volumes[201]) != 3 {
-			t.Errorf("cut at %v of %q: volumes of VM 201 = %v, want 3 of them", cuts, at, w.hyp.volumes[201])
+		if len(w.volumes(201)) != 3 {
+			t.Errorf("cut at %v of %q: volumes of VM 201 = %v, want 3 of them", cuts, at, w.volumes(201))
 		}
 		if got := w.svc.intents.List(); len(got) != 0 {
 			t.Errorf("cut at %v of %q: intents = %v, want none", cuts, at, got)
@@ -269,7 +252,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: step: %v", a, err)
 		}
-		if a == saveStep && string(s.result.GetLearned().GetConfig()) != "name: k3s-1\nciuser: ubuntu\n" {
+		if a == saveStep && string(s.result.GetLearned().GetConfig()) != w.host.VMs[201].Config() {
 			t.Errorf("saved %q", s.result.GetLearned().GetConfig())
 		}
 		if a == detachStep {
@@ -301,7 +284,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 	if got := h[0].GetSizeBytes(); got != 20<<30 {
 		t.Errorf("size bytes = %v, want %v", got, 20<<30)
 	}
-	if w.hyp.vms[290] != nil {
+	if w.vm(290) != nil {
 		t.Error("the empty holder is still there")
 	}
 	file := filepath.Join(w.cfg.State, "saved", "k3s-1-1-201.conf")
@@ -322,7 +305,7 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 		t.Errorf("save of the new VM: result = %v, want none", s.result)
 	}
 
-	delete(w.hyp.vms, 201)
+	w.removeConfig(201)
 	s, err = w.runStep(w.recreateRequest(saveStep))
 	if err != nil {
 		t.Fatalf("save: %v", err)
@@ -336,13 +319,13 @@ func TestRecreateStepsAreIdempotent(t *testing.T) {
 func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 	for _, destroying := range []bool{false, true} {
 		for _, a := range []homelabv1.Action{saveStep, stopStep, detachStep, destroyStep, rollbackStep, createStep, attachStep, startStep, resetStep, resumeStep, adoptStep} {
-			for name, modify := range map[string]func(*homelabv1.VirtualMachine){
-				"another": func(vm *homelabv1.VirtualMachine) {
-					vm.Uuid = "other"
-					vm.Mark = ""
+			for name, modify := range map[string]func(*world){
+				"another": func(w *world) {
+					w.setUUID("other")
+					w.setVM(201, "description", "")
 				},
-				"a clone of it":    func(vm *homelabv1.VirtualMachine) { vm.Uuid = "other" },
-				"another creation": func(vm *homelabv1.VirtualMachine) { vm.Mark = "hl1:home:k3s-1:7:abcd" },
+				"a clone of it":    func(w *world) { w.setUUID("other") },
+				"another creation": func(w *world) { w.setVM(201, "description", "hl1:home:k3s-1:7:abcd") },
 			} {
 				w := newDataWorld(t)
 				if destroying {
@@ -350,9 +333,9 @@ func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				modify(w.hyp.vms[201])
-				vm := proto.CloneOf(w.hyp.vms[201])
-				volumes := slices.Clone(w.hyp.volumes[201])
+				modify(w)
+				vm := w.vm(201)
+				volumes := w.volumes(201)
 
 				req := w.recreateRequest(a)
 				req.Named = true
@@ -365,17 +348,17 @@ func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 				if err != nil && !errors.Is(err, errdefs.ErrRefused) {
 					t.Errorf("%s with %s: got %v, want ErrRefused", a, name, err)
 				}
-				if !proto.Equal(w.hyp.vms[201], vm) {
-					t.Errorf("%v with %v: VM 201 = %v, want %v", a, name, w.hyp.vms[201], vm)
+				if !proto.Equal(w.vm(201), vm) {
+					t.Errorf("%v with %v: VM 201 = %v, want %v", a, name, w.vm(201), vm)
 				}
-				if !slices.Equal(w.hyp.volumes[201], volumes) {
-					t.Errorf("%v with %v: volumes of VM 201 = %v, want %v", a, name, w.hyp.volumes[201], volumes)
+				if !slices.Equal(w.volumes(201), volumes) {
+					t.Errorf("%v with %v: volumes of VM 201 = %v, want %v", a, name, w.volumes(201), volumes)
 				}
-				if len(w.hyp.calls) != 0 {
-					t.Errorf("%v with %v: driver's calls = %v, want none", a, name, w.hyp.calls)
+				if len(w.driver.calls) != 0 {
+					t.Errorf("%v with %v: driver's calls = %v, want none", a, name, w.driver.calls)
 				}
-				if w.hyp.vms[290] != nil {
-					t.Errorf("%v with %v: VM 290 = %v, want none", a, name, w.hyp.vms[290])
+				if w.vm(290) != nil {
+					t.Errorf("%v with %v: VM 290 = %v, want none", a, name, w.vm(290))
 				}
 			}
 		}
@@ -385,21 +368,20 @@ func TestForeignVMAtVMIDIsLeftAlone(t *testing.T) {
 func TestUnreadyHostIsNotChanged(t *testing.T) {
 	for _, a := range []homelabv1.Action{stopStep, detachStep, destroyStep, attachStep, resetStep, resumeStep, adoptStep} {
 		w := newDataWorld(t)
-		vm := w.hyp.vms[201]
 		switch a {
 		case stopStep, resetStep:
-			vm.Power = homelabv1.Power_POWER_RUNNING
+			w.setState(memorytest.Running)
 		case resumeStep:
-			vm.Power = homelabv1.Power_POWER_PAUSED
+			w.setState(memorytest.Paused)
 		case adoptStep:
-			vm.Mark = ""
+			w.setVM(201, "description", "")
 		case attachStep:
-			vm.Mark = w.nextGeneration().GetMark()
-			w.hyp.vms[290] = &homelabv1.VirtualMachine{Vmid: 290, Uuid: w.placeholder().GetUuid(), Mark: w.placeholder().GetMark(), Power: homelabv1.Power_POWER_STOPPED, Readable: fact.Yes(""),
-				Volumes: []*homelabv1.Volume{{Volid: "local:290/vm-290-disk-0.raw", Slot: "scsi1"}}}
-			vm.Volumes = vm.GetVolumes()[:1]
+			w.removeDataDisk()
+			w.setVM(201, "description", w.nextGeneration().GetMark())
+			w.addVM(w.placeholder(), "hl-holder-k3s-1")
+			w.setVM(290, "scsi1", "local:20")
 		case destroyStep:
-			vm.Volumes = vm.GetVolumes()[:1]
+			w.removeDataDisk()
 		}
 
 		w.writeFile("etc/pve/.members", `{"nodename": "pve1","version": 4,"cluster": {"name": "home","version": 3,"nodes": 2,"quorate": 0},"nodelist": {}}`)
@@ -408,8 +390,8 @@ func TestUnreadyHostIsNotChanged(t *testing.T) {
 		if got := s.calls(); len(got) != 0 {
 			t.Errorf("%s: calls = %v, want none", a, got)
 		}
-		if len(w.hyp.calls) != 0 {
-			t.Errorf("%s: driver's calls = %v, want none", a, w.hyp.calls)
+		if len(w.driver.calls) != 0 {
+			t.Errorf("%s: driver's calls = %v, want none", a, w.driver.calls)
 		}
 		if got := w.svc.intents.List(); len(got) != 0 {
 			t.Errorf("%s: intents = %v, want none", a, got)
@@ -458,7 +440,7 @@ func TestGuestIsUntouchedIfImageCannotBeUnpacked(t *testing.T) {
 			t.Errorf("%s: calls = %v, want none", a, got)
 		}
 	}
-	if w.hyp.vms[201] == nil {
+	if w.vm(201) == nil {
 		t.Error("it was destroyed")
 	}
 }

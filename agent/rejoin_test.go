@@ -11,7 +11,6 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/link/sshexec/sshtest"
 	"github.com/homeiac/homelab/internal/sys/sh"
@@ -139,12 +138,12 @@ func TestServerReachableOnlyByGuestAgentIsLeftAlone(t *testing.T) {
 	w := newWorld(t)
 	g, req := newFormerNode(t, w)
 	w.svc.guests.SSHPort = 1
-	w.hyp.vms[201].GuestAgent = fact.Yes("")
-	w.hyp.exec = func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
+	w.setGuestAgent(true)
+	w.answerExec(func(req *driverv1.ExecRequest) (*driverv1.ExecResponse, error) {
 		var out, errs bytes.Buffer
 		exit := g.answer(sshtest.Command{Line: "sudo -n sh -c " + sh.Quote(req.GetArgv()[2]), Stdin: bytes.NewReader(req.GetStdin()), Stdout: &out, Stderr: &errs})
 		return &driverv1.ExecResponse{Stdout: out.Bytes(), Stderr: errs.Bytes(), Exit: int32(exit)}, nil
-	}
+	})
 
 	_, err := w.runStep(req)
 	expect.ErrorText(t, "step", err, "k3s was not changed")

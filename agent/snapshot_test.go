@@ -143,7 +143,7 @@ func TestSnapshotIsStoredWithTokenOutsideGuest(t *testing.T) {
 		t.Errorf("a short token: listed = %v, want 2 of them", got)
 	}
 
-	w.hyp.vms[201].Uuid = "other"
+	w.setUUID("other")
 	if _, err = w.runStep(req); !errors.Is(err, errdefs.ErrRefused) {
 		t.Errorf("through another VM: %v", err)
 	}

@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 )
 
 func TestRepeatedStepReturnsTheEarlierResult(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	first := w.mustRun(resetStep)
 
 	for _, tc := range []struct {
@@ -41,20 +41,20 @@ func TestStopCutsPowerOnlyIfQEMUStaysUnreachable(t *testing.T) {
 	for unreachableFor, cutsPower := range map[time.Duration]bool{30 * time.Second: false, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
-			vm := newRunningVM(w)
-			vm.Power = homelabv1.Power_POWER_UNSPECIFIED
-			vm.Process = fact.Yes("")
-			w.hyp.vms[201] = vm
+			vm := w.addRunningVM()
+			w.setFault(memorytest.QEMUHangs)
 
 			began := time.Now()
-			w.hyp.atBoundary = func(string) error {
-				w.hyp.hangs = time.Since(began) < unreachableFor
+			w.site.AtBoundary = func(memorytest.Boundary, string) error {
+				if time.Since(began) >= unreachableFor {
+					w.setFault(memorytest.NoFault)
+				}
 				return nil
 			}
 			w.mustRun(stopStep)
 
-			if got := slices.Contains(w.hyp.stops, "stop"); got != cutsPower || vm.GetPower() != homelabv1.Power_POWER_STOPPED {
-				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", unreachableFor, got, vm.GetPower(), cutsPower)
+			if got := slices.Contains(w.driver.stops, "stop"); got != cutsPower || vm.State != memorytest.Stopped {
+				t.Errorf("silent for %v: power cut = %t and VM is %v, want %t and stopped", unreachableFor, got, vm.State, cutsPower)
 			}
 		})
 	}

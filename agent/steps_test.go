@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/homeiac/homelab/agent/driver/memorytest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -94,8 +94,8 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 	w.mustRun(fetchStep)
 	entered := make(chan struct{})
 	leave := make(chan struct{})
-	w.hyp.atBoundary = func(where string) error {
-		if where == "half-built" {
+	w.site.AtBoundary = func(at memorytest.Boundary, _ string) error {
+		if at == memorytest.HalfCreated {
 			close(entered)
 			<-leave
 		}
@@ -143,7 +143,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 			break
 		}
 	}
-	if vm := w.hyp.vms[201]; vm.GetHalfBuilt() {
+	if vm := w.vm(201); vm.GetHalfBuilt() {
 		t.Error("the create was not finished")
 	}
 }
@@ -151,7 +151,7 @@ func TestStepIsExclusivePerGuestAndOutlivesCaller(t *testing.T) {
 func TestPanicFailsOnlyItsStep(t *testing.T) {
 	w := newWorld(t)
 	w.mustRun(fetchStep)
-	w.hyp.atBoundary = func(string) error { panic("bug") }
+	w.site.AtBoundary = func(memorytest.Boundary, string) error { panic("bug") }
 	_, err := w.runStep(w.request(createStep))
 	if err == nil {
 		t.Fatal("create: got no error, want one")
@@ -161,13 +161,13 @@ func TestPanicFailsOnlyItsStep(t *testing.T) {
 	}
 	expect.Contains(t, err.Error(), "internal error")
 
-	w.hyp.atBoundary = func(string) error { return nil }
+	w.site.AtBoundary = nil
 	w.mustRun(createStep)
 }
 
 func TestAgentShutdownCancelsSteps(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	w.svc.guests.SSHPort = 1 // nothing listens there
 	s := &stream{ctx: t.Context()}
 	ended := make(chan error, 1)
@@ -189,13 +189,6 @@ func TestAgentShutdownCancelsSteps(t *testing.T) {
 }
 
 // newRunningVM adds guest k3s-1's VM in the running state.
-func newRunningVM(w *world) *homelabv1.VirtualMachine {
-	id := w.want().GetIdentity()
-	return &homelabv1.VirtualMachine{
-		Vmid: 201, Name: "k3s-1", Uuid: id.GetUuid(), Mark: id.GetMark(), Power: homelabv1.Power_POWER_RUNNING, Readable: fact.Yes(""), GuestAgent: fact.No("no answer"),
-	}
-}
-
 func TestHostWithoutQuorumIsNotChangedMidRun(t *testing.T) {
 	w := newWorld(t)
 	newBareGuest(t, w)

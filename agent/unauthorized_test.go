@@ -35,8 +35,8 @@ func TestAgentRejectsUnauthorizedCallersAndKeepsRunning(t *testing.T) {
 	s.CheckRejectsOtherVersions(t)
 	s.CheckRejectsUnauthorized(t)
 	s.CheckRejectsMalformed(t)
-	if len(w.hyp.calls) != 0 {
-		t.Errorf("qm was called: %v", w.hyp.calls)
+	if len(w.driver.calls) != 0 {
+		t.Errorf("qm was called: %v", w.driver.calls)
 	}
 	w.mustRun(homelabv1.Action_ACTION_FETCH)
 }

@@ -17,7 +17,7 @@ import (
 
 func TestUpgradeCheckReportsMissingFilesAndSpace(t *testing.T) {
 	w := newWorld(t)
-	w.hyp.vms[201] = newRunningVM(w)
+	w.addRunningVM()
 	in := healthyGuestState()
 	free := "9000000"
 	w.startGuestSSH(func(c sshtest.Command) int {
