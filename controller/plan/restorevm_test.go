@@ -98,17 +98,27 @@ func TestLostVMIsRestoredOnlyWithProof(t *testing.T) {
 		"the VM is gone":      {happen: noEvent, allowed: true, why: "VM 206 on local, from the backup of 2026-11-22 16:02 (1 h ago) on nas"},
 		"without records":     allows(func(s *story) { s.forgetAfterRecovery("db") }),
 		"an older generation": allows(func(s *story) { s.editRecord("db", func(r *records.Guest) { r.Generation = 3 }) }),
+		"during a recreation": allows(func(s *story) { s.editRecord("db", func(r *records.Guest) { r.Recreating = true }) }),
+		"during a recreation, with an empty placeholder VM": allows(func(s *story) {
+			s.editRecord("db", func(r *records.Guest) { r.Recreating = true })
+			s.addVM("pve3", assess.PlaceholderName("db"), 230)
+		}),
 		"a device of the Spec": allows(func(s *story) {
 			withAccess("usb0: host=1a86:7523", "args: -S")(s)
 			s.want.Spec.Guests["db"].USB = []string{"1a86:7523"}
 			s.want.Spec.Guests["db"].Options = map[string]string{"args": "-S"}
 		}),
 
-		"--destroy":              blocks("the guest gets an empty VM, although it has the backup", func(s *story) { s.confirm("db") }),
-		"heal":                   blocks("", func(s *story) { s.want.HealOnly = true }),
-		"it was deleted":         blocks("", func(s *story) { s.editRecord("db", func(r *records.Guest) { r.Deleted = true }) }),
-		"it was destroyed":       blocks("create/pve3/db", func(s *story) { delete(s.want.Guests, "db") }),
-		"it is being recreated":  blocks("", func(s *story) { s.editRecord("db", func(r *records.Guest) { r.Recreating = true }) }),
+		"--destroy":        blocks("the guest gets an empty VM, although it has the backup", func(s *story) { s.confirm("db") }),
+		"heal":             blocks("", func(s *story) { s.want.HealOnly = true }),
+		"it was deleted":   blocks("", func(s *story) { s.editRecord("db", func(r *records.Guest) { r.Deleted = true }) }),
+		"it was destroyed": blocks("create/pve3/db", func(s *story) { delete(s.want.Guests, "db") }),
+		"a recreation had no disk to keep": blocks("", func(s *story) {
+			s.editRecord("db", func(r *records.Guest) {
+				r.Recreating = true
+				r.Found = &homelabv1.Hardware{}
+			})
+		}),
 		"its disks are retained": blocks("", func(s *story) { s.addVM("pve3", assess.PlaceholderName("db"), 230) }),
 		"a disk may be left":     blocks("an orphaned volume with VMID 206", func(s *story) { s.observation("pve3").LeftoverVmids = []int32{206} }),
 		"a disk may be left, without records": blocks("an orphaned volume with VMID 206", func(s *story) {

@@ -124,13 +124,14 @@ func areArchivesListedAfter(st *State, t time.Time) bool {
 // a VM has no name.
 func (st *State) Losses(g *Guest) []*homelabv1.VolumeStatus {
 	lost := slices.DeleteFunc(st.CoverageOf(g.Name), func(v *homelabv1.VolumeStatus) bool { return !v.GetLost() })
-	if !g.hasLostVM() || len(g.Placeholders) > 0 {
+	lostInRecreation := g.Record.Recreating && g.SpecEntry != nil && g.hasLostDisksInRecreation()
+	if !g.hasLostVM() || (len(g.Placeholders) > 0 && !lostInRecreation) {
 		return lost
 	}
 
 	r := st.Desired.Guests[g.Name]
-	hadData := !r.IsBeforeFirstBoot() && (r.Role != spec.RoleAgent || len(r.DataDisks) > 0)
-	if !hadData || r.Recreating || r.Lifecycle().VM != records.HasVM {
+	hadData := !r.IsBeforeFirstBoot() && !r.Recreating && (r.Role != spec.RoleAgent || len(r.DataDisks) > 0)
+	if (!hadData && !lostInRecreation) || r.Lifecycle().VM != records.HasVM {
 		return lost
 	}
 

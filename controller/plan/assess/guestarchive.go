@@ -38,13 +38,30 @@ func (b *GuestArchive) restoredAccess() []string {
 // MayNeedArchive reports whether a guest has had a VM, or may have had one, that is gone although no person or run has removed it.
 // Data disks in a placeholder VM are newer than any backup.
 func (st *State) MayNeedArchive(g *Guest) bool {
-	if g.SpecEntry == nil || (!g.isMissing() && !g.AwaitsTakeBack()) || len(g.Placeholders) > 0 {
+	switch {
+	case g.SpecEntry == nil, !g.isMissing() && !g.AwaitsTakeBack():
 		return false
-	}
-	if g.Record.UUID == "" {
+	case g.Record.Recreating:
+		return g.hasLostDisksInRecreation()
+	case len(g.Placeholders) > 0:
+		return false
+	case g.Record.UUID == "":
 		return st.Desired.Unaccounted[g.Name] || g.Lost != nil
 	}
-	return g.Record.Lifecycle().VM == records.HasVM && !g.Record.Recreating && !g.HadNoData()
+	return g.Record.Lifecycle().VM == records.HasVM && !g.HadNoData()
+}
+
+// hasLostDisksInRecreation reports whether a guest without a VM had data disks that its recreation was to keep, and that no
+// placeholder VM has. That happens when the VM is destroyed by hand, or is lost with its host, before or after those disks move.
+func (g *Guest) hasLostDisksInRecreation() bool {
+	disks := g.Disks()
+	had := disks.Recorded()
+	if found := g.Record.Found; found != nil { // the record already lists a disk that only the new VM gets
+		had = SlotsOf(found.GetDataDisks())
+	}
+
+	wasToKeep := slices.ContainsFunc(disks.Wanted(), func(slot string) bool { return slices.Contains(had, slot) })
+	return wasToKeep && g.Record.Lifecycle().VM == records.HasVM && (len(g.Placeholders) == 0 || disks.IsPlaceholderEmpty())
 }
 
 // findArchive returns the newest backup of a guest that may need it, or nil. The last list of a storage still counts after the storage
