@@ -4,6 +4,7 @@ package version
 import (
 	"runtime/debug"
 	"strings"
+	"sync"
 )
 
 // version and packages are set at build time with -ldflags -X.
@@ -15,11 +16,16 @@ func String() string {
 	if version != "" {
 		return version
 	}
+	return moduleVersion()
+}
+
+// moduleVersion is read only once, because each call between the programs needs it.
+var moduleVersion = sync.OnceValue(func() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
 		return strings.Trim(info.Main.Version, "()")
 	}
 	return "devel"
-}
+})
 
 // Packages returns the SHA-256 sums, in hex, of the packages that were built together with this
 // program, by file name. It is empty in a build without packages.
