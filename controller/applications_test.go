@@ -32,7 +32,7 @@ func TestStatusReadsTheApplicationsAfterARunAndAfterAChangeOfANode(t *testing.T)
 
 	setReady(1)
 	f.mu.Lock()
-	f.nodes["k3s-2"].Cordoned = true
+	f.Nodes["k3s-2"].Cordoned = true
 	f.mu.Unlock()
 	expect.Equal(t, "Ready pods after a cordon", readyInStatus(), 1)
 }

@@ -512,7 +512,7 @@ func TestApplyFailsOnlyTheGuestOfAHostThatGoesOff(t *testing.T) {
 
 	o := c.apply(t.Context(), fleettest.Spec(4), "", true)
 	expect.Contains(t, o.failures(), "boot k3s-4 on pve4")
-	f.withLock(func() { expect.Equal(t, "Nodes", len(f.nodes), 3) })
+	f.withLock(func() { expect.Equal(t, "Nodes", len(f.Nodes), 3) })
 
 	f.withLock(f.agents["pve4"].switchOn)
 	c.apply(t.Context(), fleettest.Spec(4), "", true).mustBeComplete(t)

@@ -123,7 +123,7 @@ func TestClusterIsNotCreatedIfAnExistingServerGetsK3sDuringTheRun(t *testing.T) 
 		defer f.mu.Unlock()
 		for _, vm := range f.agents["pve2"].vms {
 			vm.k3s = vm.name
-			f.etcdMembers[vm.name] = &homelabv1.EtcdMember{}
+			f.Members[vm.name] = &homelabv1.EtcdMember{}
 		}
 	}
 

@@ -14,7 +14,7 @@ import (
 func (f *fakeFleet) isCordoned(node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.nodes[node].GetCordoned()
+	return f.Nodes[node].GetCordoned()
 }
 
 // wasStepSent says whether an agent got a step with that verb.
@@ -93,7 +93,7 @@ func TestFailedChangeRemovesOnlyOurCordon(t *testing.T) {
 			f := newFleet(t, hostNames(3)...)
 			c := newAppliedCluster(t, f)
 			f.mu.Lock()
-			f.nodes["k3s-2"].Cordoned = foreign
+			f.Nodes["k3s-2"].Cordoned = foreign
 			f.mu.Unlock()
 			f.fail = func(s *homelabv1.Step) error {
 				if s.GetAction() == homelabv1.Action_ACTION_STOP {
@@ -129,7 +129,7 @@ func TestRecordOfEndedCordonDoesNotClaimLaterCordon(t *testing.T) {
 	c.apply(t.Context(), specWithDataDisk(), "", true)
 
 	f.mu.Lock()
-	f.nodes["k3s-2"].Cordoned = true
+	f.Nodes["k3s-2"].Cordoned = true
 	f.mu.Unlock()
 	c.apply(t.Context(), specWithDataDisk(), "", true).mustRun(t)
 	if !f.isCordoned("k3s-2") {

@@ -56,7 +56,7 @@ func TestEarlyEndStartsServerOnlyIfStillEtcdMember(t *testing.T) {
 	}{
 		"no removal was tried":     {stopThirdServer, errdefs.Unknownf("etcd does not list its members"), true},
 		"the removal is uncertain": {stopThirdServer, errors.New("the call broke off"), false},
-		"the removal has happened": {func(f *sweptFleet) { delete(f.etcdMembers, "k3s-2") }, errors.New("the call broke off"), false},
+		"the removal has happened": {func(f *sweptFleet) { delete(f.Members, "k3s-2") }, errors.New("the call broke off"), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -96,11 +96,11 @@ func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 	t.Parallel()
 	f := newSweptFleet(t, 3)
 	f.withLock(f.agents["pve3"].switchOff)
-	f.withLock(func() { f.etcdMembers["k3s-3"].Healthy = timedOut(noFact()) })
+	f.withLock(func() { f.Members["k3s-3"].Healthy = timedOut(noFact()) })
 
 	code, out := f.hlctl(t.Context(), "k3s", "remove", "k3s-3", "--yes", "--verbose")
-	if code != 0 || len(f.etcdMembers) != 2 {
-		t.Errorf("exit code %d with %d members, want 0 with 2\n%s", code, len(f.etcdMembers), out)
+	if code != 0 || len(f.Members) != 2 {
+		t.Errorf("exit code %d with %d members, want 0 with 2\n%s", code, len(f.Members), out)
 	}
 	expect.Absent(t, out, "waiting")
 }

@@ -31,8 +31,8 @@ func (f *fakeFleet) hangsUntil(verb string) {
 		if s.GetId() == "boot/pve2/k3s-2" && !cured {
 			return errTimedOut{}
 		}
-		if s.GetId() == "join/pve2/k3s-2" && f.nodes["k3s-2"] != nil {
-			f.nodes["k3s-2"].Ready, f.etcdMembers["k3s-2"].Healthy = yesFact(), yesFact()
+		if s.GetId() == "join/pve2/k3s-2" && f.Nodes["k3s-2"] != nil {
+			f.Nodes["k3s-2"].Ready, f.Members["k3s-2"].Healthy = yesFact(), yesFact()
 		}
 		return nil
 	}
@@ -110,7 +110,7 @@ func TestRepairEndsWhereARuleRefusesTheRecreation(t *testing.T) {
 	f.beforeFirstStep(homelabv1.Action_ACTION_RESET, func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.etcdMembers["k3s-3"].Healthy = noFact()
+		f.Members["k3s-3"].Healthy = noFact()
 	})
 
 	o := c.sendApply(t.Context(), req)

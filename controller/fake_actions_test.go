@@ -76,7 +76,7 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_SNAPSHOT, homelabv1.Action_ACTION_DRAIN, homelabv1.Action_ACTION_UNCORDON, homelabv1.Action_ACTION_LEAVE:
 		through := a.vms[req.GetThrough().GetIdentity().GetVmid()]
-		if through == nil || checkSameVM(through, req.GetThrough().GetIdentity()) != nil || f.etcdMembers[through.k3s] == nil {
+		if through == nil || checkSameVM(through, req.GetThrough().GetIdentity()) != nil || f.Members[through.k3s] == nil {
 			return true, errdefs.Errorf(errdefs.ErrRefused, "%s is no server here", s.GetThrough())
 		}
 
@@ -89,14 +89,11 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 			}, req.GetKeepSnapshots())
 			f.snapshots++
 		case homelabv1.Action_ACTION_LEAVE:
-			return true, f.removeFromCluster(req.GetMember(), change)
+			return true, f.Remove(req.GetMember(), change)
 		case homelabv1.Action_ACTION_DRAIN:
 			return true, f.drain(req, result)
 		default:
-			if node := f.nodes[req.GetMember().GetNode()]; node.GetOwnCordon() || !req.GetOwnCordonOnly() {
-				node.Cordoned = false
-				node.OwnCordon = false
-			}
+			f.Uncordon(req.GetMember().GetNode(), req.GetOwnCordonOnly())
 		}
 		return true, nil
 	case homelabv1.Action_ACTION_ADOPT:
@@ -190,7 +187,7 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 		vm.power = homelabv1.Power_POWER_RUNNING
 	case homelabv1.Action_ACTION_HALT:
 		if s.GetLeavesFirst() {
-			delete(f.etcdMembers, vm.k3s)
+			delete(f.Members, vm.k3s)
 		}
 	case homelabv1.Action_ACTION_CLEAN:
 		vm.k3s = ""
@@ -206,7 +203,7 @@ func (a *fakeAgent) executeLifecycleStep(req *agentv1.RunRequest, result *agentv
 // drain cordons a Node. Pods that stay on a Ready Node refuse a step that protects their disk. The fleet's mutex is held.
 func (f *fakeFleet) drain(req *agentv1.RunRequest, result *agentv1.StepResult) error {
 	const why = "PodDisruptionBudget home/web prevents the eviction of home/web-0"
-	node := f.nodes[req.GetMember().GetNode()]
+	node := f.Nodes[req.GetMember().GetNode()]
 	if f.drainsBlocked && fact.IsYes(node.GetReady()) {
 		if action.ProtectsDisk(req.GetStep()) {
 			return errdefs.Errorf(errdefs.ErrRefused, "%s", k3s.DrainRefusal(req.GetStep(), why, true))
@@ -215,8 +212,7 @@ func (f *fakeFleet) drain(req *agentv1.RunRequest, result *agentv1.StepResult) e
 		result.Learned.Stayed = &homelabv1.Override{Pods: []string{"home/web-0"}, Budgets: []string{"home/web"}}
 	}
 
-	node.OwnCordon = node.GetOwnCordon() || !node.GetCordoned()
-	node.Cordoned = true
+	f.Cordon(node.GetName())
 	return nil
 }
 
@@ -235,36 +231,7 @@ func checkLoss(vm *fakeVM, s *homelabv1.Step) error {
 func (f *fakeFleet) powerOff(vm *fakeVM) {
 	vm.power = homelabv1.Power_POWER_STOPPED
 	vm.booted = false
-	f.markNodeDown(vm)
-}
-
-// markNodeDown makes the cluster see the VM's node as unresponsive.
-func (f *fakeFleet) markNodeDown(vm *fakeVM) {
-	if n := f.nodes[vm.k3s]; n != nil {
-		n.Ready = noFact()
-	}
-	if e := f.etcdMembers[vm.k3s]; e != nil {
-		e.Healthy = noFact()
-	}
-}
-
-// removeFromCluster removes what the cluster holds of a guest. The fleet's mutex is held.
-func (f *fakeFleet) removeFromCluster(ref *homelabv1.MemberRef, change func(string, ...string)) error {
-	if e := f.etcdMembers[ref.GetNode()]; e != nil {
-		if e.GetId() != ref.GetEtcdId() || e.GetName() != ref.GetEtcdName() {
-			return errdefs.Errorf(errdefs.ErrRefused, "member %s is another one than %s", e.GetId(), ref.GetEtcdId())
-		}
-		change("etcd", "member", "remove")
-		delete(f.etcdMembers, ref.GetNode())
-	}
-	if n := f.nodes[ref.GetNode()]; n != nil {
-		if n.GetUid() != ref.GetNodeUid() {
-			return errdefs.Errorf(errdefs.ErrRefused, "Node %s is another one", n.GetName())
-		}
-		change("node", "delete")
-		delete(f.nodes, ref.GetNode())
-	}
-	return nil
+	f.SetResponding(vm.k3s, false)
 }
 
 func (a *fakeAgent) detach(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {

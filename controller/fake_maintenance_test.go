@@ -195,12 +195,7 @@ func (a *fakeAgent) switchOn() {
 		vm.started = a.f.clock.now()
 		vm.booted = true
 		vm.system.boot()
-		if node := a.f.nodes[vm.k3s]; node != nil {
-			node.Ready = yesFact()
-		}
-		if member := a.f.etcdMembers[vm.k3s]; member != nil {
-			member.Healthy = yesFact()
-		}
+		a.f.SetResponding(vm.k3s, true)
 	}
 }
 

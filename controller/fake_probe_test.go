@@ -1,24 +1,14 @@
 package controller
 
 import (
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
-// cloneMessages returns copies for a response, because a response is marshalled after the mutex is released.
-func cloneMessages[M proto.Message](all map[string]M) []M {
-	var list []M
-	for _, m := range all {
-		list = append(list, proto.CloneOf(m))
-	}
-	return list
-}
-
 // probeGuest is called with the fleet's mutex held.
 func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
-	server := vm.k3s != "" && f.etcdMembers[vm.k3s] != nil
+	server := vm.k3s != "" && f.Members[vm.k3s] != nil
 	l := &homelabv1.GuestLook{
 		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: boolFact(vm.booted), GuestAgent: boolFact(vm.booted), Hostname: vm.name,
 		CloudInit: boolFact(vm.booted), Booted: boolFact(vm.booted),
@@ -61,11 +51,10 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		l.K3S.Nodes = &homelabv1.NodesView{Known: unreachable}
 		l.K3S.Etcd = &homelabv1.EtcdView{Known: unreachable}
 	} else if server && cluster {
-		l.K3S.Nodes = &homelabv1.NodesView{Known: yesFact(), VolumesKnown: yesFact(), Nodes: cloneMessages(f.nodes)}
+		l.K3S.Nodes, l.K3S.Etcd = f.Views()
 		if f.reportsCluster {
 			l.K3S.Nodes.Cluster = &homelabv1.ClusterIdentity{CaHash: f.joinToken()[3:][:len(caOfToken)], Uid: f.kubeSystem, Created: timestamppb.New(f.kubeSystemAt)}
 		}
-		l.K3S.Etcd = &homelabv1.EtcdView{Known: yesFact(), Members: cloneMessages(f.etcdMembers), ClusterId: "c1"}
 		l.K3S.Manifests = &homelabv1.ManifestsView{Known: yesFact(), Files: f.manifests}
 	}
 	return l

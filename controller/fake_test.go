@@ -35,6 +35,8 @@ type fakeFleet struct {
 	snapshots int         // how many were taken
 	prepared  chan string // gets the host of each call of Prepare
 	*fleettest.Fleet
+	*fleettest.Cluster // guarded by mu
+
 	fail     func(*homelabv1.Step) error // why an agent cannot carry a step out; may be nil
 	evidence []*homelabv1.Evidence       // of each step that fails
 	// waitsForever reports whether a step only waits, and never ends; may be nil.
@@ -74,10 +76,7 @@ type fakeFleet struct {
 
 	mu           sync.Mutex
 	agents       map[string]*fakeAgent
-	nodes        map[string]*homelabv1.Node
-	etcdMembers  map[string]*homelabv1.EtcdMember // by node
 	inits        int
-	joins        int // how many nodes have ever joined
 	calls        int // the number of calls that changed something
 	steps        []string
 	reboots      []string // the hosts that a step has rebooted
@@ -109,8 +108,7 @@ const (
 func newFleet(t *testing.T, hosts ...string) *fakeFleet {
 	t.Helper()
 	f := &fakeFleet{
-		Fleet: fleettest.New(t), agents: map[string]*fakeAgent{},
-		nodes: map[string]*homelabv1.Node{}, etcdMembers: map[string]*homelabv1.EtcdMember{},
+		Fleet: fleettest.New(t), Cluster: fleettest.NewCluster(), agents: map[string]*fakeAgent{},
 		stepHook: func(string, string, *homelabv1.Step) {},
 	}
 	f.addHosts(hosts)
@@ -467,8 +465,8 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 		result.Learned.HostKeys = []string{"ssh-ed25519 AAAA"}
 	case homelabv1.Action_ACTION_INIT, homelabv1.Action_ACTION_RESTORE, homelabv1.Action_ACTION_JOIN:
 		if s.GetAction() == homelabv1.Action_ACTION_RESTORE {
-			maps.DeleteFunc(f.nodes, func(node string, _ *homelabv1.Node) bool { return !f.hasK3sOf(node) })
-			clear(f.etcdMembers)
+			maps.DeleteFunc(f.Nodes, func(node string, _ *homelabv1.Node) bool { return !f.hasK3sOf(node) })
+			clear(f.Members)
 		}
 		if err := a.joinNode(req, vm, change); err != nil {
 			return nil, events, err
@@ -496,35 +494,24 @@ func (f *fakeFleet) hasK3sOf(node string) bool {
 func (a *fakeAgent) joinNode(req *agentv1.RunRequest, vm *fakeVM, change func(string, ...string)) error {
 	f := a.f
 	node := req.GetWant().GetNodeName()
-	if f.nodes[node] != nil && vm.k3s == node {
-		if member := f.etcdMembers[node]; member != nil && f.serversReturn {
-			f.nodes[node].Ready = yesFact()
-			member.Healthy = yesFact()
+	if f.Nodes[node] != nil && vm.k3s == node {
+		if f.Members[node] != nil && f.serversReturn {
+			f.SetResponding(node, true)
 		}
 		return nil
 	}
 
-	if f.nodes[node] != nil {
-		return errdefs.Errorf(errdefs.ErrRefused, "duplicate node name")
-	}
 	if req.GetK3S().GetClusterInit() {
 		f.inits++
 	} else if string(req.GetToken()) != f.joinToken() || !strings.HasPrefix(req.GetK3S().GetServerUrl(), "https://10.0.0.") {
 		return errdefs.Errorf(errdefs.ErrRefused, "token or server wrong: %s", req.GetK3S().GetServerUrl())
 	}
 
-	change("guest", "install")
-	server := req.GetK3S().GetRole() == homelabv1.Role_ROLE_SERVER
-	f.joins++
-	n := &homelabv1.Node{Name: node, Uid: fmt.Sprintf("uid-%d", f.joins), Ready: yesFact(), Version: req.GetK3S().GetVersion(), Server: server, Address: vm.address}
-	vm.k3s = node
-	if server {
-		n.EtcdName = node + "-0a1b2c3d"
-		f.etcdMembers[node] = &homelabv1.EtcdMember{
-			Id: fmt.Sprintf("%x", f.joins), Name: n.GetEtcdName(), PeerUrls: []string{"https://" + vm.address + ":2380"}, Healthy: yesFact(),
-		}
+	if err := f.Register(node, vm.address, req.GetK3S()); err != nil {
+		return err
 	}
-	f.nodes[node] = n
+	change("guest", "install")
+	vm.k3s = node
 	return nil
 }
 
@@ -541,7 +528,7 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_SAVED_STATUSES {
 		return &agentv1.CredentialsResponse{}, nil
 	}
-	if vm == nil || a.f.etcdMembers[vm.k3s] == nil {
+	if vm == nil || a.f.Members[vm.k3s] == nil {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN {

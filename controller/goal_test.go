@@ -126,8 +126,8 @@ func TestRestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 	if !f.hasRunStep("restore") {
 		t.Error("no restore step was sent, want one")
 	}
-	if len(f.etcdMembers) != 3 {
-		t.Errorf("etcd members = %v, want 3 of them", f.etcdMembers)
+	if len(f.Members) != 3 {
+		t.Errorf("etcd members = %v, want 3 of them", f.Members)
 	}
 	if got := must(c.Store.Cluster.Get(t.Context(), store.FirstSpec)).GetRestoring(); got != "" {
 		t.Errorf("pending restore = %q, want none", got)
@@ -259,8 +259,8 @@ func TestNewClusterIsOneRequest(t *testing.T) {
 	for _, a := range f.agents {
 		clear(a.vms)
 	}
-	clear(f.nodes)
-	clear(f.etcdMembers)
+	clear(f.Nodes)
+	clear(f.Members)
 	f.inits = 0
 	f.mu.Unlock()
 	_, req := c.planAndConfirm(t, fleettest.Spec(3), &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_FORGET_CLUSTER}, "lab")

@@ -42,8 +42,8 @@ func TestDeletedServerIsNoLongerCounted(t *testing.T) {
 	if f.agents["pve2"].vms[202] != nil {
 		t.Errorf("pve2.vms[202] = %v, want nil", f.agents["pve2"].vms[202])
 	}
-	if len(f.etcdMembers) != 1 {
-		t.Errorf("members = %v, want one", f.etcdMembers)
+	if len(f.Members) != 1 {
+		t.Errorf("members = %v, want one", f.Members)
 	}
 	if want := "halt/pve2/k3s-2"; !slices.Contains(f.steps, want) {
 		t.Errorf("steps = %v, want %v among them", f.steps, want)

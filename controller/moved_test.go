@@ -175,11 +175,11 @@ func TestChangedHostRecreatesNodeThere(t *testing.T) {
 	if len(f.agents["pve2"].vms) != 0 {
 		t.Errorf("pve2.vms = %v, want none", f.agents["pve2"].vms)
 	}
-	if len(f.nodes) != 4 {
-		t.Errorf("nodes = %v, want 4 of them", f.nodes)
+	if len(f.Nodes) != 4 {
+		t.Errorf("nodes = %v, want 4 of them", f.Nodes)
 	}
-	if len(f.etcdMembers) != 3 {
-		t.Errorf("members = %v, want 3 of them", f.etcdMembers)
+	if len(f.Members) != 3 {
+		t.Errorf("members = %v, want 3 of them", f.Members)
 	}
 	if f.inits != 1 {
 		t.Errorf("inits = %v, want 1", f.inits)

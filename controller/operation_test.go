@@ -208,8 +208,8 @@ func TestAllGuestsAreDestroyedAndCreatedAgain(t *testing.T) {
 	}
 
 	f.mu.Lock()
-	clear(f.nodes)
-	clear(f.etcdMembers)
+	clear(f.Nodes)
+	clear(f.Members)
 	f.mu.Unlock()
 	c.apply(t.Context(), specWithDataDisk(), "", true).mustBeComplete(t)
 	f.mustBeRecreated(before, c.guestRecord(t, "k3s-2"))
@@ -237,11 +237,11 @@ func TestGuestIsDeletedOnlyWhenItIsConfirmedByName(t *testing.T) {
 
 	f.mu.Lock()
 	placeholders := f.agents["pve2"].vmsInUse()
-	if len(f.nodes) != 2 {
-		t.Errorf("Nodes = %v, want 2 of them", f.nodes)
+	if len(f.Nodes) != 2 {
+		t.Errorf("Nodes = %v, want 2 of them", f.Nodes)
 	}
-	if len(f.etcdMembers) != 2 {
-		t.Errorf("etcd members = %v, want 2 of them", f.etcdMembers)
+	if len(f.Members) != 2 {
+		t.Errorf("etcd members = %v, want 2 of them", f.Members)
 	}
 	if len(placeholders) != 1 {
 		t.Errorf("VMs on pve2 = %v, want one", placeholders)
@@ -306,8 +306,8 @@ func TestGuestThatTheSpecDroppedCanBeDeleted(t *testing.T) {
 	if vms := f.agents["pve4"].vmsInUse(); len(vms) != 0 {
 		t.Errorf("left: pve4.vms = %v, want none", vms)
 	}
-	if f.nodes["k3s-4"] != nil {
-		t.Errorf("left: nodes[k3s-4] = %v, want nil", f.nodes["k3s-4"])
+	if f.Nodes["k3s-4"] != nil {
+		t.Errorf("left: nodes[k3s-4] = %v, want nil", f.Nodes["k3s-4"])
 	}
 
 	want := f.agents["pve4"].requests["destroy/pve4/k3s-4"].GetWant()
@@ -460,8 +460,8 @@ func TestNodeLeavesAndJoinsAgain(t *testing.T) {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.nodes["k3s-2"].GetUid() == "uid-2" {
-		t.Errorf("nodes[k3s-2].Uid = %q, want anything but uid-2", f.nodes["k3s-2"].GetUid())
+	if f.Nodes["k3s-2"].GetUid() == "uid-2" {
+		t.Errorf("nodes[k3s-2].Uid = %q, want anything but uid-2", f.Nodes["k3s-2"].GetUid())
 	}
 	if got := f.agents["pve2"].vms[202].disks["scsi1"]; got != "the photos" {
 		t.Errorf("pve2.vms[202].disks[scsi1] = %q, want %q", got, "the photos")
@@ -552,7 +552,7 @@ func TestServerRejoinsThroughPreviouslyUnhealthyServers(t *testing.T) {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for _, name := range []string{"k3s-1", "k3s-3"} {
-			f.nodes[name].Ready, f.etcdMembers[name].Healthy = boolFact(there), boolFact(there)
+			f.Nodes[name].Ready, f.Members[name].Healthy = boolFact(there), boolFact(there)
 		}
 	}
 	c.runOperation(t, opStop, "k3s-2").mustBeComplete(t)

@@ -87,7 +87,7 @@ func (f *fakeFleet) mustBeRecreated(before records.Guest, after records.Guest) {
 	if vms := f.agents["pve2"].vmsInUse(); len(vms) != 1 {
 		f.T.Errorf("left behind: %v", slices.Collect(maps.Keys(vms)))
 	}
-	n := f.nodes["k3s-2"]
+	n := f.Nodes["k3s-2"]
 	if n.GetUid() == "uid-2" {
 		f.T.Errorf("Uid = %q, want anything but uid-2", n.GetUid())
 	}
@@ -225,7 +225,7 @@ func TestUnresponsiveGuestIsAwaitedThenRecreated(t *testing.T) {
 	f.mu.Lock()
 	vm := f.agents["pve2"].vms[202]
 	vm.hung = true
-	f.markNodeDown(vm)
+	f.SetResponding(vm.k3s, false)
 	f.mu.Unlock()
 
 	o := c.apply(t.Context(), text, "", true)
@@ -356,7 +356,7 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_STOP {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.etcdMembers["k3s-3"].Healthy = noFact() // the quorum is gone by now
+			f.Members["k3s-3"].Healthy = noFact() // the quorum is gone by now
 		}
 	}
 
@@ -378,8 +378,8 @@ func TestQuorumIsCheckedRightBeforeAStep(t *testing.T) {
 	if vm.disks["scsi1"] != "the photos" {
 		t.Errorf("vm.disks[scsi1] = %q, want %q", vm.disks["scsi1"], "the photos")
 	}
-	if len(f.etcdMembers) != 3 {
-		t.Errorf("members = %v, want 3 of them", f.etcdMembers)
+	if len(f.Members) != 3 {
+		t.Errorf("members = %v, want 3 of them", f.Members)
 	}
 }
 
@@ -392,7 +392,7 @@ func TestDrainSkipsNodeWhoseGuestMustNotBeStopped(t *testing.T) {
 		if when == "after" && s.GetAction() == homelabv1.Action_ACTION_SAVE {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.etcdMembers["k3s-3"].Healthy = noFact()
+			f.Members["k3s-3"].Healthy = noFact()
 		}
 	}
 
@@ -417,7 +417,7 @@ func TestQuorumIsCheckedAgainBeforeAStopIsRetried(t *testing.T) {
 			sent++
 			if sent == 1 {
 				f.mu.Lock()
-				f.etcdMembers["k3s-3"].Healthy = noFact()
+				f.Members["k3s-3"].Healthy = noFact()
 				f.mu.Unlock()
 			}
 		}

@@ -22,8 +22,8 @@ func TestRestoreRemembersServersOutsideTheSpec(t *testing.T) {
 	req.Digest = ""
 	req.Yes = true
 	f.withLock(func() {
-		f.nodes["pi"] = &homelabv1.Node{Name: "pi", Ready: yesFact(), Server: true, Address: "10.0.0.99", Version: f.nodes["k3s-1"].GetVersion()}
-		f.etcdMembers["pi"] = &homelabv1.EtcdMember{Id: "ff", Name: "pi-0a1b2c3d", Healthy: yesFact()}
+		f.Nodes["pi"] = &homelabv1.Node{Name: "pi", Ready: yesFact(), Server: true, Address: "10.0.0.99", Version: f.Nodes["k3s-1"].GetVersion()}
+		f.Members["pi"] = &homelabv1.EtcdMember{Id: "ff", Name: "pi-0a1b2c3d", Healthy: yesFact()}
 	})
 	if ids := c.problems(t); slices.Contains(ids, "restore-blocked") {
 		t.Errorf("problems = %v, want only a note about the restore", ids)

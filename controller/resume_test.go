@@ -110,8 +110,8 @@ func TestRestoreKilledAtAnyStepBoundaryEndsWithoutACommand(t *testing.T) {
 				if !f.hasRunStep("restore") {
 					t.Errorf("no restore step was sent, want one\n%v", c.listRuns(t)[0])
 				}
-				if len(f.etcdMembers) != 3 {
-					t.Errorf("etcd members = %v, want 3 of them\n%v", f.etcdMembers, c.listRuns(t)[0])
+				if len(f.Members) != 3 {
+					t.Errorf("etcd members = %v, want 3 of them\n%v", f.Members, c.listRuns(t)[0])
 				}
 			})
 		}

@@ -100,8 +100,8 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	const next = "v1.35.1+k3s1"
 	f := newSweptFleet(t, 3)
 	f.withLock(func() {
-		f.nodes["k3s-1"].Version = next
-		f.nodes["k3s-2"].Version = next
+		f.Nodes["k3s-1"].Version = next
+		f.Nodes["k3s-2"].Version = next
 	})
 	_, out := f.hlctl(t.Context(), "apply", "-f", "homelab.yaml", "--yes")
 	expect.Contains(t, out, "--back")
@@ -109,7 +109,7 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	f.editSpecFile("v1.35.0+k3s1", next)
 	f.mustRun("apply -f homelab.yaml --yes --no-restart")
 	f.mustRun("guests recreate k3s-3 --yes")
-	f.withLock(func() { expect.Equal(t, "version", f.nodes["k3s-3"].GetVersion(), next) })
+	f.withLock(func() { expect.Equal(t, "version", f.Nodes["k3s-3"].GetVersion(), next) })
 }
 
 func TestApplyThatLeavesWorkIsPartial(t *testing.T) {
@@ -119,7 +119,7 @@ func TestApplyThatLeavesWorkIsPartial(t *testing.T) {
 	f.editSpecFile("v1.35.0+k3s1", "v1.35.1+k3s1")
 	f.withLock(func() {
 		for _, server := range []string{"k3s-1", "k3s-2", "k3s-3"} {
-			f.nodes[server].Version = "v1.35.1+k3s1"
+			f.Nodes[server].Version = "v1.35.1+k3s1"
 		}
 	})
 

@@ -181,11 +181,11 @@ func (f *fakeFleet) mustBeHealthy(guests, servers int) {
 	if len(names) != guests {
 		f.T.Errorf("guests = %v, want %v of them", names, guests)
 	}
-	if len(f.nodes) != guests {
-		f.T.Errorf("Nodes = %v, want %v of them", f.nodes, guests)
+	if len(f.Nodes) != guests {
+		f.T.Errorf("Nodes = %v, want %v of them", f.Nodes, guests)
 	}
-	if len(f.etcdMembers) != servers {
-		f.T.Errorf("etcd members = %v, want %v of them", f.etcdMembers, servers)
+	if len(f.Members) != servers {
+		f.T.Errorf("etcd members = %v, want %v of them", f.Members, servers)
 	}
 	if f.inits != 1 {
 		f.T.Errorf("cluster-inits = %v, want 1", f.inits)

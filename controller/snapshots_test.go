@@ -64,7 +64,7 @@ func TestAutomaticSnapshotsAreStoredOnTwoHosts(t *testing.T) {
 
 	// Without a healthy server, no snapshot is taken, and the status reports that.
 	f.mu.Lock()
-	for _, m := range f.etcdMembers {
+	for _, m := range f.Members {
 		m.Healthy = noFact()
 	}
 	f.mu.Unlock()

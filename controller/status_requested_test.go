@@ -56,8 +56,8 @@ func TestStatusHasNoWarningForRequestedChanges(t *testing.T) {
 		f.mustRun(command + " --yes")
 		if strings.HasPrefix(command, "destroy") {
 			f.withLock(func() { // the rig keeps its cluster outside the VMs
-				clear(f.etcdMembers)
-				clear(f.nodes)
+				clear(f.Members)
+				clear(f.Nodes)
 			})
 		}
 		checkStatus("after hlctl " + command)

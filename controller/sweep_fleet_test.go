@@ -166,10 +166,10 @@ func (f *sweptFleet) settle() {
 	f.eachVM(func(vm *fakeVM) {
 		vm.booted = vm.power == homelabv1.Power_POWER_RUNNING
 		works := vm.booted && !f.halted[vm]
-		if node := f.nodes[vm.k3s]; node != nil {
+		if node := f.Nodes[vm.k3s]; node != nil {
 			node.Ready = boolFact(works)
 		}
-		if member := f.etcdMembers[vm.k3s]; member != nil {
+		if member := f.Members[vm.k3s]; member != nil {
 			member.Healthy = boolFact(works)
 			f.servers[vm] = true
 		}
@@ -180,12 +180,12 @@ func (f *sweptFleet) settle() {
 // hasQuorum reports whether etcd works without a guest. The fleet's mutex is held.
 func (f *sweptFleet) hasQuorum(without string) bool {
 	healthy := 0
-	for name, member := range f.etcdMembers {
+	for name, member := range f.Members {
 		if fact.IsYes(member.GetHealthy()) && name != without {
 			healthy++
 		}
 	}
-	return healthy >= k3s.Quorum(len(f.etcdMembers))
+	return healthy >= k3s.Quorum(len(f.Members))
 }
 
 type sweptAgent struct {
@@ -250,7 +250,7 @@ func (sweptAgent) ResolveChannel(context.Context, *agentv1.ResolveChannelRequest
 
 // correctProbe adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
 func (f *sweptFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
-	k.Version = f.nodes[vm.k3s].GetVersion()
+	k.Version = f.Nodes[vm.k3s].GetVersion()
 	k.ServerData = boolFact(f.servers[vm])
 	if layout, adopted := f.layouts[vm]; adopted {
 		k.Installation = &homelabv1.K3SInstallation{Layout: layout, Unit: "k3s.service", Role: homelabv1.Role_ROLE_SERVER, NodeName: vm.k3s, CaHash: caOfToken}
@@ -325,7 +325,7 @@ func (a sweptAgent) checkReachable(req *agentv1.RunRequest) error {
 	f := a.swept
 	needs := []string{cmp.Or(req.GetThrough(), req.GetWant()).GetIdentity().GetGuest()}
 	f.withLock(func() {
-		if req.GetThrough() != nil && f.etcdMembers[f.stalled] != nil && !f.hasQuorum(f.stalled) {
+		if req.GetThrough() != nil && f.Members[f.stalled] != nil && !f.hasQuorum(f.stalled) {
 			needs = append(needs, f.stalled)
 		}
 	})
@@ -358,12 +358,12 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 	switch s.GetAction() {
 	case homelabv1.Action_ACTION_MOUNT: // the records have the mounts
 	case homelabv1.Action_ACTION_LABEL:
-		node := f.nodes[s.GetGuest()]
+		node := f.Nodes[s.GetGuest()]
 		for _, c := range s.GetChanges() {
 			node.Labels = append(node.Labels, c.GetTo())
 		}
 	case homelabv1.Action_ACTION_UPDATE:
-		f.nodes[vm.k3s].Version = req.GetK3S().GetVersion()
+		f.Nodes[vm.k3s].Version = req.GetK3S().GetVersion()
 	case homelabv1.Action_ACTION_TAKEOVER:
 		f.layouts[vm] = homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
 	case homelabv1.Action_ACTION_SETTLE:
@@ -389,10 +389,10 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 	if s.GetAction() == homelabv1.Action_ACTION_HALT || action.Of(s.GetAction()).Joins {
 		f.halted[vm] = s.GetAction() == homelabv1.Action_ACTION_HALT
 	}
-	if action.Of(s.GetAction()).Joins && f.quickStart && len(f.nodes[vm.k3s].GetLabels()) == 0 {
-		f.nodes[vm.k3s].Labels = []string{"topology.kubernetes.io/region=lab"}
+	if action.Of(s.GetAction()).Joins && f.quickStart && len(f.Nodes[vm.k3s].GetLabels()) == 0 {
+		f.Nodes[vm.k3s].Labels = []string{"topology.kubernetes.io/region=lab"}
 	}
-	if o := req.GetOutage(); o.GetOnlyServer() != nil && !o.GetKeepsContainers() && len(f.nodes) == 2 {
+	if o := req.GetOutage(); o.GetOnlyServer() != nil && !o.GetKeepsContainers() && len(f.Nodes) == 2 {
 		f.setOnlyServerCordon(true)
 	}
 	f.results[key] = result
@@ -401,7 +401,7 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 
 // setOnlyServerCordon does what the drain of the only worker does to the server, or undoes it. The fleet's mutex is held.
 func (f *sweptFleet) setOnlyServerCordon(cordoned bool) {
-	server := f.nodes["server-1"]
+	server := f.Nodes["server-1"]
 	server.Cordoned = cordoned
 	server.OwnCordon = cordoned
 	server.Taints = nil

@@ -311,7 +311,7 @@ func (r *sweptRun) check(clean *sweptRun) {
 	}
 
 	var waitsForWorker bool
-	r.withLock(func() { waitsForWorker = k3s.HasTaint(r.nodes["server-1"], k3s.OnlyServerKey) })
+	r.withLock(func() { waitsForWorker = k3s.HasTaint(r.Nodes["server-1"], k3s.OnlyServerKey) })
 	if waitsForWorker && r.fault != pauseBegins {
 		r.errorf("the only server is still cordoned for its worker")
 	}
@@ -389,7 +389,7 @@ func (r *sweptRun) outOfService() (stopped, cordoned []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, name := range r.command.guests() {
-		switch node := r.nodes[name]; {
+		switch node := r.Nodes[name]; {
 		case name == r.command.stops, name == r.command.takesOut && r.removed:
 		case !fact.IsYes(node.GetReady()):
 			stopped = append(stopped, name)
@@ -404,11 +404,11 @@ func (r *sweptRun) outOfService() (stopped, cordoned []string) {
 func (f *sweptFleet) describe() string {
 	var b strings.Builder
 	f.eachVM(func(vm *fakeVM) {
-		node := f.nodes[vm.k3s]
+		node := f.Nodes[vm.k3s]
 		fmt.Fprintln(&b, vm.name, "generation", vm.id.GetGeneration(), vm.power, "boots", vm.system.boots, vm.disks, f.layouts[vm],
 			node.GetVersion(), "ready", fact.IsYes(node.GetReady()), "cordoned", node.GetCordoned())
 	})
-	f.withLock(func() { fmt.Fprintln(&b, "members", len(f.etcdMembers), "joins", f.joins, "clusters", f.inits) })
+	f.withLock(func() { fmt.Fprintln(&b, "members", len(f.Members), "joins", f.Joins, "clusters", f.inits) })
 	fmt.Fprintln(&b, "rebooted", f.rebootedHosts(), "not updated", f.outdatedMachines())
 	f.withLock(func() { fmt.Fprintln(&b, f.files.describe()) })
 	return b.String()

@@ -132,7 +132,7 @@ func TestJoinKeepsOldLabelsWhileAPIIsUnreachable(t *testing.T) {
 	t.Parallel()
 	f, c := newClusterUnreachableAt(t, "after join", permanentOutage, nothingElse)
 	c.engine.Timing.ResponseTimeout = 0
-	f.withLock(func() { f.nodes["k3s-3"].Labels = []string{"disk=ssd"} })
+	f.withLock(func() { f.Nodes["k3s-3"].Labels = []string{"disk=ssd"} })
 	c.runOperation(t, controllerv1.OperationKind_OPERATION_KIND_REJOIN, "k3s-3").mustFailWith(t, "does not list the node")
 	if must(c.Store.Guests.All(t.Context()))["k3s-3"].OldNode == nil {
 		t.Error("the labels of the old Node are forgotten; want them in the record")

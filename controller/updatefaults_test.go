@@ -235,7 +235,7 @@ func (u *faultedUpdate) finish() string {
 
 func (u *faultedUpdate) cordoned() (texts []string) {
 	u.f.withLock(func() {
-		for name, node := range u.f.nodes {
+		for name, node := range u.f.Nodes {
 			if node.GetCordoned() {
 				texts = append(texts, "cordoned:"+name)
 			}

@@ -41,7 +41,7 @@ func (a *fakeAgent) ReadWorkloads(_ context.Context, req *agentv1.ReadWorkloadsR
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "connection refused")
 	}
 	c := &workload.Cluster{Pods: f.apps.pods, Budgets: f.apps.budgets}
-	for name, n := range f.nodes {
+	for name, n := range f.Nodes {
 		node := wt.Node(name)
 		node.Spec.Unschedulable = n.GetCordoned()
 		c.Nodes = append(c.Nodes, node)

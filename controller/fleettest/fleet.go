@@ -152,12 +152,19 @@ func (f *Fleet) SetPeer(key string, p gossip.Peer) {
 	}
 }
 
-// Watch reports changes of the gossip.
-func (f *Fleet) Watch(context.Context) <-chan struct{} {
+// Watch reports changes of the gossip, until ctx ends.
+func (f *Fleet) Watch(ctx context.Context) <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := make(chan struct{}, 1)
 	f.watches = append(f.watches, w)
+
+	context.AfterFunc(ctx, func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.watches = slices.DeleteFunc(f.watches, func(other chan struct{}) bool { return other == w })
+		close(w)
+	})
 	return w
 }
 
