@@ -10,15 +10,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	"github.com/homeiac/homelab/internal/daemon"
@@ -49,13 +46,10 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	creds := trust.creds
 	id := creds.Identity()
 
-	self, err := os.Executable()
+	proc, err := a.cfg.newDriver(a.log)
 	if err != nil {
 		return err
 	}
-	proc := driver.New(driver.Config{
-		Command: a.cfg.driverCommand(self), Sockets: filepath.Join(a.cfg.State, "plugin"), Log: a.log.With("part", "driver"),
-	})
 	service, err := NewService(a.cfg, id.Fleet, proc, a.log)
 	if err != nil {
 		return err
@@ -65,10 +59,15 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	service.images.Pull = others.Pull
 	service.cluster.Snapshots.Pull = others.PullSnapshot
 
+	var calls agentv1.AgentServiceServer = service
+	if guests := a.cfg.Parts.Guests; guests != nil {
+		calls = guests.WrapService(service)
+	}
+
 	address := net.JoinHostPort(a.cfg.Advertise, strconv.Itoa(a.cfg.Port))
 	server, err := rpc.Listen(ctx, rpc.ServerConfig{Address: address, Credentials: creds, Allow: accessRules(), Audit: newAuditor(a.log), Log: a.log},
 		func(r grpc.ServiceRegistrar) {
-			agentv1.RegisterAgentServiceServer(r, service)
+			agentv1.RegisterAgentServiceServer(r, calls)
 			agentv1.RegisterPeerServiceServer(r, &peerService{service: service})
 		})
 	if err != nil {
@@ -85,7 +84,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		_ = server.Close()
 		return err
 	}
-	peers, err := gossip.New(gossip.Config{
+	peers, err := a.cfg.newGossip(gossip.Config{
 		Name: a.cfg.Name, Role: pki.RoleAgent, Advertise: a.cfg.Advertise, Port: a.cfg.GossipPort,
 		RPCAddress: address, Version: version.String(), Seeds: a.cfg.Seeds, Keys: keys, Log: a.log,
 	})

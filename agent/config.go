@@ -33,6 +33,9 @@ type Config struct {
 	// Clock names a file with this host's clock offset ("3s", "-1h"), for hosts that share one
 	// machine. A missing file means no offset.
 	Clock string `yaml:"clock"`
+
+	// Parts are not in the file.
+	Parts Parts `yaml:"-"`
 }
 
 // defaultState is the default folder for the agent's state.

@@ -84,7 +84,7 @@ func (t *trust) poll(ctx context.Context) error {
 		if !t.hasTrust() {
 			pause = firstTrustPollInterval
 		}
-		if !sleep.For(ctx, pause) {
+		if !sleep.Idle(ctx, pause) {
 			return nil
 		}
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)

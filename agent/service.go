@@ -50,6 +50,8 @@ type Service struct {
 	updater    *osupdate.Updater
 	evidence   *evidence.Collector
 	handlers   map[homelabv1.Action]step.Handler
+	inside     Guests // nil if the agent works inside guests itself
+	wrapStep   func(step.Handler) step.Handler
 	trust      *trust // nil in tests
 	neighbours neighbours
 	fence      *fence
@@ -94,9 +96,18 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 		Releases: s.images.Releases, Arch: k3s.Arch(runtime.GOARCH), WrongHostKeyGrace: 15 * time.Second, SoakGrace: 5 * time.Second,
 	}
 
+	awaitBoot := s.cluster.AwaitBoot
+	s.wrapStep = s.evidence.Wrap
+	if guests := cfg.Parts.Guests; guests != nil {
+		s.guests.Interceptor = guests
+		awaitBoot = guests.AwaitBoot
+		s.inside = guests
+		s.wrapStep = guests.WrapStep
+	}
+
 	s.handlers = vm.Handlers(vm.Config{
 		Fleet: fleet, Driver: d, Host: s.host, Guests: s.guests, Intents: intents, Images: s.images, Saved: filepath.Join(cfg.State, "saved"), Now: s.now,
-		AwaitBoot: s.cluster.AwaitBoot, AddPackages: s.updater.AddPackages,
+		AwaitBoot: awaitBoot, AddPackages: s.updater.AddPackages,
 	})
 	maps.Copy(s.handlers, s.cluster.Handlers())
 	maps.Copy(s.handlers, s.updater.Handlers())

@@ -58,7 +58,7 @@ func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest,
 		emit.ReportOnlyWaiting()
 	}
 
-	result, err := s.evidence.Wrap(handler)(emit.NewContext(ctx, action.Of(a).Phase), req, emit)
+	result, err := s.wrapStep(handler)(emit.NewContext(ctx, action.Of(a).Phase), req, emit)
 	if err != nil && errors.Is(context.Cause(ctx), errRunEnded) {
 		err = errdefs.Errorf(errdefs.ErrUnavailable, "aborted: %w", errRunEnded)
 	}

@@ -215,7 +215,7 @@ func (t *trust) loadControllers() ([]knownController, error) {
 
 // watchGossip records the controllers that appear in the gossip, until ctx ends. The gossip proves
 // nothing: a controller's certificate is verified when the agent calls it.
-func (t *trust) watchGossip(ctx context.Context, g *gossip.Gossip) error {
+func (t *trust) watchGossip(ctx context.Context, g gossip.Member) error {
 	changed := g.Watch(ctx)
 	for {
 		if err := t.storeLiveControllers(g.Peers()); err != nil {

@@ -4,12 +4,15 @@ import (
 	"path/filepath"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/homeiac/homelab/controller/authority"
 	"github.com/homeiac/homelab/controller/publish/homeassistant"
 	"github.com/homeiac/homelab/controller/publish/notify"
 	"github.com/homeiac/homelab/controller/publish/portal"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/config"
+	"github.com/homeiac/homelab/internal/link/gossip"
 )
 
 // defaultCertLifetime is the default lifetime of a certificate. minCertLifetime is the minimum, which tests use: a
@@ -24,6 +27,8 @@ type Config struct {
 	// Daemon's default Port is 8401, and its default State is /var/lib/hl-controller.
 	config.Daemon `yaml:",inline"`
 
+	// Gossip is used in place of the daemon's own gossip, unless it is nil.
+	Gossip gossip.Member `yaml:"-"`
 	// FleetKey is the file with the key of the marks, 32 bytes in base64.
 	FleetKey string `yaml:"fleetKey"`
 	// IssuingCA and IssuingKey are the PEM files of this controller's issuing CA, which is optional. The defaults
@@ -64,6 +69,8 @@ type EtcdConfig struct {
 	CA   string `yaml:"ca"`
 	Cert string `yaml:"cert"`
 	Key  string `yaml:"key"`
+	// Client is used in place of these settings, unless it is nil.
+	Client *clientv3.Client `yaml:"-"`
 }
 
 // LoadConfig reads a configuration file. Its error lists all faults with their lines. An unknown key is a fault.

@@ -75,7 +75,7 @@ func (l *Lists) Watch(ctx context.Context) error {
 	defer listing.Wait()
 
 	firstLines := map[int32]string{}
-	for sleep.For(ctx, checkEvery) {
+	for sleep.Idle(ctx, checkEvery) {
 		for _, value := range l.guests.Range {
 			g, _ := value.(trackedGuest)
 			vmid := g.want.GetIdentity().GetVmid()

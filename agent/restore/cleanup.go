@@ -84,7 +84,7 @@ func (r *Restorer) Leftover() string {
 
 // RemoveLeftovers cleans up after the restores that have not, until ctx ends.
 func (r *Restorer) RemoveLeftovers(ctx context.Context) {
-	for more := true; more; more = sleep.For(ctx, retryInterval) {
+	for more := true; more; more = sleep.Idle(ctx, retryInterval) {
 		r.RemoveLeftoversOnce(ctx)
 	}
 }

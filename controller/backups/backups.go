@@ -142,7 +142,7 @@ func (b *Backups) Run(ctx context.Context) error {
 // waitUntilIdle waits until no run is in progress, so that a backup never competes with one. It reports whether ctx is
 // still alive.
 func (b *Backups) waitUntilIdle(ctx context.Context) bool {
-	for sleep.For(ctx, debounceDelay) {
+	for sleep.Idle(ctx, debounceDelay) {
 		if _, held, err := b.fleet.Store.RunLock.Holder(ctx); err != nil || !held {
 			return true
 		}

@@ -2,7 +2,8 @@ package backups
 
 import (
 	"context"
-	"time"
+
+	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 // worker serialises the work on one destination, and retries it after a failure.
@@ -37,7 +38,7 @@ func (w *worker) run(ctx context.Context, work func() error) {
 		case <-ctx.Done():
 			return
 		case <-w.wakeup:
-		case <-time.After(pause):
+		case <-sleep.AfterIdle(pause):
 		}
 
 		if w.runExclusively(ctx, work) == nil {

@@ -81,7 +81,7 @@ func (r *run) endClaim(own records.GuestClaim, isNeeded bool) {
 
 // watchClaim calls stop when the step of a claim must end.
 func (r *run) watchClaim(ctx context.Context, own records.GuestClaim, stop context.CancelCauseFunc) {
-	for sleep.For(ctx, r.timing.Poll) {
+	for sleep.Idle(ctx, r.timing.Poll) {
 		if err := r.checkMayGoOn(ctx, own); err != nil {
 			stop(err)
 		}

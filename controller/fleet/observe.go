@@ -19,17 +19,6 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// Gossip knows the agents and controllers of the fleet, and their addresses. It authorises nothing.
-type Gossip interface {
-	// Peers returns all known peers. Watch reports that they have changed.
-	Peers() []gossip.Peer
-	Watch(ctx context.Context) <-chan struct{}
-	// SetKeys replaces the encryption keys.
-	SetKeys(keys [][]byte) error
-	// Run takes part in the gossip until ctx ends.
-	Run(ctx context.Context) error
-}
-
 // Target is a host to observe.
 type Target struct {
 	Name     string
@@ -65,7 +54,7 @@ type answer struct {
 // Observer asks agents for observations of their hosts, and caches the latest. It changes nothing on a host.
 type Observer struct {
 	agents *Agents
-	gossip Gossip
+	gossip gossip.Member
 	log    *slog.Logger
 	now    func() time.Time
 	// RemovedHosts returns the hosts that must not be asked. It may be nil.
@@ -77,7 +66,7 @@ type Observer struct {
 	hosts map[string]HostState
 }
 
-func newObserver(agents *Agents, g Gossip, log *slog.Logger, now func() time.Time, imageRate func(string) int64) *Observer {
+func newObserver(agents *Agents, g gossip.Member, log *slog.Logger, now func() time.Time, imageRate func(string) int64) *Observer {
 	return &Observer{agents: agents, gossip: g, log: log, now: now, imageRate: imageRate, hosts: make(map[string]HostState)}
 }
 

@@ -18,8 +18,7 @@ import (
 
 // ProtectArchive protects an archive from pruning through a host, unless a person has done that. addReason records why.
 func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReason func(*records.ProtectedArchive)) error {
-	f.protecting.Lock()
-	defer f.protecting.Unlock()
+	defer f.lockProtection()()
 	ours, err := f.Store.Volumes.Protected(ctx)
 	if err != nil {
 		return err
@@ -50,8 +49,7 @@ func (f *Fleet) ProtectArchive(ctx context.Context, host, volid string, addReaso
 
 // ChangeProtection changes the reasons for the protection of an archive, if homelab protects it.
 func (f *Fleet) ChangeProtection(ctx context.Context, volid string, change func(*records.ProtectedArchive)) error {
-	f.protecting.Lock()
-	defer f.protecting.Unlock()
+	defer f.lockProtection()()
 	ours, err := f.Store.Volumes.Protected(ctx)
 	p, isOurs := ours[volid]
 	if !isOurs {
@@ -64,8 +62,7 @@ func (f *Fleet) ChangeProtection(ctx context.Context, volid string, change func(
 
 // ReleaseArchives ends the protection of the archives that have no reason for it left, that are damaged, or that are gone.
 func (f *Fleet) ReleaseArchives(ctx context.Context) error {
-	f.protecting.Lock()
-	defer f.protecting.Unlock()
+	defer f.lockProtection()()
 	ours, err := f.Store.Volumes.Protected(ctx)
 	if err != nil {
 		return err
@@ -184,4 +181,9 @@ func hasArchive(lists map[string]records.ArchiveList, matches func(*homelabv1.Ar
 		}
 	}
 	return false
+}
+
+func (f *Fleet) lockProtection() (unlock func()) {
+	f.protecting <- struct{}{}
+	return func() { <-f.protecting }
 }

@@ -26,7 +26,7 @@ var noon = time.Date(2026, 11, 22, 12, 0, 0, 0, time.UTC)
 func openStore(t *testing.T, dir string) *store.Store {
 	t.Helper()
 	s, err := store.Open(t.Context(), store.Config{
-		Dir: dir, Fleet: "homelab", Controller: "controller-1", Log: slog.New(slog.DiscardHandler), NoSync: true,
+		Dir: dir, Fleet: "homelab", Controller: "controller-1", Log: slog.New(slog.DiscardHandler), NoSync: true, Client: connectInMemory(t, dir),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -243,3 +243,19 @@ func lockFileError(vmid int32) error {
 func (h *Host) IsBackingUp() bool {
 	return slices.ContainsFunc(h.tasks, func(t *task) bool { return t.kind == backupTask })
 }
+
+// IsMovingDisks reports whether a restore or a migration runs on the host.
+func (h *Host) IsMovingDisks() bool {
+	return slices.ContainsFunc(h.tasks, func(t *task) bool { return t.kind == restoreTask || t.kind == migrateTask })
+}
+
+// StopJobs stops the tasks of the host's backup jobs, as the owner can in Proxmox. A job that is due again is skipped.
+func (h *Host) StopJobs() {
+	clear(h.dueJobs)
+	for _, t := range h.tasks {
+		if t.job != "" {
+			t.interrupted = true
+		}
+	}
+	h.site.wake()
+}

@@ -199,7 +199,7 @@ func (p *Portal) closeEndedSessions(ctx context.Context) error {
 		}
 	}()
 
-	for sleep.For(ctx, checkEvery) {
+	for sleep.Idle(ctx, checkEvery) {
 		for _, id := range p.openSessionIDs() {
 			s, err := p.table.Get(ctx, id)
 			expired := err == nil && !p.now().Before(s.Expires)

@@ -16,7 +16,7 @@ import (
 // make bench measures the whole time in a lab instead.
 func TestBenchDetection(t *testing.T) {
 	const rounds = 20
-	n := newNetwork(t)
+	n := newSubnet(t)
 	all := []*process{n.start(10, pki.RoleController, "controller-1")}
 	for i := 1; i <= 5; i++ {
 		all = append(all, n.start(i, pki.RoleAgent, fmt.Sprintf("pve%d", i)))

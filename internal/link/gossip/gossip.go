@@ -150,6 +150,17 @@ func parseSeed(s string, port uint16) (netip.AddrPort, error) {
 	return netip.ParseAddrPort(s)
 }
 
+// Member is what a daemon uses of its Gossip.
+type Member interface {
+	// Peers returns all known peers. Watch reports that they have changed, and closes its channel when ctx ends.
+	Peers() []Peer
+	Watch(ctx context.Context) <-chan struct{}
+	// SetKeys replaces the encryption keys.
+	SetKeys(keys [][]byte) error
+	// Run takes part in the gossip until ctx ends.
+	Run(ctx context.Context) error
+}
+
 // Peers returns all peers that this process has ever seen, dead ones too, ordered by role and name.
 func (g *Gossip) Peers() []Peer { return g.peers.list() }
 

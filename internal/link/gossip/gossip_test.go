@@ -22,21 +22,21 @@ import (
 	"github.com/homeiac/homelab/internal/sys/loopback/loopbacktest"
 )
 
-// network is a 127.X.Y.0/24 of one test.
-type network struct {
+// subnet is a 127.X.Y.0/24 of one test.
+type subnet struct {
 	t      *testing.T
 	prefix string
 	keys   [][]byte
 }
 
-func newNetwork(t *testing.T) *network {
-	return &network{
+func newSubnet(t *testing.T) *subnet {
+	return &subnet{
 		t: t, keys: [][]byte{NewKey()},
 		prefix: loopbacktest.Network(t) + ".",
 	}
 }
 
-func (n *network) ip(host int) string { return fmt.Sprintf("%s%d", n.prefix, host) }
+func (n *subnet) ip(host int) string { return fmt.Sprintf("%s%d", n.prefix, host) }
 
 // process is a running Gossip that can be stopped or cut off.
 type process struct {
@@ -46,7 +46,7 @@ type process struct {
 	cable *cable
 }
 
-func (n *network) start(host int, role, name string, change ...func(*Config)) *process {
+func (n *subnet) start(host int, role, name string, change ...func(*Config)) *process {
 	n.t.Helper()
 	p := &process{cable: &cable{}, ended: make(chan error, 1)}
 	cfg := Config{
@@ -187,7 +187,7 @@ func (s cutStream) Write(b []byte) (int, error) {
 
 func TestPeersFindEachOther(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	before := time.Now()
 
 	// pve2 starts before its seed, so it must retry.
@@ -222,7 +222,7 @@ func TestPeersFindEachOther(t *testing.T) {
 
 func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
 	one.waitForPeers(t, "pve2", allAlive(1))
@@ -255,7 +255,7 @@ func TestPeerWithoutTheKeyCannotJoin(t *testing.T) {
 
 func TestKeysChangeOneHostAtATime(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	old := n.keys[0]
 	fresh := NewKey()
 	one := n.start(1, pki.RoleAgent, "pve1", func(c *Config) { c.Keys = [][]byte{old, fresh} })
@@ -266,7 +266,7 @@ func TestKeysChangeOneHostAtATime(t *testing.T) {
 
 func TestHostGoesOffAndComesBack(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	ctl := n.start(10, pki.RoleController, "controller-1")
 	n.start(1, pki.RoleAgent, "pve1")
 	n.start(2, pki.RoleAgent, "pve2")
@@ -301,7 +301,7 @@ func TestHostGoesOffAndComesBack(t *testing.T) {
 
 func TestQuickRestartIsTheSamePeer(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	ctl := n.start(10, pki.RoleController, "controller-1")
 	n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
@@ -329,7 +329,7 @@ func TestPeerThatRestartsUnnoticedLearnsOfTheOthers(t *testing.T) {
 // restartUnnoticed restarts a controller, and returns how long it needs to learn of the agents.
 func restartUnnoticed(t *testing.T) time.Duration {
 	t.Helper()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	// The controller is the only seed of the agents, and knows none of them after its start.
 	alone := func(c *Config) { c.Seeds = []string{n.ip(9)} }
 	one := n.start(1, pki.RoleAgent, "pve1", alone)
@@ -351,7 +351,7 @@ func restartUnnoticed(t *testing.T) time.Duration {
 
 func TestPartitionedPeersReconnect(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2", func(c *Config) { c.Seeds = nil })
 	three := n.start(3, pki.RoleAgent, "pve3", func(c *Config) { c.Seeds = []string{n.ip(1), n.ip(2)} })
@@ -369,7 +369,7 @@ func TestPartitionedPeersReconnect(t *testing.T) {
 
 func TestDuplicatePeerNamesAreAConflict(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	one := n.start(1, pki.RoleAgent, "pve1")
 	two := n.start(2, pki.RoleAgent, "pve2")
 	one.waitForPeers(t, "pve2", allAlive(1))
@@ -417,7 +417,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 
 func TestRunFailsIfAddressIsInUse(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", n.ip(1)+":7946")
 	if err != nil {
 		t.Fatal(err)
@@ -471,7 +471,7 @@ func TestKeysFile(t *testing.T) {
 
 func TestKeysChangeAtRuntime(t *testing.T) {
 	t.Parallel()
-	n := newNetwork(t)
+	n := newSubnet(t)
 	one := n.start(1, pki.RoleController, "c1")
 	two := n.start(2, pki.RoleAgent, "pve1")
 	one.waitForPeers(t, "both", allAlive(1))

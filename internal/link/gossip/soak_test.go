@@ -24,7 +24,7 @@ func TestSoakGossip(t *testing.T) {
 		}
 	}
 
-	n := newNetwork(t)
+	n := newSubnet(t)
 	all := []*process{n.start(10, pki.RoleController, "controller-1")}
 	for i := 1; i <= 5; i++ {
 		all = append(all, n.start(i, pki.RoleAgent, fmt.Sprintf("pve%d", i)))

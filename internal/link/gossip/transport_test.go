@@ -11,7 +11,7 @@ import (
 )
 
 // listen returns a transport at the address of a host.
-func (n *network) listen(host int) *transport {
+func (n *subnet) listen(host int) *transport {
 	n.t.Helper()
 	ring, err := newKeyring(n.keys)
 	if err != nil {
@@ -27,7 +27,7 @@ func (n *network) listen(host int) *transport {
 }
 
 func TestPacketGetsOwnBufferOfExactSize(t *testing.T) {
-	n := newNetwork(t)
+	n := newSubnet(t)
 	one := n.listen(1)
 	two := n.listen(2)
 	address := two.udp.LocalAddr().String()
@@ -58,7 +58,7 @@ func TestPacketGetsOwnBufferOfExactSize(t *testing.T) {
 }
 
 func TestTransportShutdownDoesNotBlockAndFreesThePort(t *testing.T) {
-	tr := newNetwork(t).listen(1)
+	tr := newSubnet(t).listen(1)
 	address := tr.udp.LocalAddr().String()
 
 	// A peer sends data that is never read.

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/pki"
 	"github.com/homeiac/homelab/internal/sys/durable"
+	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
@@ -78,13 +79,11 @@ func (r *Renewal) Run(ctx context.Context) error {
 }
 
 func (r *Renewal) sleepOrWake(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
 	case <-r.Wake:
-	case <-timer.C:
+	case <-sleep.AfterIdle(d):
 	}
 	return ctx.Err() == nil
 }

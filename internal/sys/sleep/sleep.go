@@ -17,3 +17,17 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// AfterIdle is time.After for the pause between two rounds of an idle loop, which is a loop that mostly finds nothing to do.
+// Such a loop must tolerate a longer pause while nothing changes, because test/years replaces this function to let years pass.
+var AfterIdle = time.After
+
+// Idle is For with the pause of an idle loop.
+func Idle(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-AfterIdle(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"math"
 	"time"
+
+	"github.com/homeiac/homelab/internal/sys/sleep"
 )
 
 const (
@@ -32,6 +34,11 @@ type Poll struct {
 
 // Until is the function Until with the intervals of p.
 func (p Poll) Until(ctx context.Context, condition func() bool) bool {
+	after := time.After
+	if p.Timeout == Forever {
+		after = sleep.AfterIdle
+	}
+
 	began := time.Now()
 	for !condition() {
 		left := p.Timeout - time.Since(began)
@@ -42,7 +49,7 @@ func (p Poll) Until(ctx context.Context, condition func() bool) bool {
 		select {
 		case <-ctx.Done():
 		case <-p.Wake:
-		case <-time.After(min(p.Interval(), left)):
+		case <-after(min(p.Interval(), left)):
 		}
 		if ctx.Err() != nil {
 			return false
