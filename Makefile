@@ -39,7 +39,7 @@ LOCAL_PATH         := bin/.local-path-provisioner-$(LOCAL_PATH_VERSION)
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
 	release-check release-parts e2e-releases e2e-slow dist-check-all \
-	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak soak-random soak-life demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak soak-random soak-life years demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -270,7 +270,12 @@ vulncheck: $(GOVULNCHECK)
 # Print one line per benchmark, and fail if a result exceeds its bound. RUN=PATTERN selects tests.
 bench: build
 	go test -tags grpcnotrace,bench,e2e -ldflags '$(LDFLAGS)' -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
-		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox ./agent/archive ./agent/restore
+		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox ./agent/archive ./agent/restore ./test/years
+
+# Play new random histories on all cores, and save each failure in test/years/testdata; see docs/developers/years.md.
+FOR := 10m
+years:
+	go test -count 1 -timeout 0 ./test/years -v -run '^TestRandomHistories$$' -for $(FOR)
 
 soak: soak-random soak-life
 

@@ -1,0 +1,144 @@
+package years
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/agent/driver/memorytest"
+	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/sys/sleep"
+)
+
+const fileBytes = 4 << 20
+
+func fileName(file int) string { return fmt.Sprint(file, ".jpg") }
+
+// folder returns where a guest keeps its files.
+func (e *entry) folder() string {
+	if e.role == worker {
+		return e.mount + "/" + claimVolume + "_" + strings.ReplaceAll(claim, "/", "_")
+	}
+	return e.mount + "/photos"
+}
+
+// probeDataDisk adds the mount of the data disk, and the claim's folder, to a probe.
+func (w *world) probeDataDisk(v *memorytest.VM, look *homelabv1.GuestLook) {
+	e := w.entryOf(v)
+	data := w.dataOf(v)
+	look.MountsKnown = true
+	look.VolumeFolders = &homelabv1.VolumeFolders{}
+	look.K3S.System = &homelabv1.GuestSystem{}
+	if data == nil {
+		return
+	}
+
+	look.K3S.System.Disks = []string{dataSlot}
+	look.K3S.System.Mounts = []*homelabv1.DiskMount{{Slot: dataSlot, Path: e.mount, Supported: true, InFstab: true}}
+	if !e.isAdopted {
+		look.Mounts = []*homelabv1.Mount{{Slot: dataSlot, Path: e.mount, Mounted: true}}
+	}
+
+	if e.role == worker && w.cluster.hasClaim() {
+		created := w.cluster.claimCreated
+		if data.Origin.After(created) {
+			created = data.Origin
+		}
+		look.VolumeFolders.WithFiles = []string{e.folder()}
+		look.VolumeFolders.Disks = map[string]*homelabv1.FolderDisk{e.folder(): {Slot: dataSlot, Created: timestamppb.New(created)}}
+	}
+}
+
+// stagedCopy is a file that a restore has copied beside the present ones.
+type stagedCopy struct {
+	file int
+	call string
+	end  context.CancelFunc
+}
+
+func (s service) CheckRestore(_ context.Context, req *agentv1.CheckRestoreRequest) (*agentv1.CheckRestoreResponse, error) {
+	defer s.w.lock()()
+	_, err := s.findBootedVM(req.GetWant())
+	return &agentv1.CheckRestoreResponse{}, err
+}
+
+// CopyFiles tests whole volumes, or copies single files.
+func (s service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
+	ctx, end := context.WithCancel(stream.Context())
+	defer end()
+	files, err := s.readArchive(ctx, req)
+	if err != nil {
+		return err
+	}
+
+	targets := req.GetFiles().GetTargets()
+	if req.GetTests() {
+		content := &homelabv1.VolumeContent{Files: int64(len(files)), Bytes: int64(len(files)) * fileBytes}
+		return stream.Send(&agentv1.CopyFilesResponse{Contents: slices.Repeat([]*homelabv1.VolumeContent{content}, len(targets))})
+	}
+
+	for _, t := range targets {
+		i := slices.IndexFunc(files, func(file int) bool { return fileName(file) == path.Base(t.GetPath()) })
+		if i < 0 {
+			return errdefs.Errorf(errdefs.ErrNotFound, "the backup does not have %s", t.GetName())
+		}
+		s.w.withLock(func() { s.w.staged[t.GetEntry()] = stagedCopy{file: files[i], call: req.GetId(), end: end} })
+		defer s.w.withLock(func() { delete(s.w.staged, t.GetEntry()) })
+	}
+
+	if err := stream.Send(&agentv1.CopyFilesResponse{}); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return nil
+}
+
+// readArchive returns the files of an archive. A test reads all of it.
+func (s service) readArchive(ctx context.Context, req *agentv1.CopyFilesRequest) (files []int, err error) {
+	w := s.w
+	takes := smallCopyTime
+	if req.GetTests() && req.GetWant().GetIdentity().GetGuest() == "photos" {
+		takes = w.start.backupTime
+	}
+	if !sleep.For(ctx, takes) {
+		return nil, ctx.Err()
+	}
+
+	defer w.lock()()
+	w.stir()
+	i := slices.IndexFunc(w.site.NAS.Archives, func(a *memorytest.Archive) bool { return a.Volid == req.GetFiles().GetArchive() })
+	if i < 0 || w.site.NAS.State != memorytest.NASOnline {
+		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s cannot be read", req.GetFiles().GetArchive())
+	}
+	_, err = s.findBootedVM(req.GetWant())
+	return w.filesOf(w.site.NAS.Archives[i].VM), err
+}
+
+func (s service) EndCopy(_ context.Context, req *agentv1.EndCopyRequest) (*agentv1.EndCopyResponse, error) {
+	defer s.w.lock()()
+	for _, staged := range s.w.staged {
+		if staged.call == req.GetId() {
+			staged.end()
+		}
+	}
+	return &agentv1.EndCopyResponse{}, nil
+}
+
+func (w *world) swapFiles(s *guestStep) error {
+	for _, t := range s.GetStep().GetFiles().GetTargets() {
+		staged, found := w.staged[t.GetEntry()]
+		if !found {
+			return errdefs.Errorf(errdefs.ErrNotFound, "the copy of %s is gone", t.GetName())
+		}
+		if !w.dataOf(s.vm).HasFile(staged.file) {
+			w.writeFiles(s.vm, append(w.filesOf(s.vm), staged.file))
+		}
+	}
+	return nil
+}

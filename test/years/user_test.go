@@ -1,0 +1,371 @@
+package years
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/homeiac/homelab/agent/driver/memorytest"
+	"github.com/homeiac/homelab/cli"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/years/oracle"
+)
+
+// user is what the user wants, and what the user has typed.
+type user struct {
+	entries   []*entry
+	retention oracle.Retention // zero without the key
+	k3sPatch  int
+	userKey   string
+
+	// commands are those that run.
+	commands []*command
+	// askedForReboot is when the user last typed a command that reboots a host.
+	askedForReboot time.Time
+	// givenUp has the VMs that the user destroys because homelab has said so.
+	givenUp     map[*memorytest.VM]bool
+	hasLostHost bool
+	typed       time.Time
+	isPaused    bool
+	// awaitsApply has the Specs that were not applied since a recovery.
+	awaitsApply map[string]bool
+}
+
+// command is a running hlctl.
+type command struct {
+	line       string
+	pressCtrlC context.CancelFunc
+}
+
+// outcome is how a command has ended.
+type outcome struct {
+	code   int
+	output string
+}
+
+func (w *world) initUser() {
+	w.user = user{entries: w.start.entries(), userKey: w.sshd.publicKey(), awaitsApply: map[string]bool{}, givenUp: map[*memorytest.VM]bool{}}
+	for _, e := range w.entries {
+		retention := defaultRetention
+		if w.start.has(ownRetention) && (w.start.hosts == proxmoxCluster || e.host == "pve1") {
+			retention = storageRetention
+		}
+		w.oracle.AddGuest(e.name, retention)
+	}
+}
+
+// findEntry returns nil if no Spec has that guest.
+func (w *world) findEntry(name string) *entry {
+	if i := slices.IndexFunc(w.entries, func(e *entry) bool { return e.name == name }); i >= 0 {
+		return w.entries[i]
+	}
+	return nil
+}
+
+// hlctl runs a command. It waits.
+func (w *world) hlctl(line string) outcome {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	running := &command{line, cancel}
+	shown := strings.ReplaceAll(line, w.Dir+"/", "")
+	w.withLock(func() {
+		w.commands = append(w.commands, running)
+		w.typed = time.Now()
+		w.disturbed = w.typed
+		w.notef("$ hlctl %s", shown)
+	})
+
+	terminal := must(os.CreateTemp(w.Dir, "terminal"))
+	code := cli.Main(ctx, append([]string{"--config", w.Path("hlctl.yaml")}, strings.Fields(line)...), terminal, terminal, terminal)
+	output := string(must(os.ReadFile(terminal.Name())))
+	check(terminal.Close())
+	check(os.Remove(terminal.Name()))
+
+	defer w.lock()()
+	w.commands = slices.DeleteFunc(w.commands, func(other *command) bool { return other == running })
+	w.notef("exit %d of hlctl %s", code, shown)
+	if w.Verbose {
+		for text := range strings.Lines(output) {
+			w.result.Trace = append(w.result.Trace, strings.Repeat(" ", 17)+"| "+strings.TrimRight(text, "\n"))
+		}
+	}
+	return outcome{code, output}
+}
+
+// typef runs a command in the background.
+func (w *world) typef(format string, args ...any) { go w.hlctl(fmt.Sprintf(format, args...)) }
+
+// apply applies a Spec as the user wants it now. It gives up only a lost guest that has no archive. It waits.
+func (w *world) apply(spec string) outcome {
+	var line string
+	var retention oracle.Retention
+	w.withLock(func() {
+		retention = w.retention
+		line = w.applyLine(spec)
+		for _, e := range w.entries {
+			if _, hasVM := w.findCurrentVM(e.name); e.spec == spec && !hasVM && e.mount != "" && w.oracle.IsBeyondRescue(e.name) {
+				line += " --destroy " + e.name
+			}
+		}
+	})
+
+	ended := w.hlctl(line)
+	defer w.lock()()
+	if ended.code != 0 {
+		return ended
+	}
+
+	delete(w.awaitsApply, spec)
+	for _, e := range w.entries {
+		if e.spec == mainSpec && spec == mainSpec && retention == w.retention {
+			w.oracle.ConfirmRetention(e.name)
+		}
+	}
+	return ended
+}
+
+// applyLine writes the file of a Spec, and returns the command that applies it. After lost records, any Spec may be new.
+func (w *world) applyLine(spec string) string {
+	line := "apply --yes -f " + w.writeSpec(spec)
+	if w.start.has(secondSpec) {
+		line += " --new-spec " + spec
+	}
+	return line
+}
+
+// runDoctor first lets the idle loops catch up, so that their pacing causes no problem. It waits.
+func (w *world) runDoctor() {
+	w.withLock(w.stir)
+	time.Sleep(time.Minute)
+	if w.hlctl("doctor").code == 0 {
+		w.withLock(w.oracle.PassDoctor)
+	}
+}
+
+// setUp boots the hosts, and builds the guests. It waits.
+func (w *world) setUp() {
+	w.withLock(func() {
+		for _, h := range w.hosts {
+			w.powerOn(h)
+		}
+		w.createOwnVM()
+	})
+	time.Sleep(15 * time.Minute)
+
+	mustSucceed := func(ended outcome) {
+		if ended.code != 0 {
+			panic("the setup has failed:\n" + ended.output)
+		}
+	}
+	if w.start.has(adoptedVM) {
+		var file string
+		w.withLock(func() { file = w.writeSpec(mainSpec) })
+		mustSucceed(w.hlctl(fmt.Sprint("guests adopt media --yes --vmid ", adoptedVMID, " -f ", file)))
+	}
+	for _, spec := range w.start.specNames() {
+		mustSucceed(w.apply(spec))
+	}
+
+	w.withLock(func() {
+		if w.cluster != nil {
+			w.cluster.claimCreated = time.Now()
+		}
+	})
+}
+
+// createOwnVM creates and starts the VM that homelab will adopt.
+func (w *world) createOwnVM() {
+	e := w.findEntry("media")
+	if e == nil {
+		return
+	}
+
+	const gib = 1 << 30
+	h := w.findHost(e.host)
+	v := must(h.CreateVM(adoptedVMID, "0c5a1c9e-5b0a-4a51-9d8e-000000000117", &homelabv1.Hardware{
+		Name: e.name, Cpus: 2, MemoryBytes: 2 * gib, Onboot: true,
+		SystemDisk: &homelabv1.Disk{Slot: systemSlot, Storage: "local", SizeBytes: 10 * gib},
+		DataDisks:  []*homelabv1.Disk{{Slot: dataSlot, Storage: "local", SizeBytes: 32 * gib}},
+		Nics:       []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:01:17", Address: e.address + "/24", Gateway: subnet + "254"}},
+	}))
+	check(h.StartVM(v))
+}
+
+// awaitCalm waits until no fault, command or copy is in progress. A job that takes more than a day runs without a break, so the
+// owner stops it.
+func (w *world) awaitCalm() {
+	isCalm := func() bool { return w.faults == 0 && len(w.commands) == 0 && !w.isCopying() }
+	for range 10 {
+		if w.await(2*day, isCalm) {
+			return
+		}
+		w.withLock(func() {
+			for _, h := range w.hosts {
+				h.StopJobs()
+			}
+		})
+	}
+	w.withLock(func() { w.breakPromise(oracle.ComesBack, "a command or a copy does not end") })
+}
+
+// putRight is what the user does after the last event: wait, apply up to three times, and bring back deleted files. It waits.
+func (w *world) putRight() {
+	w.awaitCalm()
+	time.Sleep(2 * oracle.RunsWithin)
+	w.awaitCalm()
+	w.resume()
+
+	for try := 1; ; try++ {
+		output, succeeded := w.applyAll()
+		allRun := w.holds(func() bool {
+			return !slices.ContainsFunc(w.entries, func(e *entry) bool { return !w.guestRuns(e.name) })
+		})
+		if (succeeded && allRun) || try == 3 {
+			break
+		}
+
+		w.followFixes(output + w.hlctl("status").output)
+		time.Sleep(20 * time.Minute)
+		w.awaitCalm()
+	}
+
+	w.withLock(func() { w.judgeGuests(oracle.ComesBack) })
+	for _, e := range w.entries {
+		w.restoreDeletedFile(e)
+	}
+}
+
+// resume ends a pause. It waits.
+func (w *world) resume() {
+	if w.holds(func() bool { return w.isPaused }) && w.hlctl("resume").code == 0 {
+		w.withLock(func() { w.isPaused = false })
+	}
+}
+
+// applyAll waits.
+func (w *world) applyAll() (output string, succeeded bool) {
+	succeeded = true
+	for _, spec := range w.start.specNames() {
+		ended := w.apply(spec)
+		output += ended.output
+		succeeded = succeeded && ended.code == 0
+	}
+	return output, succeeded
+}
+
+var (
+	// printedFix matches the commands that change something, and that a fix may name.
+	printedFix = regexp.MustCompile(`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
+	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
+	namesOldVM = regexp.MustCompile(`must\s+not\s+run|another\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
+	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
+	givesUp    = regexp.MustCompile(`--destroy\s+([-a-z0-9]+)`)
+)
+
+// followFixes types the fixes in an output, but none that gives up data which a disk or an archive has. It waits.
+func (w *world) followFixes(output string) {
+	if namesOldVM.MatchString(output) {
+		w.withLock(w.destroyOldVMs)
+		time.Sleep(time.Minute)
+	}
+
+	for _, edit := range setsHost.FindAllStringSubmatch(output, -1) {
+		w.withLock(func() { w.findEntry(edit[1]).host = edit[2] })
+	}
+
+	var typed []string
+	for _, line := range w.listFixes(output) {
+		if !slices.Contains(typed, line) {
+			typed = append(typed, line)
+			w.hlctl(line)
+		}
+	}
+}
+
+// destroyOldVMs destroys the guests' VMs on a removed host, and any second VM with a guest's name.
+func (w *world) destroyOldVMs() {
+	for _, h := range w.hosts {
+		for _, v := range h.SortedVMs() {
+			e := w.entryOf(v)
+			if e == nil {
+				continue
+			}
+			current, found := w.findCurrentVM(e.name)
+			if isSecond := found && v != current.VM && v.Name == e.name; isSecond || h.isRemoved {
+				w.givenUp[v] = true
+				h.destroyByHand(v)
+			}
+		}
+	}
+}
+
+// listFixes returns the lines that the user types for an output. It waits.
+func (w *world) listFixes(output string) (lines []string) {
+	defer w.lock()()
+	for _, match := range printedFix.FindAllStringSubmatch(output, -1) {
+		switch fix := strings.TrimSpace(match[1]); {
+		case strings.HasPrefix(fix, "resume"):
+			lines = append(lines, fix)
+		case !givesUp.MatchString(fix):
+			lines = append(lines, fix+" --yes")
+		}
+	}
+
+	named := map[string]string{}
+	for _, match := range givesUp.FindAllStringSubmatch(output, -1) {
+		if guest := match[1]; w.oracle.MayGiveUp(guest) {
+			named[w.findEntry(guest).spec] += " --destroy " + guest
+		}
+	}
+	for _, spec := range w.start.specNames() {
+		if named[spec] != "" {
+			lines = append(lines, w.applyLine(spec)+named[spec])
+		}
+	}
+	return lines
+}
+
+// deletedFile is a file that a guest lacks and an archive has.
+type deletedFile struct {
+	number  int
+	archive string
+	// command restores it; empty if there is no such file.
+	command string
+}
+
+// restoreDeletedFile brings back a deleted file, and judges that. If homelab does not find the file by itself, the user names its
+// archive. It waits.
+func (w *world) restoreDeletedFile(e *entry) {
+	w.awaitCalm()
+	file := w.chooseDeletedFile(e)
+	if file.command == "" {
+		return
+	}
+
+	for _, from := range []string{"", " --from " + file.archive, " --from " + file.archive} {
+		if w.hlctl(file.command+from).code == 0 {
+			break
+		}
+		w.awaitCalm()
+	}
+	w.withLock(func() { w.oracle.FinishFileRestore(e.name, file.number) })
+}
+
+// chooseDeletedFile waits.
+func (w *world) chooseDeletedFile(e *entry) (file deletedFile) {
+	defer w.lock()()
+	file.number, file.archive = w.oracle.FindRestorableFile(e.name)
+	restore := "volumes restore --yes --spec " + e.spec + " "
+	switch {
+	case file.archive == "":
+	case e.role == plain:
+		file.command = restore + e.name + ":" + e.folder() + "/" + fileName(file.number)
+	case w.cluster.hasClaim():
+		file.command = restore + claim + "/" + fileName(file.number)
+	}
+	return file
+}
