@@ -8,9 +8,11 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // A step that only waits is cancelled with its call, which frees the guest for the next step. Such steps are a boot, a soak,
@@ -62,6 +64,36 @@ func TestWaitingStepsAreCancelledWithTheirCall(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStalledPruningBlocksNoOtherRunAndEndsWithItsCall(t *testing.T) {
+	w := newWorld(t)
+	stalls := make(chan struct{})
+	ended := make(chan struct{})
+	w.svc.handlers[homelabv1.Action_ACTION_PRUNE_ARCHIVES] = func(ctx context.Context, _ *agentv1.RunRequest, _ step.Emit) (*agentv1.StepResult, error) {
+		defer close(ended)
+		close(stalls)
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	w.svc.handlers[homelabv1.Action_ACTION_SCHEDULE] = func(context.Context, *agentv1.RunRequest, step.Emit) (*agentv1.StepResult, error) {
+		return &agentv1.StepResult{}, nil
+	}
+
+	pruning := w.request(homelabv1.Action_ACTION_PRUNE_ARCHIVES)
+	pruning.Fence.Run++
+	call, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	_, err := w.svc.beginStep(call, pruning)
+	expect.NoError(t, "the pruning", err)
+	<-stalls
+
+	expect.Equal(t, "steps that other runs wait for", len(w.svc.running.list()), 0)
+	_, err = w.runStep(w.request(homelabv1.Action_ACTION_SCHEDULE))
+	expect.NoError(t, "a step of an older run on the same host", err)
+
+	hangUp()
+	<-ended
 }
 
 // waitStream signals when its step reports that it only waits.

@@ -160,12 +160,15 @@ func (s *runningSteps) remove(key string) {
 	delete(s.byKey, key)
 }
 
-// list returns the running steps, sorted by id.
+// list returns the running steps, sorted by id. It omits those that give way, because no run waits for them.
 func (s *runningSteps) list() []*homelabv1.StepInFlight {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := make([]*homelabv1.StepInFlight, 0, len(s.byKey))
 	for _, r := range s.byKey {
+		if action.GivesWay(r.step) {
+			continue
+		}
 		out = append(out, &homelabv1.StepInFlight{
 			Step: r.step.GetId(), Guest: r.step.GetGuest(), Run: r.run, Since: timestamppb.New(r.since), Phase: r.currentPhase(),
 			Long: action.IsLong(r.step),

@@ -143,8 +143,11 @@ func (s *Service) beginStep(call context.Context, req *agentv1.RunRequest) (*run
 	if why := s.whyPaused(); why != "" {
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "host %s is paused: %s", s.name, why)
 	}
-	if err := s.fence.admit(req.GetFence(), action.IsLong(req.GetStep())); err != nil {
-		return nil, err
+	// A step that gives way ends with its call, so it needs no fence. Its run has no lock, and must not shut out the run that has.
+	if !action.GivesWay(req.GetStep()) {
+		if err := s.fence.admit(req.GetFence(), action.IsLong(req.GetStep())); err != nil {
+			return nil, err
+		}
 	}
 
 	r := &runningStep{

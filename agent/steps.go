@@ -20,8 +20,8 @@ import (
 var errRunEnded = errors.New("the run ended while this step was waiting")
 
 // runHandler runs the step's handler. The step keeps running when the call ends, unless it is only
-// waiting. A waiting step is canceled: it would block the guest's next step, and it leaves nothing
-// half done.
+// waiting or gives way. A waiting step is canceled: it would block the guest's next step, and it
+// leaves nothing half done.
 func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	a := req.GetStep().GetAction()
 	handler := s.handlers[a]
@@ -47,6 +47,9 @@ func (s *Service) runHandler(call, ctx context.Context, req *agentv1.RunRequest,
 
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
+	if action.GivesWay(req.GetStep()) {
+		defer context.AfterFunc(call, func() { giveUp(errRunEnded) })()
+	}
 	emit := step.Emit(func(ev *homelabv1.Event) {
 		e(ev)
 		if ev.GetOnlyWaits() {
@@ -75,6 +78,9 @@ func stepKey(req *agentv1.RunRequest) string {
 	case action.RequestedVariant(req) == action.RemoveLearner:
 		// This step changes the cluster through a server; its guest is on another host.
 		return "etcd through " + req.GetWant().GetIdentity().GetGuest()
+	case req.GetStep().GetAction() == homelabv1.Action_ACTION_PRUNE_ARCHIVES:
+		// A stalled storage must not block the other steps on the host.
+		return "archives"
 	case action.Of(req.GetStep().GetAction()).Subject == action.Host:
 		return "host"
 	case req.GetStep().GetGuest() == "":

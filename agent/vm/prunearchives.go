@@ -43,6 +43,9 @@ func (s *site) carryOutPruning(ctx context.Context, pruning *homelabv1.ArchivePr
 
 	deleted := 0
 	for _, a := range pruning.GetDeletes() {
+		if ctx.Err() != nil { // the run to which the pruning has given way may need the archive
+			return nil, ctx.Err()
+		}
 		if present := listed[a.GetVolid()]; present != nil && !present.GetProtected() {
 			err = errors.Join(err, s.driver.DeleteArchive(ctx, &driverv1.DeleteArchiveRequest{Archive: a.GetVolid()}, func(event *homelabv1.Event) { e(event) }))
 			deleted++

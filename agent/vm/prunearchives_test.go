@@ -54,3 +54,15 @@ func TestArchiveIsDeletedOnlyAsItWasJudged(t *testing.T) {
 		expect.DeepEqual(t, name+": deleted", storage.deleted, c.deleted)
 	}
 }
+
+func TestCancelledPruningDeletesNoMoreArchives(t *testing.T) {
+	const notes = "web homelab-job-0123456789"
+	pruning := &homelabv1.ArchivePruning{Deletes: []*homelabv1.JudgedArchive{{Volid: "old", Mark: "m", Notes: notes}}}
+	storage := &fakeStorage{archives: []*homelabv1.Archive{{Volid: "old", Mark: "m", Notes: notes}}}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	_, err := (&site{driver: storage}).carryOutPruning(ctx, pruning, func(*homelabv1.Event) {})
+	expect.Equal(t, "cancelled", errors.Is(err, context.Canceled), true)
+	expect.Equal(t, "deleted archives", len(storage.deleted), 0)
+}

@@ -27,7 +27,7 @@ func callTimeout(req *agentv1.RunRequest) time.Duration {
 
 // sendWithRetries sends a step until it has a final result. A failure that may be temporary gets a few attempts. An
 // unknown result is retried for at least Timing.ResponseTimeout.
-func (r *run) sendWithRetries(s *homelabv1.Step) (result *agentv1.StepResult, v stepOutcome) {
+func (r *run) sendWithRetries(ctx context.Context, s *homelabv1.Step) (result *agentv1.StepResult, v stepOutcome) {
 	var unknownSince time.Time
 	attempts := 0
 	reported := ""
@@ -35,7 +35,7 @@ func (r *run) sendWithRetries(s *homelabv1.Step) (result *agentv1.StepResult, v 
 	// If the run stops between two attempts, the last failure stands.
 	_, _ = r.poller.waitUntil(wait.Forever, func() bool {
 		var mayRepeat bool
-		result, v, mayRepeat = r.attemptStep(s, attempts > 0)
+		result, v, mayRepeat = r.attemptStep(ctx, s, attempts > 0)
 		attempts++
 		if !mayRepeat {
 			return true
@@ -72,8 +72,8 @@ func (r *run) reportProgress(s *homelabv1.Step, text string) {
 // attemptStep sends a step, and reports whether it may be sent again. After a broken call, it observes the
 // host to learn what happened. It sends nothing once the run lock is lost: another run may have started, and an
 // agent that has not heard of that run yet would accept the step.
-func (r *run) attemptStep(s *homelabv1.Step, repeats bool) (result *agentv1.StepResult, v stepOutcome, mayRepeat bool) {
-	ctx, abandon := context.WithCancelCause(r.life)
+func (r *run) attemptStep(ctx context.Context, s *homelabv1.Step, repeats bool) (result *agentv1.StepResult, v stepOutcome, mayRepeat bool) {
+	ctx, abandon := context.WithCancelCause(ctx)
 	defer abandon(nil)
 	select {
 	case <-r.lock.Lost():

@@ -37,7 +37,7 @@ func TestStepsAreNotSentAfterRunLockIsLost(t *testing.T) {
 	e, lock := newLockedEngine(t)
 	lock.Unlock()
 	r := &run{fleet: e.fleet, life: t.Context(), lock: lock, poller: &poller{}}
-	if _, o := r.sendWithRetries(&homelabv1.Step{Action: homelabv1.Action_ACTION_START}); !errors.Is(o.err, store.ErrLockLost) {
+	if _, o := r.sendWithRetries(t.Context(), &homelabv1.Step{Action: homelabv1.Action_ACTION_START}); !errors.Is(o.err, store.ErrLockLost) {
 		t.Errorf("sendWithRetries = %v, want %v", o.err, store.ErrLockLost)
 	}
 }

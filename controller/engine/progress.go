@@ -74,6 +74,14 @@ func (pr *progress) reportSkipped(s *homelabv1.Step, reason string) {
 	pr.reportStepEvent(s, &homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: action.Describe(s) + " was not started: " + reason})
 }
 
+// reportStopped reports a step that has begun, and has given way. It counts as skipped.
+func (pr *progress) reportStopped(s *homelabv1.Step, cause error) {
+	pr.updateSummary(func(sum *homelabv1.Summary) { sum.Skipped++ })
+	pr.reportStepEvent(s, &homelabv1.Event{
+		Kind: homelabv1.EventKind_EVENT_KIND_STEP_SKIPPED, Phase: action.Of(s.GetAction()).Phase, Text: fmt.Sprintf("%s: %v", action.Describe(s), cause),
+	})
+}
+
 // reportAbandoned reports a step that was only waiting when its run was interrupted, and what continues without the
 // run.
 func (pr *progress) reportAbandoned(s *homelabv1.Step, took *durationpb.Duration) {

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 
 	"google.golang.org/protobuf/proto"
@@ -13,17 +14,17 @@ import (
 )
 
 // restoreVM sends the step that restores a VM. If its archive proves damaged, it goes on to the earlier one that the plan has named.
-func (r *run) restoreVM(s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
+func (r *run) restoreVM(ctx context.Context, s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
 	archive := s.GetVmRestore().GetArchive()
-	result, v := r.sendWithRetries(s)
+	result, v := r.sendWithRetries(ctx, s)
 	if v.err == nil {
-		v.err = r.fleet.ChangeProtection(r.life, archive, func(p *records.ProtectedArchive) { p.Restored = r.fleet.Now() })
+		v.err = r.fleet.ChangeProtection(ctx, archive, func(p *records.ProtectedArchive) { p.Restored = r.fleet.Now() })
 	}
 	if !errors.Is(v.err, errdefs.ErrDamaged) {
 		return result, v
 	}
 
-	r.fleet.RecordDamage(r.life, archive)
+	r.fleet.RecordDamage(ctx, archive)
 	if s.GetEarlierVmRestore() == nil {
 		v.err = remediation.Errorf("%s: %w\n%v", archive, v.err, remediation.Apply.To("to go on without that archive"))
 		return nil, v
@@ -35,5 +36,5 @@ func (r *run) restoreVM(s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
 	r.progress.reportStepEvent(s, &homelabv1.Event{
 		Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Text: archive + " is damaged, so " + earlier.GetVmRestore().GetArchive() + " is restored",
 	})
-	return r.restoreVM(earlier)
+	return r.restoreVM(ctx, earlier)
 }

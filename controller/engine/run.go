@@ -67,7 +67,7 @@ func (r *run) runSteps(ctx context.Context, w fleet.State, steps []*homelabv1.St
 
 // runStep runs one step, records its result, and reports it. The end of ctx ends only a Cancellable step.
 func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
-	if action.Of(s.GetAction()).GivesWay {
+	if action.GivesWay(s) {
 		return r.runYieldingStep(ctx, s)
 	}
 
@@ -88,7 +88,7 @@ func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
 	var result *agentv1.StepResult
 	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
-		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return send(s) })
+		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return send(r.life, s) })
 	}
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
 		return stepOutcome{stopReason: why.Error()}

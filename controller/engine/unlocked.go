@@ -64,6 +64,10 @@ func (sr *stageRun) runUnlocked(ctx context.Context, w fleet.State, p *homelabv1
 	}
 	defer sr.copies.end(sr.fleetLock)
 
+	if sr.fence == nil { // without the lock, only steps that give way can run, and their fence merely names the run
+		sr.fence = &homelabv1.Fence{Fleet: sr.fleet.Name, Run: sr.recorder.record.GetRun()}
+	}
+
 	long := xslices.Filter(p.GetSteps(), action.IsLong)
 	sr.openRecords(w)
 	sr.setUpSteps(ctx, w, p)

@@ -15,9 +15,10 @@ import (
 
 // yieldingSteps has the code of each action that gives way. Such a step lasts only as long as its call to the host agent.
 var yieldingSteps = map[homelabv1.Action]func(*run, context.Context, *homelabv1.Step) error{
-	homelabv1.Action_ACTION_COPY_FILES: (*run).copyFiles,
-	homelabv1.Action_ACTION_TEST:       (*run).testArchive,
-	homelabv1.Action_ACTION_BACK_UP:    (*run).backUp,
+	homelabv1.Action_ACTION_COPY_FILES:     (*run).copyFiles,
+	homelabv1.Action_ACTION_TEST:           (*run).testArchive,
+	homelabv1.Action_ACTION_BACK_UP:        (*run).backUp,
+	homelabv1.Action_ACTION_PRUNE_ARCHIVES: (*run).pruneArchives,
 }
 
 // runYieldingStep claims the guest of a step, and runs the step until it is done or must give way.
@@ -38,13 +39,17 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 	}
 	go r.watchClaim(ctx, own, stop)
 	v := stepOutcome{err: yieldingSteps[s.GetAction()](r, ctx, s)}
+	gaveWay := ctx.Err() != nil && timed.Err() == nil
 	stop(nil)
 
 	r.endClaim(own, v.err == nil && s.GetAction() == homelabv1.Action_ACTION_COPY_FILES)
-	if lasted := r.fleet.Now().Sub(start); v.err != nil {
-		r.reportStepFailure(s, v, lasted)
-	} else {
+	switch lasted := r.fleet.Now().Sub(start); {
+	case v.err == nil:
 		r.handleStepSuccess(s, nil, lasted)
+	case gaveWay && own.Routine: // the controller tries again by itself
+		r.progress.reportStopped(s, context.Cause(ctx))
+	default:
+		r.reportStepFailure(s, v, lasted)
 	}
 	return v
 }
@@ -53,6 +58,9 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 func (r *run) takeClaim(ctx context.Context, own records.GuestClaim) error {
 	if err := r.active.claim(ctx, own); err != nil {
 		return err
+	}
+	if own.Action == homelabv1.Action_ACTION_PRUNE_ARCHIVES {
+		return r.checkNoOtherRun(ctx)
 	}
 	if err := r.checkClaims(ctx, own.IsExcludedBy); err != nil {
 		return err
@@ -96,6 +104,9 @@ func (r *run) checkMayGoOn(ctx context.Context, own records.GuestClaim) error {
 	}
 	if paused, _ := r.fleet.PauseReason(ctx); paused != "" && action.Of(own.Action).Cancellable { // the next call may get an answer
 		return errors.New("stopped, because changes are paused")
+	}
+	if own.Action == homelabv1.Action_ACTION_PRUNE_ARCHIVES {
+		return r.checkNoOtherRun(ctx)
 	}
 	if own.Routine && r.fleet.IsProxmoxBackingUp() {
 		return errors.New("stopped, because Proxmox has begun a backup")

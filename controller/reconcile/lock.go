@@ -68,7 +68,7 @@ func (l *fleetLock) Release() {
 }
 
 // housekeeping are the requesters of runs that no person can foresee, and that must therefore fail no command.
-var housekeeping = []string{BySnapshots, BySnippets, ByPruning}
+var housekeeping = []string{BySnapshots, BySnippets}
 
 // acquireLock takes the run lock. It waits for housekeeping, and for the lock of a dead controller, which expires within seconds. For any
 // other holder it returns ErrBusy at once.

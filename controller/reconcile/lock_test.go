@@ -68,8 +68,8 @@ func TestWaitForRunLockDependsOnHolder(t *testing.T) {
 	}
 }
 
-func TestCommandWaitsForPruningOfAnyLength(t *testing.T) {
-	r, held := newLockedReconciler(t, ByPruning, true)
+func TestCommandWaitsForHousekeepingOfAnyLength(t *testing.T) {
+	r, held := newLockedReconciler(t, BySnapshots, true)
 	r.engine.Timing.RunLock = -time.Second
 
 	lock, err := r.acquireLock(t.Context(), "admin@laptop", held.Unlock)

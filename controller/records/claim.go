@@ -13,7 +13,7 @@ type GuestClaim struct {
 	Guest  string           `json:"guest"`
 	Host   string           `json:"host"`
 	Action homelabv1.Action `json:"action"`
-	// Routine is true for an unattended test, which keeps no other run from anything.
+	// Routine is true for an unattended test and for pruning, which keep no other run from anything.
 	Routine bool `json:"routine,omitempty"`
 	// Done is true for a copy that waits for the rest of its run.
 	Done bool `json:"done,omitempty"`

@@ -110,10 +110,11 @@ type Info struct {
 	ToleratesFailures bool
 	// OnlyWaits marks actions that wait and change nothing.
 	OnlyWaits bool
-	// Long marks actions that can take hours. Such a step claims its guest, and runs without the fleet's lock. It must not follow a
-	// step that needs the lock.
+	// Long marks actions that wait for the backup storage, which can take hours. Such a step claims its guest, and runs without the
+	// fleet's lock. It must not follow a step that needs the lock.
 	Long bool
-	// GivesWay marks long actions that end when another run repairs their guest. Cancellable marks those that Ctrl-C and a pause end too.
+	// GivesWay marks long actions that end when another run repairs their guest, and pruning, which ends for any other run. Such a step
+	// lasts only as long as its call to the host agent. Cancellable marks those that Ctrl-C and a pause end too.
 	GivesWay, Cancellable bool
 	// Timeout is the step's timeout. ExtraTime, if set, is added to it.
 	Timeout   time.Duration
@@ -370,7 +371,7 @@ var table = []struct {
 	}},
 	{homelabv1.Action_ACTION_PRUNE_ARCHIVES, Info{
 		Subject: Host, Mark: "!", Sentence: "prune the archives in storage %s", Phase: "pruning", PlanName: "prune", Done: "archives pruned",
-		Sum: "archives to prune on %s", AlwaysDestroys: true, Timeout: lockTimeout,
+		Sum: "archives to prune on %s", AlwaysDestroys: true, Long: true, GivesWay: true, Cancellable: true, Timeout: lockTimeout,
 	}},
 }
 
@@ -547,6 +548,9 @@ func Interrupts(s *homelabv1.Step) bool {
 
 // IsLong reports whether a step has a Long action.
 func IsLong(s *homelabv1.Step) bool { return Of(s.GetAction()).Long }
+
+// GivesWay reports whether a step has an action that gives way.
+func GivesWay(s *homelabv1.Step) bool { return Of(s.GetAction()).GivesWay }
 
 // RestoredGuests returns the guests whose lost VMs a plan restores from their backups.
 func RestoredGuests(p *homelabv1.Plan) (guests []string) {

@@ -133,7 +133,9 @@ func (op *Operation) Is(kinds ...OperationKind) bool {
 }
 
 // BeginsUnlocked reports whether the operation is planned without the fleet's lock, because it begins with long steps.
-func (op *Operation) BeginsUnlocked() bool { return op.Is(OpTest, OpBackUp, OpRestoreFiles) }
+func (op *Operation) BeginsUnlocked() bool {
+	return op.Is(OpTest, OpBackUp, OpRestoreFiles, OpPruneArchives)
+}
 
 // IsRoutine reports whether the operation is an unattended test or pruning.
 func (op *Operation) IsRoutine() bool {
