@@ -36,3 +36,18 @@ func TestStatusReadsTheApplicationsAfterARunAndAfterAChangeOfANode(t *testing.T)
 	f.mu.Unlock()
 	expect.Equal(t, "Ready pods after a cordon", readyInStatus(), 1)
 }
+
+func TestStatusReadsTheApplicationsDuringARun(t *testing.T) {
+	t.Parallel()
+	f, c, _ := withShop(t, 3, "", func(*fakePods) {})
+	var during []*homelabv1.Application
+	f.beforeFirstStep(homelabv1.Action_ACTION_START, func() {
+		f.changeApps(func(apps *fakePods) {
+			apps.applications = []*homelabv1.Application{{Name: "home/crashed", Wanted: 1}}
+		})
+		during = must(c.watcher.Status(t.Context(), rpc.ProbeGuests)).GetCluster().GetApplications()
+	})
+
+	c.runOperation(t, opRestart, "k3s-1").mustBeComplete(t)
+	expect.Equal(t, "applications during the run", len(during), 1)
+}

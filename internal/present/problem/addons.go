@@ -41,7 +41,9 @@ func (j *judge) addComponent(fault *homelabv1.AddOnFault) *Problem {
 	p.Else = j.kubectlFix("to see the events", "-n kube-system get events")
 
 	nodeIsStopped := slices.ContainsFunc(j.status.GetGuests(), func(g *controllerv1.GuestStatus) bool { return g.GetNodeName() != "" && words.StoppedOnPurpose(g) })
-	if nodeIsStopped || j.status.GetCluster().GetExisting() || j.find(j.label, NoCNI) != nil {
+	nodeIsInRun := slices.ContainsFunc(j.status.GetGuests(), func(g *controllerv1.GuestStatus) bool { return g.GetNodeName() != "" && g.GetBusy() })
+	awaitsNodeOfRun := nodeIsInRun && fault.GetNode() == ""
+	if nodeIsStopped || awaitsNodeOfRun || j.status.GetCluster().GetExisting() || j.find(j.label, NoCNI) != nil {
 		p.Severity = Info
 	}
 	return p

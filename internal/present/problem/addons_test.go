@@ -22,11 +22,16 @@ func TestComponentIsReportedOnceAndOnlyIfItShouldRun(t *testing.T) {
 		severity problem.Severity
 		hasCause bool
 	}{
-		"a healthy cluster":        {func(*problemtest.Fleet) {}, problem.Warning, false},
-		"k3s.existing":             {func(f *problemtest.Fleet) { f.Status.Cluster.Existing = true }, problem.Info, false},
-		"its node has crashed":     {func(f *problemtest.Fleet) { f.Crash(1) }, problem.Warning, true},
-		"another node has crashed": {func(f *problemtest.Fleet) { f.Crash(2) }, problem.Warning, false},
-		"a node is stopped":        {func(f *problemtest.Fleet) { f.Stop(2) }, problem.Info, false},
+		"a healthy cluster":          {func(*problemtest.Fleet) {}, problem.Warning, false},
+		"k3s.existing":               {func(f *problemtest.Fleet) { f.Status.Cluster.Existing = true }, problem.Info, false},
+		"its node has crashed":       {func(f *problemtest.Fleet) { f.Crash(1) }, problem.Warning, true},
+		"another node has crashed":   {func(f *problemtest.Fleet) { f.Crash(2) }, problem.Warning, false},
+		"a run changes another node": {func(f *problemtest.Fleet) { f.Run(2) }, problem.Warning, false},
+		"a run has drained its node": {func(f *problemtest.Fleet) {
+			f.Run(1)
+			f.Status.Cluster.AddOnFaults[0].Node = ""
+		}, problem.Info, false},
+		"a node is stopped": {func(f *problemtest.Fleet) { f.Stop(2) }, problem.Info, false},
 	} {
 		f := problemtest.Healthy(now)
 		f.Status.Cluster.AddOnFaults = []*homelabv1.AddOnFault{{Name: "coredns", Node: f.Guest(1).GetNodeName()}}

@@ -22,16 +22,17 @@ func TestApplicationIsAWarningOfItsOwnOnlyIfItRanAndNothingExplainsIt(t *testing
 		severity problem.Severity
 		hasCause bool
 	}{
-		"it crashes":               {func(*fleet, *application) {}, problem.Warning, false},
-		"within its grace period":  {func(_ *fleet, a *application) { a.Down = false }, problem.None, false},
-		"it was never Ready":       {func(_ *fleet, a *application) { a.WasReady = false }, problem.Info, false},
-		"its node is just back":    {func(_ *fleet, a *application) { a.DownByItself = false }, problem.Info, false},
-		"k3s.existing":             {func(f *fleet, _ *application) { f.Status.Cluster.Existing = true }, problem.Info, false},
-		"its node has crashed":     {func(f *fleet, _ *application) { f.Crash(4) }, problem.Warning, true},
-		"its host is off":          {func(f *fleet, _ *application) { f.PowerOffHosts(4) }, problem.Warning, true},
-		"its node is stopped":      {func(f *fleet, _ *application) { f.Stop(4) }, problem.Info, true},
-		"a run changes its node":   {func(f *fleet, _ *application) { f.Run(4); f.Crash(4) }, problem.Info, true},
-		"another node has crashed": {func(f *fleet, _ *application) { f.Crash(5) }, problem.Warning, false},
+		"it crashes":                 {func(*fleet, *application) {}, problem.Warning, false},
+		"within its grace period":    {func(_ *fleet, a *application) { a.Down = false }, problem.None, false},
+		"it was never Ready":         {func(_ *fleet, a *application) { a.WasReady = false }, problem.Info, false},
+		"its node is just back":      {func(_ *fleet, a *application) { a.DownByItself = false }, problem.Info, false},
+		"k3s.existing":               {func(f *fleet, _ *application) { f.Status.Cluster.Existing = true }, problem.Info, false},
+		"its node has crashed":       {func(f *fleet, _ *application) { f.Crash(4) }, problem.Warning, true},
+		"its host is off":            {func(f *fleet, _ *application) { f.PowerOffHosts(4) }, problem.Warning, true},
+		"its node is stopped":        {func(f *fleet, _ *application) { f.Stop(4) }, problem.Info, true},
+		"a run changes its node":     {func(f *fleet, _ *application) { f.Run(4); f.Crash(4) }, problem.Info, true},
+		"a run changes another node": {func(f *fleet, _ *application) { f.Run(5); f.Crash(5) }, problem.Warning, false},
+		"another node has crashed":   {func(f *fleet, _ *application) { f.Crash(5) }, problem.Warning, false},
 		"its claim has lost its volume": {func(f *fleet, a *application) {
 			a.Claims = []string{"default/data"}
 			f.Status.Cluster.MissingVolumes = []*controllerv1.MissingVolume{{Volume: &homelabv1.LocalVolume{Claim: "default/data"}}}
