@@ -63,7 +63,9 @@ func (s *session) Range(ctx context.Context, r *etcdserverpb.RangeRequest, _ ...
 }
 
 func (s *session) Compact(ctx context.Context, _ *etcdserverpb.CompactionRequest, _ ...grpc.CallOption) (*etcdserverpb.CompactionResponse, error) {
-	return call(ctx, s, func() *etcdserverpb.CompactionResponse { return &etcdserverpb.CompactionResponse{Header: s.etcd.header()} })
+	return call(ctx, s, func() *etcdserverpb.CompactionResponse {
+		return &etcdserverpb.CompactionResponse{Header: s.etcd.header()}
+	})
 }
 
 func (s *session) Grant(ctx context.Context, _ int64) (*clientv3.LeaseGrantResponse, error) {
