@@ -216,6 +216,9 @@ func (o *runOutput) startNextPhase() {
 
 	switch {
 	case o.summary.GetNextTitle() != "":
+		if o.maintenance == nil {
+			showPhaseHeading(o.printer.Terminal, "\n"+o.summary.GetNextTitle())
+		}
 		o.previewed = true
 		o.keepResult()
 	case ended.GetForgetsCluster():

@@ -26,7 +26,7 @@ func TestEarlyEndLeavesNothingDown(t *testing.T) {
 		"a removed server is named":    {sweptCommand{hosts: 3, line: "k3s rejoin k3s-2"}, personCancels, "leave/pve1/k3s-2"},
 		"a reboot is called off":       {reboot, personCancels, "stop/pve1/k3s-1"},
 		"a reboot is awaited":          {reboot, personCancels, "reboot/pve1"},
-		"a paused reboot fails doctor": {reboot, pauseBegins, "stop/pve1/k3s-1"},
+		"a pause calls a reboot off":   {reboot, pauseBegins, "stop/pve1/k3s-1"},
 		"a paused update is continued": {update, pauseBegins, "stop/pve2/k3s-2"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 func (r *testController) mustHaveNoGoal(t *testing.T) {
 	t.Helper()
 	one := must(r.ChooseSpec(t.Context()))
-	if one.Goal != nil {
-		t.Errorf("one.Goal = %v, want nil", one.Goal)
+	if len(one.Goals) > 0 {
+		t.Errorf("one.Goals = %v, want none", one.Goals)
 	}
 	if len(one.FailedGoals) > 0 {
 		t.Errorf("one.FailedGoals = %v, want none", one.FailedGoals)

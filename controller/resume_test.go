@@ -190,8 +190,10 @@ func TestGoalWaitsForItsHostsButNotForEver(t *testing.T) {
 		t.Fatalf("goal = %v, want it to wait for pve3", goal)
 	}
 	records := must(c.Store.Export(t.Context()))
-	if records["goal"] != nil {
-		t.Errorf("exported goal = %v, want nil", records["goal"])
+	for key := range records {
+		if strings.HasPrefix(key, "requests") {
+			t.Errorf("the export has the goal %s", key)
+		}
 	}
 	if records["spec"] == nil {
 		t.Error("exported Spec is missing")

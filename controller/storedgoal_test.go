@@ -38,7 +38,7 @@ func (r *testController) putGoal(t *testing.T, g goal.Goal) {
 func TestGoalDoesNotResumeWithAnotherVersionOfItsSpec(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
-	g := *must(c.ChooseSpec(t.Context())).Goal
+	g := *must(c.ChooseSpec(t.Context())).Goals[0]
 	g.SpecDigest = "of an earlier version"
 	c.putGoal(t, g)
 	c.reconcileOnce(t)
@@ -48,19 +48,30 @@ func TestGoalDoesNotResumeWithAnotherVersionOfItsSpec(t *testing.T) {
 	f.mustBeOutdated("pve1")
 }
 
-func TestGoalThatWasReplacedAfterTheLastCheckDoesNotRun(t *testing.T) {
+func TestGoalThatWasCancelledAfterTheLastCheckDoesNotRun(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)
 	sp := must(c.LastSpec(t.Context()))
 	outdated := must(c.ReadState(t.Context(), sp, rpc.ProbeGuests))
-	f.offerKernel("pve2")
-	c = f.runAndKillAt(t, c, updateOf("pve2"), "after host_download/pve2")
+	c = f.runAndKillAt(t, c, updateOf("pve1"), "after host_download/pve1")
 	c.reconciler.Reconcile(t.Context(), sp, outdated)
 	c.reconciler.Wait()
-	f.mustBeOutdated("pve1", "pve2")
+	f.mustBeOutdated("pve1")
 	f.clock.advance(time.Minute)
 	c.reconcileOnce(t)
-	f.mustBeOutdated("pve1")
+	f.mustBeOutdated()
+}
+
+func TestUpdateOfAnotherHostLeavesAnInterruptedUpdateOpen(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	f.offerKernel("pve2")
+	c = f.runAndKillAt(t, c, updateOf("pve2"), "after host_download/pve2")
+	for range 2 {
+		c.reconcileOnce(t)
+		f.clock.advance(time.Minute)
+	}
+	f.mustBeOutdated()
 }
 
 func TestInterruptedRestoreResumesAfterPause(t *testing.T) {
@@ -96,7 +107,7 @@ func TestGoalRestartsHostTimeoutWhenControllerStarts(t *testing.T) {
 	f.withLock(func() { f.agents["pve1"].staysOff = true })
 	f.whileWaiting = c.reconciler.Shutdown
 	c.sendApply(t.Context(), updateOfAll())
-	g := *must(c.ChooseSpec(t.Context())).Goal
+	g := *must(c.ChooseSpec(t.Context())).Goals[0]
 	g.Operation.Reboot().BackBy = c.Now().UTC().Add(-time.Hour)
 	c.putGoal(t, g)
 	c.kill()

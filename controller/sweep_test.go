@@ -317,8 +317,8 @@ func (r *sweptRun) check(clean *sweptRun) {
 	}
 
 	stopped, _ := r.outOfService()
-	canRollBack := !r.removed && r.fault != pauseBegins
-	if len(stopped) > 0 && canRollBack {
+	awaitsReboot := r.fault == pauseBegins && len(r.rebootedHosts()) > 0
+	if len(stopped) > 0 && !r.removed && !awaitsReboot {
 		r.errorf("guests were not started again: %v", stopped)
 	} else if len(stopped) > r.lost && r.fault != callFails && !strings.Contains(r.output, "out of service: ") {
 		r.errorf("the output does not say what is down")

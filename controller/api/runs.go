@@ -58,7 +58,7 @@ func (s *Service) unfinishedGoals(ctx context.Context) func(id string) bool {
 			return false
 		}
 		set, err := read()
-		return err == nil && slices.ContainsFunc(set.All, func(one *specs.Spec) bool { return one.Goal != nil && one.Goal.ID == id })
+		return err == nil && slices.ContainsFunc(set.All, func(one *specs.Spec) bool { return one.Goal(id) != nil })
 	}
 }
 

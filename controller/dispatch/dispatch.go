@@ -26,6 +26,8 @@ type Config struct {
 	Plan  *homelabv1.Plan
 	Lock  *store.Lock
 	Fence *homelabv1.Fence
+	// RequestID becomes the owner of the temporary stops and cordons.
+	RequestID string
 	// LaterStages are the stages of the same request that follow this run.
 	LaterStages []plan.Stage
 	// Emit receives the events of the steps that this package sends itself, such as the copy of a snapshot.

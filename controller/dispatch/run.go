@@ -38,7 +38,7 @@ func newRun(cfg Config) *run {
 		state: cfg.State, steps: cfg.Plan.GetSteps(),
 	}
 	want, seen := r.plannerInputs(r.state)
-	r.Run = plan.RunOf(want, seen, cfg.Plan)
+	r.Run = plan.RunOf(want, seen, cfg.Plan, cfg.RequestID)
 	r.cluster = assess.ClusterOf(want, seen)
 	return r
 }

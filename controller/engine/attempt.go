@@ -14,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
@@ -93,6 +94,10 @@ func (r *run) attemptStep(ctx context.Context, s *homelabv1.Step, repeats bool) 
 		return nil, stepOutcome{err: err}, false // nothing was sent, so there is nothing to observe
 	}
 
+	if action.IsLong(s) && action.IsOfMove(s) {
+		go r.abandonUnwantedCopy(ctx, abandon)
+	}
+
 	req.Repeats = repeats
 	mutated := false
 	result, err = r.callAgent(ctx, s, req, func(e *homelabv1.Event) {
@@ -129,6 +134,20 @@ func (r *run) attemptStep(ctx context.Context, s *homelabv1.Step, repeats bool) 
 
 	v, mayRepeat = r.awaitHost(ctx, s, err)
 	return nil, v, mayRepeat
+}
+
+// abandonUnwantedCopy ends the wait for the copy of a move that was cancelled, because the guest is down meanwhile. The host finishes the copy.
+func (r *run) abandonUnwantedCopy(ctx context.Context, abandon context.CancelCauseFunc) {
+	for sleep.Idle(ctx, r.timing.Poll) {
+		select {
+		case <-r.stopped:
+			abandon(errAbandoned)
+		default:
+		}
+		if cancelled, _ := r.goal.IsCancelled(); cancelled { // the next call may get an answer
+			abandon(errAbandoned)
+		}
+	}
 }
 
 func (r *run) callAgent(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest, emit func(*homelabv1.Event)) (*agentv1.StepResult, error) {

@@ -37,10 +37,14 @@ func (dr *drainRecords) recordDrainStart(ctx context.Context, w fleet.State, dra
 		byPerson := drained && !old.Ended && !old.ForReboot
 		guests := slices.Concat(drain.GetGuests(), old.Guests)
 		slices.Sort(guests)
-		return dr.fleet.Store.Drains.Put(ctx, dr.lock, host, records.Drain{
+		record := records.Drain{
 			At: dr.fleet.Now().UTC(), By: dr.req.By, BootID: w.Hosts[host].Observation.GetBootId(),
 			Guests: slices.Compact(guests), ForReboot: op.Reboot() != nil && !byPerson,
-		})
+		}
+		if record.ForReboot {
+			record.Owner = dr.req.ID
+		}
+		return dr.fleet.Store.Drains.Put(ctx, dr.lock, host, record)
 	}
 
 	if !op.Is(assess.OpUndrain) || op.Maintenance != nil { // the boot or a complete rollback ends that drain

@@ -78,7 +78,7 @@ func (s Session) pauseReason(f *fleet.Fleet) string {
 	case reason != "":
 		return "all changes are paused: " + reason
 	case cancelled:
-		return "this command was cancelled by a pause, or replaced by another command"
+		return "this command was cancelled by a pause or by another command"
 	}
 	return ""
 }
@@ -93,7 +93,7 @@ type GoalTracker interface {
 	Cancel(request.Stage) *request.Stage
 	// IsStored reports whether the request would go on after a restart.
 	IsStored() bool
-	// IsCancelled reports whether a pause or another goal has ended the request. That pause may be over.
+	// IsCancelled reports whether a pause or another command has ended the request. That pause may be over.
 	IsCancelled() (bool, error)
 }
 

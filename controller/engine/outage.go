@@ -6,8 +6,8 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -49,7 +49,7 @@ func (pr *progress) findOutages(p *homelabv1.Plan, restores bool) (all []outage)
 			case a == homelabv1.Action_ACTION_LEAVE && !done:
 				o.mayHaveLeft = o.mayHaveLeft || ran
 				o.lacksRemoval = true
-			case isRemovalStep(s):
+			case records.IsRemovalStep(s):
 				o.irreversible = o.irreversible || ran
 				o.lacksRemoval = o.lacksRemoval || !done
 			case a == homelabv1.Action_ACTION_START, a == homelabv1.Action_ACTION_RESTORE:
@@ -65,18 +65,6 @@ func (pr *progress) findOutages(p *homelabv1.Plan, restores bool) (all []outage)
 		}
 	}
 	return all
-}
-
-// isRemovalStep reports whether a step takes something from a guest that a start does not bring back.
-func isRemovalStep(s *homelabv1.Step) bool {
-	switch s.GetAction() {
-	case homelabv1.Action_ACTION_LEAVE, homelabv1.Action_ACTION_CLEAN, homelabv1.Action_ACTION_DESTROY:
-		return true
-	case homelabv1.Action_ACTION_DETACH:
-		return !s.GetRestarts()
-	default:
-		return action.VariantOf(s) == action.RestoreSystemDisk
-	}
 }
 
 // reportOutage says what is down when a command ends, and which command finishes the work.

@@ -43,6 +43,7 @@ type run struct {
 	namesSpec bool                     // the fleet has several Specs
 	active    *activeRun
 	copies    *fileCopies
+	goal      GoalTracker
 
 	dispatch    *dispatch.Dispatcher
 	journal     *journal

@@ -374,8 +374,12 @@ func (sr *stageRun) completeRun(ctx context.Context, w fleet.State, interrupted 
 	needsAPI := sr.fleetLock.Held() != nil && (next == nil || !next.Tentative) // otherwise the next stage brings the API back
 	sum.ApiSilent = needsAPI && sr.isAPIUnreachable(w)
 	sum.Continues = next != nil
-	if next != nil && next.AsGoal().IsMaintenance() {
+	switch {
+	case next == nil:
+	case next.AsGoal().IsMaintenance():
 		sum.NextTitle = next.Options.Op.Maintenance.Title
+	case next.Options.DespitePause:
+		sum.NextTitle = "The command is cancelled. Returning its guests to service"
 	}
 	sum.Took = durationpb.New(sr.fleet.Now().Sub(sr.recorder.began))
 

@@ -13,7 +13,12 @@ import (
 // newStageRun returns a stage with the components that work before it has a plan.
 func (e *Engine) newStageRun(s Session, req *request.Stage) *stageRun {
 	f := e.fleet
-	pauseReason := func() string { return s.pauseReason(f) }
+	pauseReason := func() string {
+		if req.Options.DespitePause {
+			return ""
+		}
+		return s.pauseReason(f)
+	}
 	progress := newProgress()
 	recorder := &recorder{fleet: f, life: s.Life, fleetLock: s.Lock, req: req, send: s.Send, runEnded: e.runEnded, progress: progress, began: f.Now()}
 	planning := &stagePlanner{fleet: f, planner: e.planner, timing: &e.Timing, req: req, fleetLock: s.Lock, pauseReason: pauseReason, recorder: recorder}
@@ -52,11 +57,11 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 	r := &run{
 		fleet: f, life: sr.life, lock: sr.lock, req: sr.req, timing: timing, metrics: sr.metrics,
 		number: sr.recorder.record.GetRun(), specName: sr.recorder.journal.spec, repairs: p.GetNext().GetRepairs(), fence: sr.fence, stopped: ctx.Done(),
-		guests: w.Guests, active: sr.recorder.active, copies: sr.copies, namesSpec: len(w.Others) > 0,
+		guests: w.Guests, active: sr.recorder.active, copies: sr.copies, goal: sr.goal, namesSpec: len(w.Others) > 0,
 		journal: sr.recorder.journal, progress: sr.progress, poller: poller, specs: sr.specs, maintenance: sr.maintenance, window: sr.window,
 	}
 	r.dispatch = dispatch.New(dispatch.Config{
-		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: sr.fence,
+		Fleet: f, Spec: sr.req.Spec, State: w, Plan: p, LaterStages: sr.req.Stages, Lock: sr.lock, Fence: sr.fence, RequestID: sr.req.ID,
 		Emit: r.forwardEvent, Stopped: r.stopped, Poll: timing.Poll, HostTimeout: timing.ReleaseHost,
 		PodMinWait: timing.PodMinWait, PodExtraWait: timing.PodExtraWait,
 	})

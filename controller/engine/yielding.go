@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -38,6 +40,9 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 		stop(err)
 	}
 	go r.watchClaim(ctx, own, stop)
+	if action.IsOfMove(s) {
+		go r.abandonUnwantedCopy(ctx, stop)
+	}
 	v := stepOutcome{err: yieldingSteps[s.GetAction()](r, ctx, s)}
 	gaveWay := ctx.Err() != nil && timed.Err() == nil
 	stop(nil)
@@ -46,6 +51,8 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 	switch lasted := r.fleet.Now().Sub(start); {
 	case v.err == nil:
 		r.handleStepSuccess(s, nil, lasted)
+	case errors.Is(context.Cause(ctx), errAbandoned):
+		r.progress.reportAbandoned(s, durationpb.New(lasted))
 	case gaveWay && own.Routine: // the controller tries again by itself
 		r.progress.reportStopped(s, context.Cause(ctx))
 	default:

@@ -308,17 +308,32 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		ownerless = w.Specs.OwnerlessGuests(others)
 	}
 
+	paused := remediation.Without(w.Paused, remediation.EndPause)
+	if w.Request.DespitePause {
+		paused = ""
+	}
+
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
-		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: remediation.Without(w.Paused, remediation.EndPause), Drained: w.Drained, History: w.histories,
+		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: paused, Drained: w.Drained, History: w.histories,
 		LastSnapshot: w.lastSnapshot.Name, LastSnapshotAt: w.lastSnapshot.At,
 		Volumes: w.volumes, Archives: w.archives, Check: w.check, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored, Protected: w.protected,
-		Claims: w.Claims,
+		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(),
 	}
+}
+
+// HasOutage reports whether a request has stopped or cordoned any guest for a while.
+func (w State) HasOutage() bool {
+	for _, rec := range w.Guests {
+		if rec.Outage.Owner != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // Observed returns the planner's input from the observations.

@@ -66,6 +66,11 @@ type Command struct {
 // IsMaintenance reports whether the goal is an update or a reboot.
 func (g *Goal) IsMaintenance() bool { return g.Operation != nil && g.Operation.Maintenance != nil }
 
+// DiscardsCluster reports whether the goal's present stage ends the Spec's cluster.
+func (g *Goal) DiscardsCluster() bool {
+	return g.Operation.Is(assess.OpRestore, assess.OpForgetCluster)
+}
+
 // Stage is an operation for the Spec with a name.
 type Stage struct {
 	Spec      string            `json:"spec"`

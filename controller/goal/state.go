@@ -32,7 +32,7 @@ const (
 	Hold    EventKind = "hold"    // an interrupted goal meets a pause
 	Fail    EventKind = "fail"    // a step has failed, a stage was refused, or the approval has expired
 	Succeed EventKind = "succeed" // the last stage is done
-	Stop    EventKind = "stop"    // Ctrl-C, a pause, or another command in its place
+	Stop    EventKind = "stop"    // Ctrl-C, a pause, or a command that cancels the goal
 	Dismiss EventKind = "dismiss" // a person has dealt with the failure
 )
 

@@ -7,7 +7,24 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// IsSupersededBy reports whether a person's request includes what a failed goal has left. sameSpec is false if that request had no
+// IsCancelledBy reports whether a person's command for the same Spec is about what an unfinished goal works on. stopped are the guests
+// that the goal has taken out of service.
+func (g *Goal) IsCancelledBy(later *Goal, stopped []string) bool {
+	op := later.Operation
+	switch {
+	case op.Is(assess.OpDestroy), later.DiscardsCluster(), op.Is(assess.OpStart, assess.OpStop) && op.Everyone:
+		return true
+	case g.DiscardsCluster(): // the cluster has changed since its end was confirmed
+		return true
+	case op.Is(assess.OpDrain, assess.OpUndrain) && later.Command == nil && g.Operation != nil:
+		return op.Host == g.Operation.Host
+	case op == nil || op.Everyone:
+		return false
+	}
+	return slices.ContainsFunc(slices.Concat(stopped, g.Operation.NamedGuests()), op.Names)
+}
+
+// IsSupersededBy reports whether a person's request includes what a goal has left. sameSpec is false if that request had no
 // stage for the goal's Spec.
 func (g *Goal) IsSupersededBy(later *Goal, sameSpec bool) bool {
 	op := later.Operation

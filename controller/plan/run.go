@@ -7,12 +7,16 @@ import (
 )
 
 // RunOf returns the rules by which the steps of a plan change the records. want and seen are those of the plan.
-func RunOf(want assess.Desired, seen assess.Observed, p *homelabv1.Plan) *records.Run {
+func RunOf(want assess.Desired, seen assess.Observed, p *homelabv1.Plan, requestID string) *records.Run {
 	op := want.Operation
 	purpose := records.Purpose{Operation: op != nil, Destroys: op.Is(assess.OpDestroy), Removes: op.Is(assess.OpRemove), Reboots: op.Reboot() != nil}
 	if op.Is(assess.OpDelete) {
 		purpose.Deleted = op.NamedGuests()
 	}
+	if !purpose.Destroys && !purpose.Reboots && !p.GetForgetsCluster() && want.Cluster.GetRestoring() == "" {
+		purpose.Owner = requestID
+	}
+
 	hosts := make(map[string]*homelabv1.Observation, len(seen.Hosts))
 	for name, h := range seen.Hosts {
 		hosts[name] = h.Observation

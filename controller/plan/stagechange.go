@@ -31,11 +31,16 @@ func RollbackStages(host string, rest []Stage, awaitsReboot bool) (stages []Stag
 			continue
 		}
 		if !awaitsReboot {
-			stage.Op = &assess.Operation{Kind: assess.OpUndrain, Host: host, Maintenance: &assess.MaintenanceStage{Title: returnTitle(host)}}
+			stage.Op = ReturnOfHost(host)
 		}
 		stages = append(stages, stage)
 	}
 	return stages
+}
+
+// ReturnOfHost returns the operation that ends the drain of a host which was not rebooted.
+func ReturnOfHost(host string) *assess.Operation {
+	return &assess.Operation{Kind: assess.OpUndrain, Host: host, Maintenance: &assess.MaintenanceStage{Title: returnTitle(host)}}
 }
 
 func returnTitle(host string) string { return "Return the guests of " + host + " to service" }

@@ -1,7 +1,9 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -23,6 +25,7 @@ func (r *Reconciler) Apply(ctx context.Context, req request.Request, send func(*
 }
 
 func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send func(*controllerv1.ApplyResponse) error) error {
+	first.ID = cmp.Or(first.GoalID, rand.Text())
 	req := first.Request
 	r.runs.Add(1)
 	defer r.runs.Done()
@@ -57,7 +60,7 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		}
 	}
 
-	tracker := &goalTracker{fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootTimeout: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
+	tracker := &goalTracker{id: req.ID, fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootTimeout: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
 	if first.Resumed {
 		if err := tracker.claimInterruptedGoal(ctx, req); err != nil {
 			return err

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/plan/assess"
@@ -15,8 +16,8 @@ const ByTests = "tests"
 
 // testArchiveIfDue starts the test of one guest's backup in the background, if backups.test asks for that, and no other work is in its way.
 func (r *Reconciler) testArchiveIfDue(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	running := &r.tasksOf(w.SpecID()).testing
-	isBusy := running.Load() || len(w.Claims) > 0 || r.fleet.IsProxmoxBackingUp()
+	t := &r.tasksOf(w.SpecID()).testing
+	isBusy := !r.isReady(t) || len(w.Claims) > 0 || r.fleet.IsProxmoxBackingUp()
 	if sp.TimeBetweenTests() == 0 || w.IsRecovered() || w.Paused != "" || isBusy {
 		return
 	}
@@ -29,10 +30,9 @@ func (r *Reconciler) testArchiveIfDue(ctx context.Context, sp *spec.Spec, w flee
 	name := st.Guests[i].Name
 	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpTest, Archives: &assess.ArchiveRequest{Names: []string{name}, Unattended: true}}}
 	p := r.planner.Make(sp, w)
-	running.Store(true)
-	r.runs.Go(func() {
-		defer running.Store(false)
+	r.start(t, func() time.Duration {
 		_ = r.runUnattended(ctx, ByTests, "test volumes "+name, sp, p, w.Request) // the status reports the results
+		return 0
 	})
 }
 

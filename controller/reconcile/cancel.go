@@ -60,7 +60,7 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 		return false, err
 	}
 	for _, one := range set.All {
-		if one.Goal != nil && one.Goal.ID == id {
+		if one.Goal(id) != nil {
 			_, stopped, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, id, goal.Event{Kind: goal.Stop}, r.fleet.Now())
 			return stopped, err
 		}

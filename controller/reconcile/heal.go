@@ -2,9 +2,11 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
+	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -19,7 +21,7 @@ const (
 // something to finish.
 func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	own := w.Specs.Own
-	resumedGoalNeedsLock := r.tasksOf(w.SpecID()).resuming.running.Load() && (own.Goal == nil || !own.Goal.RestoresVMs)
+	resumedGoalNeedsLock := slices.ContainsFunc(own.Goals, func(g *goal.Goal) bool { return !g.RestoresVMs && r.taskOfGoal(g.ID).running.Load() })
 	if own.MayHeal() && !resumedGoalNeedsLock {
 		w.Request = fleet.PlanOptions{Heal: true}
 		r.runRepair(ctx, &r.tasksOf(w.SpecID()).healing, ByHeal, r.engine.Timing.HealRetry, sp, w)
@@ -49,8 +51,8 @@ func (r *Reconciler) PlaceSnippets(ctx context.Context, sp *spec.Spec, w fleet.S
 
 // runRepair runs the plan for the request in w, if it has steps. The run has the same rules and the same lock as any other,
 // so of several controllers only one repairs. After a failure it pauses for retry.
-func (r *Reconciler) runRepair(ctx context.Context, u *backoff, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
-	if w.Paused != "" || u.running.Load() || r.fleet.Now().UnixNano() < u.after.Load() {
+func (r *Reconciler) runRepair(ctx context.Context, t *task, by string, retry time.Duration, sp *spec.Spec, w fleet.State) {
+	if w.Paused != "" || !r.isReady(t) {
 		return
 	}
 
@@ -60,11 +62,10 @@ func (r *Reconciler) runRepair(ctx context.Context, u *backoff, by string, retry
 		return
 	}
 
-	u.running.Store(true)
-	r.runs.Go(func() {
-		defer u.running.Store(false)
+	r.start(t, func() time.Duration {
 		if r.runUnattended(ctx, by, by, sp, p, w.Request) != nil {
-			u.after.Store(r.fleet.Now().Add(retry).UnixNano())
+			return retry
 		}
+		return 0
 	})
 }

@@ -17,9 +17,8 @@ type fleetLock struct {
 	by         string
 	onLost     func()
 
-	held        *store.Lock
-	released    chan struct{}
-	wasReleased bool // other runs may have held the lock since the request began
+	held     *store.Lock
+	released chan struct{}
 }
 
 func (l *fleetLock) Held() *store.Lock { return l.held }
@@ -64,11 +63,10 @@ func (l *fleetLock) Release() {
 	close(l.released)
 	l.held.Unlock()
 	l.held = nil
-	l.wasReleased = true
 }
 
 // housekeeping are the requesters of runs that no person can foresee, and that must therefore fail no command.
-var housekeeping = []string{BySnapshots, BySnippets}
+var housekeeping = []string{BySnapshots, BySnippets, ByReturn}
 
 // acquireLock takes the run lock. It waits for housekeeping, and for the lock of a dead controller, which expires within seconds. For any
 // other holder it returns ErrBusy at once.

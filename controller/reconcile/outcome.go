@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -25,12 +26,25 @@ func (t *goalTracker) recordOutcome(ctx context.Context, first request.Stage, ru
 	}
 
 	err := t.storeEnd(event)
+	if err == nil && event.Kind == goal.Succeed {
+		err = t.releaseGuests()
+	}
 	if err == nil && event.Kind == goal.Succeed && !first.Unattended {
 		err = t.dismissSupersededGoals(first.AsGoal())
 	}
 	if err != nil {
 		t.fleet.Log.Warn("end of the goal not stored", "error", err)
 	}
+}
+
+// releaseGuests ends the outages of a request that has done all its work.
+func (t *goalTracker) releaseGuests() error {
+	for _, name := range guestsOwnedBy(t.id, t.last.State.Guests) {
+		if _, _, err := t.fleet.Store.Guests.Write(t.life, t.lock.Held(), records.EndOutage(name, t.id)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (t *goalTracker) lastEvent(ctx context.Context, runErr error) goal.Event {

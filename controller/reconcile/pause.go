@@ -18,30 +18,37 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 	if err != nil {
 		return nil, err
 	}
+	guests, err := r.fleet.Store.Guests.All(ctx)
+	if err != nil {
+		return nil, err
+	}
 
 	for _, one := range set.All {
-		g := one.Goal
-		if g == nil {
-			continue
-		}
+		for _, g := range one.Goals {
+			isIdle := r.isIdle(ctx, g.ID)
+			hasOutage := len(guestsOwnedBy(g.ID, guests)) > 0
+			event := goal.Event{Kind: goal.Stop}
+			if g.State != goal.Waiting && !g.IsMaintenance() && isIdle && !hasOutage {
+				event.Kind = goal.Hold
+			}
+			after, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, g.ID, event, r.fleet.Now())
+			if err != nil {
+				return nil, err
+			}
+			if after.State != goal.Cancelled {
+				continue
+			}
 
-		event := goal.Event{Kind: goal.Stop}
-		if g.State != goal.Waiting && !g.IsMaintenance() && r.isIdle(ctx, g.ID) {
-			event.Kind = goal.Hold
-		}
-		after, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, g.ID, event, r.fleet.Now())
-		if err != nil {
-			return nil, err
-		}
-		if after.State != goal.Cancelled {
-			continue
-		}
+			if isIdle && hasOutage { // otherwise the goal's own run brings the guests back
+				r.returnAfterPause(one.Complete, g.ID)
+			}
 
-		fix := after.Fix(drained)
-		if set.HasSeveral() {
-			fix = fix.ForSpec(one.Name)
+			fix := after.Fix(drained)
+			if set.HasSeveral() {
+				fix = fix.ForSpec(one.Name)
+			}
+			ended = append(ended, statusOf(&after, fix))
 		}
-		ended = append(ended, statusOf(&after, fix))
 	}
 	return ended, nil
 }

@@ -24,7 +24,7 @@ const maxListAge = 5 * time.Minute
 
 // pruningTask is the state of the pruning of one Spec's archives. A controller that starts has none, and tries at once.
 type pruningTask struct {
-	running atomic.Bool
+	task
 	settled atomic.Pointer[pruningResult]
 }
 
@@ -36,25 +36,25 @@ type pruningResult struct {
 
 // PruneArchives starts the pruning of a Spec's archives in the background, once after each listing of their storage.
 func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	task := &r.tasksOf(w.SpecID()).pruning
+	t := &r.tasksOf(w.SpecID()).pruning
 	if sp.BackupStorage() == "" {
-		task.settled.Store(nil)
+		t.settled.Store(nil)
 		return
 	}
 
 	listed := w.LastListing(sp.BackupStorage())
-	last := task.settled.Load()
+	last := t.settled.Load()
 	isDue := !listed.IsZero() && (last == nil || listed.After(last.listed))
 	usesArchive := slices.ContainsFunc(w.Claims, records.GuestClaim.IsLong)
-	if !isDue || usesArchive || w.Paused != "" || w.IsRecovered() || !r.isLockFree(ctx) || !task.running.CompareAndSwap(false, true) {
+	if !isDue || usesArchive || w.Paused != "" || w.IsRecovered() || !r.isReady(&t.task) || !r.isLockFree(ctx) {
 		return
 	}
 
-	r.runs.Go(func() {
-		defer task.running.Store(false)
+	r.start(&t.task, func() time.Duration {
 		if result := r.pruneArchives(r.life, sp, w); result != nil {
-			task.settled.Store(result)
+			t.settled.Store(result)
 		}
+		return 0
 	})
 }
 

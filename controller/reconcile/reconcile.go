@@ -1,12 +1,11 @@
 // Package reconcile decides which plan runs when. It takes the run lock, hands the stages of a request to package engine in turn,
-// and stores a goal so that it goes on after a restart. It also starts the runs that no person asks for: healing, placing
+// and stores a goal so that it goes on after a restart. It also starts the runs that no person asks for: returns, healing, placing
 // snippets, periodic etcd snapshots, updates in a window, the pruning of archives, and tests of backups.
 package reconcile
 
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
@@ -40,6 +39,7 @@ type Reconciler struct {
 	startedAt time.Time
 	cancels   cancelRegistry
 	tasks     sync.Map // the *specTasks of each store.SpecID
+	goals     sync.Map // the *goalTask of each interrupted goal, by its ID
 }
 
 // New returns the Reconciler of a fleet.
@@ -51,7 +51,14 @@ func New(f *fleet.Fleet, planner *request.Planner, runner *engine.Engine, hooks 
 
 // Reconcile starts in the background what is due for a stored Spec. w must be a state with checks of its guests.
 func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	r.resumeGoal(ctx, sp, w)
+	for _, g := range w.Specs.Own.Goals {
+		if r.resumeGoal(ctx, g, sp, w) {
+			break // the goal is about to take the fleet's lock
+		}
+	}
+	if w.Paused == "" {
+		r.returnGuests(ctx, sp, w)
+	}
 	r.Heal(ctx, sp, w)
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)
@@ -68,18 +75,10 @@ func (r *Reconciler) Shutdown() { r.shutdown(engine.ErrShutdown) }
 // Wait waits until all runs have ended and are recorded.
 func (r *Reconciler) Wait() { r.runs.Wait() }
 
-// backoff is the state of one kind of repair in the background.
-type backoff struct {
-	running atomic.Bool
-	after   atomic.Int64 // no run starts before this time, in Unix nanoseconds
-}
-
 // specTasks is the state of all that runs in the background for one Spec.
 type specTasks struct {
-	resuming, healing, placing, updating backoff
-	snapshotting, testing                atomic.Bool
-	pruning                              pruningTask
-	goalWaits                            atomic.Pointer[goalWait]
+	returning, healing, placing, updating, snapshotting, testing task
+	pruning                                                      pruningTask
 }
 
 func (r *Reconciler) tasksOf(id store.SpecID) *specTasks {

@@ -3,13 +3,15 @@ package reconcile
 import (
 	"context"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
-	"github.com/homeiac/homelab/controller/specs"
+	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
@@ -18,23 +20,33 @@ import (
 // ByGoal is the requester, in the audit log, of a run that continues an interrupted goal.
 const ByGoal = "goal"
 
-// resumeGoal resumes a Spec's interrupted goal in the background, as soon as the goal can make progress. Like any later stage,
+// goalTask is the state of an interrupted goal on this controller.
+type goalTask struct {
+	task
+	obstacle atomic.Pointer[string] // why the goal cannot resume yet
+}
+
+func (r *Reconciler) taskOfGoal(id string) *goalTask {
+	t, _ := r.goals.LoadOrStore(id, &goalTask{})
+	return t.(*goalTask) //nolint:forcetypeassert // the map holds nothing else
+}
+
+// resumeGoal resumes an interrupted goal in the background, as soon as the goal can make progress. Like any later stage,
 // it stops before it destroys or interrupts anything that was not confirmed.
-func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	g := w.Specs.Own.Goal
-	u := r.tasksOf(w.SpecID())
-	if g == nil || u.resuming.running.Load() || !r.isIdle(ctx, g.ID) {
-		return
+func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec, w fleet.State) (hasStarted bool) {
+	t := r.taskOfGoal(g.ID)
+	if t.running.Load() || !r.isIdle(ctx, g.ID) {
+		return false
 	}
 	if w.Paused != "" {
-		r.postponeGoal(ctx, w.Specs.Own, goal.Hold, w.Paused)
-		return
+		r.postponeGoal(ctx, w.SpecID(), g, goal.Hold, w.Paused)
+		return false
 	}
 
 	next := request.StageOf(g, sp, w.Specs.Set)
 	next.Options = resumeOptions(next.Options, g, w)
-	if g.IsMaintenance() && !r.readyToResume(ctx, &next.Request, w) {
-		return
+	if g.IsMaintenance() && !r.readyToResume(ctx, &t.task, &next.Request, w) {
+		return false
 	}
 
 	w.Request = next.Options
@@ -57,47 +69,46 @@ func (r *Reconciler) resumeGoal(ctx context.Context, sp *spec.Spec, w fleet.Stat
 	}
 	if why := g.WhyExpired(plan.SpecDigest(sp), untouched, r.fleet.Now()); why != "" {
 		r.abandonGoal(ctx, next, why)
-		return
+		return false
 	}
 	if why := goal.Obstacle(p); why != "" && len(p.GetSteps()) == 0 && !p.GetForgetsCluster() {
-		r.postponeGoal(ctx, w.Specs.Own, goal.Block, why)
-		return
+		r.postponeGoal(ctx, w.SpecID(), g, goal.Block, why)
+		return false
 	}
 
-	u.goalWaits.Store(nil)
-	detached, release, err := r.Detach(ctx, g.ID)
-	if err != nil {
-		return // it was stopped, or its last run here has not returned yet
-	}
-
-	u.resuming.running.Store(true)
-	r.runs.Go(func() {
-		defer u.resuming.running.Store(false)
+	t.obstacle.Store(nil)
+	r.start(&t.task, func() time.Duration {
+		detached, release, err := r.Detach(ctx, g.ID)
+		if err != nil {
+			return 0 // it was stopped, or its last run here has not returned yet
+		}
 		defer release()
+
 		_ = r.runAudited(detached, ByGoal, p, next) // its record and its notification report the result
+		return 0
 	})
+	return true
 }
 
-// postponeGoal records why a Spec's interrupted goal cannot resume yet.
-func (r *Reconciler) postponeGoal(ctx context.Context, one *specs.Spec, kind goal.EventKind, why string) {
-	r.tasksOf(one.ID).goalWaits.Store(&goalWait{one.Goal.ID, why})
-	if _, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, one.Goal.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
+// postponeGoal records why an interrupted goal cannot resume yet.
+func (r *Reconciler) postponeGoal(ctx context.Context, id store.SpecID, g *goal.Goal, kind goal.EventKind, why string) {
+	r.taskOfGoal(g.ID).obstacle.Store(&why)
+	if _, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, id, g.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
 		r.fleet.Log.Warn("state of the goal not stored", "error", err)
 	}
 }
 
 // readyToResume inspects the machines of an interrupted update or reboot, and reports whether it did. It skips the inspection
 // while an installation still runs, and limits its rate, so that a waiting goal does not keep the machines busy.
-func (r *Reconciler) readyToResume(ctx context.Context, req *request.Request, w fleet.State) bool {
-	u := &r.tasksOf(w.SpecID()).resuming
+func (r *Reconciler) readyToResume(ctx context.Context, t *task, req *request.Request, w fleet.State) bool {
 	began := r.fleet.Now()
-	if len(fleet.StepsInFlight(w.Hosts)) > 0 || began.UnixNano() < u.after.Load() {
+	if len(fleet.StepsInFlight(w.Hosts)) > 0 || !r.isReady(t) {
 		return false
 	}
 	req.AwaitUntil(r.startedAt.Add(r.engine.Timing.HostReboot)) // the controller may have booted with that host
 	err := r.planner.Inspect(ctx, req)
 	const restsPerWork = 10
-	u.after.Store(began.Add(restsPerWork * r.fleet.Now().Sub(began)).UnixNano())
+	t.after.Store(began.Add(restsPerWork * r.fleet.Now().Sub(began)).UnixNano())
 	return err == nil
 }
 

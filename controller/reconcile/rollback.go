@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
@@ -14,8 +15,8 @@ import (
 // rollBack returns the stage that starts the guests of a host again, if the goal has ended before it sent the host's reboot. After
 // Ctrl-C, a reboot that was sent is awaited first. Otherwise it returns nil. The stage is stored, so that it survives a restart of the controller.
 func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.Stage {
-	if t.moving != "" {
-		return t.rollBackMove(ended, event)
+	if event.Kind != goal.Succeed && !t.rollsBack && t.ownsGuest(records.Guest.IsStoppedForMove) {
+		return t.returnGuests(ended, event)
 	}
 
 	op := ended.Options.Op
@@ -30,7 +31,7 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	}
 	mayReboot = mayReboot || op.Is(assess.OpUndrain)
 	parts := plan.RollbackStages(op.Host, append([]plan.Stage{{Spec: ended.Spec, Op: op}}, ended.Stages...), mayReboot)
-	if !isOurs || (failed && mayReboot) || len(parts) == 0 {
+	if !isOurs || ((failed || ended.Options.DespitePause) && mayReboot) || len(parts) == 0 {
 		return nil
 	}
 
@@ -52,26 +53,48 @@ func (t *goalTracker) rollBack(ended request.Stage, event goal.Event) *request.S
 	return next
 }
 
-// rollBackMove returns the stage that starts the guest of a move that has failed or was cancelled, on whichever host has the guest now.
-func (t *goalTracker) rollBackMove(ended request.Stage, event goal.Event) *request.Stage {
-	guest := t.moving
-	t.moving = ""
-	if event.Kind == goal.Succeed || ended.Spec.Guests[guest].IsStandby() {
+// rollBackStopped returns the stage that follows a run which a pause or another command has stopped, or nil. That stage is the only one
+// that runs during the pause.
+func (t *goalTracker) rollBackStopped(ended request.Stage) *request.Stage {
+	cancelled, _ := t.IsCancelled() // a store that does not answer cannot record a return either
+	if t.rollsBack || (!cancelled && !t.isPaused()) {
 		return nil
 	}
 
-	next := &request.Stage{Request: ended.Request, Number: ended.Number + 1}
-	next.Options = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpStart, Guest: guest}}
-	next.Continues = true
-	next.AllPhases = false
-	next.Digest = ""
+	ended.Options.DespitePause = true
+	stop := goal.Event{Kind: goal.Stop}
+	if t.ownsGuest(func(rec records.Guest) bool { return !rec.Outage.StoppedAt.IsZero() || rec.Cordoned }) {
+		return t.returnGuests(ended, stop)
+	}
+	return t.rollBack(ended, stop)
+}
+
+// ownsGuest reports whether the request has taken a guest out of service whose record matches.
+func (t *goalTracker) ownsGuest(match func(records.Guest) bool) bool {
+	all, err := t.fleet.Store.Guests.All(t.life)
+	if err != nil {
+		t.fleet.Log.Warn("records not read at the end of a request", "error", err)
+	}
+	return slices.ContainsFunc(guestsOwnedBy(t.id, all), func(name string) bool { return match(all[name]) })
+}
+
+// returnGuests returns the stage that brings back what the request has taken out of service.
+func (t *goalTracker) returnGuests(ended request.Stage, event goal.Event) *request.Stage {
 	t.rollsBack = true
 	if event.Kind == goal.Fail && t.IsStored() {
 		if err := t.storeFailedGoal(event); err != nil {
 			t.fleet.Log.Warn("goal not stored", "error", err)
 		}
 	}
-	return next
+
+	req := ended.Request
+	req.Options = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpReturn, Owner: t.id}, DespitePause: ended.Options.DespitePause}
+	req.Continues = true
+	req.AllPhases = true
+	req.Stages = nil
+	req.Then = nil
+	req.Digest = ""
+	return &request.Stage{Request: req, Number: ended.Number + 1}
 }
 
 // Cancel returns the stage that follows a run which its caller has cancelled.

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
@@ -18,8 +19,8 @@ const BySnapshots = "snapshots"
 // snapshot, so a controller that was off catches up. Of several controllers, the one that gets the run lock takes
 // the snapshot.
 func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.State) {
-	running := &r.tasksOf(w.SpecID()).snapshotting
-	if w.Paused != "" || running.Load() {
+	t := &r.tasksOf(w.SpecID()).snapshotting
+	if w.Paused != "" || !r.isReady(t) {
 		return
 	}
 	last, err := r.fleet.Store.Snapshots.Get(ctx, w.SpecID())
@@ -29,10 +30,7 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 
 	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpSnapshot}}
 	p := r.planner.Make(sp, w)
-	running.Store(true)
-	r.runs.Go(func() {
-		defer running.Store(false)
-
+	r.start(t, func() time.Duration {
 		failure := ""
 		if len(p.GetSteps()) > 0 {
 			if err := r.runUnattended(ctx, BySnapshots, "snapshot", sp, p, w.Request); err != nil {
@@ -44,6 +42,7 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 		if failure != "" { // otherwise the run has recorded the snapshot
 			engine.RecordSnapshotFailure(context.WithoutCancel(ctx), r.fleet, w.SpecID(), last, failure)
 		}
+		return 0 // the store has the time of the attempt
 	})
 }
 

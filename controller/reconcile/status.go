@@ -10,18 +10,11 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// goalWait says why a goal cannot resume yet.
-type goalWait struct{ id, why string }
-
-// GoalStatus returns the status of a Spec's interrupted goal, or nil.
-func (r *Reconciler) GoalStatus(one *specs.Spec) *controllerv1.GoalStatus {
-	g := one.Goal
-	if g == nil {
-		return nil
-	}
+// GoalStatus returns the status of an interrupted goal.
+func (r *Reconciler) GoalStatus(g *goal.Goal) *controllerv1.GoalStatus {
 	s := statusOf(g)
-	if wait := r.tasksOf(one.ID).goalWaits.Load(); wait != nil && wait.id == g.ID {
-		s.Waits = wait.why
+	if wait := r.taskOfGoal(g.ID).obstacle.Load(); wait != nil {
+		s.Waits = *wait
 	}
 	return s
 }

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -14,15 +13,16 @@ import (
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
-	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // goalTracker follows a request, and keeps its record if it is a goal.
 type goalTracker struct {
+	id            string // of the request
 	fleet         *fleet.Fleet
 	life          context.Context
 	nextStage     func(engine.Result) *request.Stage
@@ -33,72 +33,100 @@ type goalTracker struct {
 	at      store.SpecID   // the Spec that has the record
 	visited []store.SpecID // the Specs of all stages so far
 	last    *engine.Result // nil until the last stage has run
-	moving  string         // the guest that is down for its move
 	// rollsBack is true once the goal has failed or was cancelled, and only starts the guests that it had stopped.
 	rollsBack bool
 }
 
-// Begin stores a goal with its approval. Any other run of a person replaces the unfinished goal of its Spec.
+// Begin stores a goal with its approval. A person's command first cancels the unfinished goals that it is about.
 func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (string, error) {
 	own := w.Specs.Own
 	t.visited = append(t.visited, own.ID)
-	t.moving = cmp.Or(p.GetNext().GetMoving(), t.moving)
+	if err := t.takeOverMove(ctx, w.Guests[p.GetNext().GetMoving()]); err != nil {
+		return "", err
+	}
+
 	switch {
 	case stage.IsLater() && t.IsStored() && slices.ContainsFunc(p.GetSteps(), action.IsLong):
 		return "", t.storeStage(ctx, stage, p)
 	case stage.IsLater(), stage.Unattended && stage.GoalID == "":
 		return "", nil
-	case stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil):
-		stage.Approval = stage.Approved(p)
-		if err := t.storeStage(ctx, stage, p); err != nil || t.IsStored() {
-			return "", err
-		}
 	}
 
-	restoreGoesOn := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool {
+	remark, err := t.cancelGoals(ctx, stage, w, p)
+	if err == nil && stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil) {
+		stage.Approval = stage.Approved(p)
+		err = t.storeStage(ctx, stage, p)
+	}
+	return remark, err
+}
+
+// takeOverMove makes the request the owner of a guest whose move another request has begun.
+func (t *goalTracker) takeOverMove(ctx context.Context, rec records.Guest) error {
+	if !rec.IsStoppedForMove() || rec.Outage.Owner == t.id {
+		return nil
+	}
+	_, _, err := t.fleet.Store.Guests.Write(ctx, t.lock.Held(), records.TakeOverStop(rec.Name, t.id, t.fleet.Now()))
+	return err
+}
+
+// cancelGoals cancels the unfinished goals of the Spec that a person's command is about, or whose work it includes. It returns a remark that
+// names them.
+func (t *goalTracker) cancelGoals(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (remark string, err error) {
+	hasLongStep := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool {
 		return c.Action == homelabv1.Action_ACTION_RESTORE_VM || (c.IsLong() && w.Guests[c.Guest].IsStoppedForMove())
 	})
-	if own.Goal == nil || (own.Goal.RestoresVMs && restoreGoesOn) {
+
+	later := stage.AsGoal()
+	var cancelled []string
+	for _, g := range w.Specs.Own.Goals {
+		changesSpec := stage.StoresSpec(p) && plan.SpecDigest(stage.Spec) != g.SpecDigest
+		isIncluded := (changesSpec || g.IsSupersededBy(later, true)) && (!g.RestoresVMs || !hasLongStep)
+		if !isIncluded && !g.IsCancelledBy(later, guestsOwnedBy(g.ID, w.Guests)) {
+			continue
+		}
+
+		ended := goal.Next(*g, goal.Event{Kind: goal.Stop}, t.fleet.Now())
+		if err := t.fleet.Store.Goals.Put(ctx, t.lock.Held(), w.SpecID(), ended); err != nil {
+			return "", err
+		}
+		cancelled = append(cancelled, g.What)
+	}
+
+	if len(cancelled) == 0 {
 		return "", nil
 	}
-	replaced := goal.Next(*own.Goal, goal.Event{Kind: goal.Stop}, t.fleet.Now())
-	return "this run replaces the interrupted " + replaced.What, t.fleet.Store.Goals.Put(ctx, t.lock.Held(), own.ID, replaced)
+	return "this run cancels the unfinished " + human.Enumerate(cancelled), nil
+}
+
+// guestsOwnedBy returns the guests that a request has taken out of service.
+func guestsOwnedBy(id string, all map[string]records.Guest) (names []string) {
+	for name, rec := range all {
+		if rec.Outage.Owner == id {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // IsStored reports whether the goal has got a record.
 func (t *goalTracker) IsStored() bool { return t.stored != nil }
 
-// IsCancelled reports whether a pause, at any controller, has removed the goal's record. During long steps, another goal may replace it too.
+// IsCancelled reports whether a pause or another command, at any controller, has removed the goal's record.
 func (t *goalTracker) IsCancelled() (bool, error) {
 	if !t.IsStored() {
 		return false, nil
 	}
-	if !t.lock.wasReleased {
-		has, err := t.fleet.Store.Goals.Has(t.life, t.at)
-		return err == nil && !has, err
-	}
-
-	set, err := t.fleet.Specs(t.life)
-	if err != nil {
-		return false, err
-	}
-	return !slices.ContainsFunc(set.All, func(one *specs.Spec) bool { return one.Goal != nil && one.Goal.ID == t.stored.ID }), nil
+	has, err := t.fleet.Store.Goals.Has(t.life, t.at, t.stored.ID)
+	return err == nil && !has, err
 }
 
 // Advance stores and returns the stage that follows a run.
 func (t *goalTracker) Advance(res engine.Result) *request.Stage {
-	startsMoved := func(s *homelabv1.Step) bool {
-		return s.GetAction() == homelabv1.Action_ACTION_START && s.GetGuest() == t.moving
-	}
-	if slices.ContainsFunc(res.Succeeded, startsMoved) {
-		t.moving = ""
-	}
-
 	next := t.nextStage(res)
 	if next == nil {
 		t.last = &res
 		if res.Stopped != "" {
-			return nil
+			return t.rollBackStopped(res.Stage)
 		}
 		return t.rollBack(res.Stage, res.Stage.AsGoal().JudgeOutcome(res.Outcome))
 	}
@@ -144,17 +172,17 @@ func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage, p *ho
 	return err
 }
 
-// claimInterruptedGoal takes over the record of an interrupted goal, unless another run has ended or replaced it.
+// claimInterruptedGoal takes over the record of an interrupted goal, unless another run has ended it.
 func (t *goalTracker) claimInterruptedGoal(ctx context.Context, req request.Request) error {
 	set, err := t.fleet.Specs(ctx)
 	if err != nil {
 		return err
 	}
 	one := set.ByName(req.Spec.Name)
-	if one == nil || one.Goal == nil || !reflect.DeepEqual(one.Goal, req.Stored) {
+	if one == nil || !reflect.DeepEqual(one.Goal(req.GoalID), req.Stored) {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another run has cancelled this command")
 	}
-	t.stored = new(goal.Next(*one.Goal, goal.Event{Kind: goal.Start}, t.fleet.Now()))
+	t.stored = new(goal.Next(*req.Stored, goal.Event{Kind: goal.Start}, t.fleet.Now()))
 	t.at = one.ID
 	return t.fleet.Store.Goals.Replace(ctx, t.lock.Held(), t.at, t.at, *t.stored)
 }

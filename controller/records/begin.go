@@ -31,7 +31,7 @@ type StepInput struct {
 // interface, and the next run finishes what was interrupted.
 func (r *Run) RecordStepStart(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {
 	writes, err := r.writesBeforeStep(s, known, b)
-	return append(writes, r.recordPendingCommands(s, known)...), err
+	return slices.Concat(r.recordOutage(s, known, b.Now), writes, r.recordPendingCommands(s, known)), err
 }
 
 func (r *Run) writesBeforeStep(s *homelabv1.Step, known Lookup, b StepInput) ([]Write, error) {

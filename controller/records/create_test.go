@@ -43,7 +43,7 @@ func TestRecreationKeepsOrClearsEachFieldOfTheRecord(t *testing.T) {
 	cleared := strings.Fields(`MovedFrom HostKeys MachineID Image ImageSHA256 OwnNetworkData Joined SQLite ClusterDiscarded OlderCopy
 		TrackedSinceCreation Stale Unverified ClusterUnverified VerifyFailure ClusterVerifyFailure NodeName Role User EarlierNode
 		GuestSettings Packages AtAdoption DataDisks Mounts Disk ReadyAt SettledRestore Failures Attempts StoppedByHomelab Restarting
-		InterimStop StartFailure Deleted Removed LastSettings K3s K3sFiles NodeLabels NodeTaints Updating Installation BackAt`)
+		InterimStop Outage StartFailure Deleted Removed LastSettings K3s K3sFiles NodeLabels NodeTaints Updating Installation BackAt`)
 
 	var old Guest
 	before := reflect.ValueOf(&old).Elem()

@@ -65,6 +65,7 @@ func MarkRestored(guest string) Write {
 func MarkClusterDiscarded(rec *Guest) error {
 	rec.Joined = false
 	rec.ClusterDiscarded = true
+	rec.Outage = Outage{}
 	return nil
 }
 

@@ -125,6 +125,8 @@ type Guest struct {
 	Restarting bool `json:"restarting,omitempty"`
 	// InterimStop is true if the stop only prepared a host's reboot, a move or a deletion. It is valid only with StoppedByHomelab.
 	InterimStop bool `json:"interim,omitempty"`
+	// Outage is zero unless a request has stopped the guest or cordoned its Node for a while.
+	Outage Outage `json:"outage,omitzero"`
 	// StartFailure is why the last start has failed, in one line.
 	StartFailure string `json:"startFailure,omitempty"`
 	// Recreating is true from the start of a recreation until the guest is healthy.

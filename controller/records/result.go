@@ -276,6 +276,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, isNode boo
 		ready = !isNode
 	case homelabv1.Action_ACTION_START:
 		r.StoppedByHomelab = false
+		r.Outage.StoppedAt = time.Time{}
 		r.StartFailure = ""
 	case homelabv1.Action_ACTION_VERIFY:
 		r.Unverified = false

@@ -43,6 +43,8 @@ type Purpose struct {
 	Destroys  bool     // it destroys all guests
 	Removes   bool     // it takes a node out of the cluster
 	Reboots   bool     // it stops guests for their host's reboot
+	// Owner is the ID of the request. It is empty if no stop of the run may be undone by a start alone.
+	Owner string
 }
 
 // Run holds all that the effects of a run's steps on the records depend on. It does not change after NewRun.

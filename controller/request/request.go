@@ -56,6 +56,8 @@ type Request struct {
 	NewSpec string
 	// RenamesSpec is true if a person has confirmed that the Spec takes over the guests of one with another name.
 	RenamesSpec bool
+	// ID identifies the request while it runs. It is the GoalID, if there is one.
+	ID string
 	// GoalID, By and What go into the record of each run.
 	GoalID, By, What string
 	// Command is nil unless a person has asked for an update or a reboot.

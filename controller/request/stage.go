@@ -97,6 +97,8 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 		next.Then = req.Then[1:]
 		next.AllPhases = true
 		return next, p.GetDrain() != nil || req.Is(assess.OpUndrain, assess.OpTest, assess.OpBackUp)
+	case req.Is(assess.OpReturn): // the copy of a move is started once it has been taken back
+		return next, slices.ContainsFunc(p.GetSteps(), action.IsOfMove)
 	case req.Is(assess.OpTakeBack):
 		next.Options.Op = nil
 		next.AllPhases = true

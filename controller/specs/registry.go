@@ -41,7 +41,7 @@ func (r *Registry) Read(ctx context.Context, table store.SpecTable, log *slog.Lo
 		if err != nil {
 			return nil, err
 		}
-		one.Goal = stored.Goals[one.ID]
+		one.Goals = stored.Goals[one.ID]
 		one.FailedGoals = stored.FailedGoals[one.ID]
 		all = append(all, one)
 	}

@@ -34,8 +34,8 @@ type Spec struct {
 	// SetAside is true if an earlier release kept only its name, its guests, and the Endpoint that its servers share.
 	SetAside bool
 	Endpoint string
-	// Goal is its unfinished goal, or nil.
-	Goal *goal.Goal
+	// Goals are its unfinished goals.
+	Goals []*goal.Goal
 	// FailedGoals block only update windows. The latest comes last.
 	FailedGoals []goal.Goal
 }
@@ -50,15 +50,33 @@ func (s *Spec) Temporary() bool { return s.Name == spec.SelftestName }
 func (s *Spec) Guests() []string { return slices.Concat(s.DroppedGuests, s.listedGuests()) }
 
 // HasUnfinishedWork reports whether a goal or a restore has not ended.
-func (s *Spec) HasUnfinishedWork() bool { return s.Goal != nil || s.DiscardedFor != "" }
+func (s *Spec) HasUnfinishedWork() bool { return len(s.Goals) > 0 || s.DiscardedFor != "" }
+
+// GoalIDs returns the IDs of the unfinished goals.
+func (s *Spec) GoalIDs() (ids []string) {
+	for _, g := range s.Goals {
+		ids = append(ids, g.ID)
+	}
+	return ids
+}
+
+// Goal returns the unfinished goal with an ID, or nil.
+func (s *Spec) Goal(id string) *goal.Goal {
+	if i := slices.Index(s.GoalIDs(), id); i >= 0 {
+		return s.Goals[i]
+	}
+	return nil
+}
 
 // RestoringSnapshot returns the snapshot of a restore that has not got past its first phase, or "". s may be nil.
 func (s *Spec) RestoringSnapshot() string {
-	switch {
-	case s == nil:
+	if s == nil {
 		return ""
-	case s.Goal != nil && s.Goal.Operation.Is(assess.OpRestore):
-		return s.Goal.Operation.Snapshot.GetName()
+	}
+	for _, g := range s.Goals {
+		if g.Operation.Is(assess.OpRestore) {
+			return g.Operation.Snapshot.GetName()
+		}
 	}
 	return s.DiscardedFor
 }
@@ -242,13 +260,17 @@ func (s *Spec) MayHeal() bool {
 	if s.Complete == nil || s.Complete.Heal != spec.HealAuto || s.Recovered || s.DiscardedFor != "" {
 		return false
 	}
-	return s.Goal == nil || s.Goal.RestoresVMs || (s.Goal.IsMaintenance() && s.Goal.State == goal.Waiting)
+	return !slices.ContainsFunc(s.Goals, func(g *goal.Goal) bool {
+		return !g.RestoresVMs && (!g.IsMaintenance() || g.State != goal.Waiting)
+	})
 }
 
 // HostInMaintenance returns the host that an unfinished update or reboot has reached, or "".
 func (s *Spec) HostInMaintenance() string {
-	if s.Goal == nil || !s.Goal.IsMaintenance() {
-		return ""
+	for _, g := range s.Goals {
+		if g.IsMaintenance() && g.Operation.Host != "" {
+			return g.Operation.Host
+		}
 	}
-	return s.Goal.Operation.Host
+	return ""
 }

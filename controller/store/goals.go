@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	goalKind        = "goal"
+	goalKind        = "requests"
 	failedGoalsKind = "failed-goals"
 )
 
-// GoalTable holds the unfinished goal of each Spec, and its failed ones. SpecTable.All reads them.
+// GoalTable holds the unfinished goals, each in its own record, and the failed goals of each Spec. SpecTable.All reads them.
 type GoalTable struct{ db *db }
 
-// Put stores a Spec's goal, or removes it if it has ended. It returns ErrInvalid for one that is too large.
+// Put stores a goal of a Spec, or removes it if it has ended. It returns ErrInvalid for one that is too large.
 func (t GoalTable) Put(ctx context.Context, lock *Lock, id SpecID, g goal.Goal) error {
 	op, err := t.writeOp(id, g)
 	if err != nil {
@@ -37,7 +37,7 @@ func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g g
 	if err != nil {
 		return err
 	}
-	key := t.db.key(from.key(goalKind))
+	key := t.db.key(goalKey(from, g.ID))
 	ops := []clientv3.Op{write}
 	if from != to {
 		ops = append(ops, clientv3.OpDelete(key))
@@ -46,10 +46,10 @@ func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g g
 	return t.db.commitLocked(ctx, lock, "write goal", clientv3.OpTxn([]clientv3.Cmp{exists}, ops, nil))
 }
 
-// ApplyEvent lets an event happen to a Spec's goal, if that still has goalID. It needs no lock, and returns the goal if its state has changed.
+// ApplyEvent lets an event happen to a goal, if that is still stored. It needs no lock, and returns the goal if its state has changed.
 func (t GoalTable) ApplyEvent(ctx context.Context, id SpecID, goalID string, e goal.Event, now time.Time) (after goal.Goal, changed bool, err error) {
 	for range changeAttempts {
-		old, err := t.db.get(ctx, id.key(goalKind))
+		old, err := t.db.get(ctx, goalKey(id, goalID))
 		if err != nil {
 			return after, false, err
 		}
@@ -84,15 +84,15 @@ func (t GoalTable) ChangeFailed(ctx context.Context, id SpecID, change func([]go
 	return err
 }
 
-// Has reports whether a Spec has an unfinished goal.
-func (t GoalTable) Has(ctx context.Context, id SpecID) (bool, error) {
-	found, _, err := t.db.listTogether(ctx, "goal", t.db.getOp(id.key(goalKind), clientv3.WithKeysOnly()))
+// Has reports whether a goal is stored.
+func (t GoalTable) Has(ctx context.Context, id SpecID, goalID string) (bool, error) {
+	found, _, err := t.db.listTogether(ctx, "goal", t.db.getOp(goalKey(id, goalID), clientv3.WithKeysOnly()))
 	return len(found) > 0, err
 }
 
 func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
 	if g.State.HasEnded() {
-		return t.db.delete(id.key(goalKind)), nil
+		return t.db.delete(goalKey(id, g.ID)), nil
 	}
 	data, err := json.Marshal(g)
 	switch {
@@ -101,10 +101,19 @@ func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
 	case len(data) > maxTxnBytes:
 		return clientv3.Op{}, errdefs.Errorf(errdefs.ErrInvalid, "store: the goal has too many steps")
 	}
-	return t.db.put(id.key(goalKind), data), nil
+	return t.db.put(goalKey(id, g.ID), data), nil
+}
+
+func goalKey(id SpecID, goalID string) string { return id.prefix(goalKind) + goalID }
+
+// specOfGoalKey is the inverse of goalKey.
+func specOfGoalKey(key string) SpecID {
+	folder, _, _ := strings.Cut(key, "/")
+	_, id, _ := strings.Cut(folder, ".")
+	return SpecID(id)
 }
 
 func isGoalKey(key string) bool {
 	kind, _, _ := strings.Cut(key, "/")
-	return kind == goalKind || kind == failedGoalsKind
+	return strings.HasPrefix(kind, goalKind) || kind == failedGoalsKind || kind == goalSlotKind
 }

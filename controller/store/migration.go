@@ -33,7 +33,7 @@ func (d *db) migrate(ctx context.Context) error {
 
 	m := &migration{db: d, specs: newSpecTable(d)}
 	for _, step := range []func(context.Context) error{
-		d.copySetAside, m.redactRecords, m.redactRuns, m.renameSnapshotRuns, m.dropExcusedWorkloads, m.moveWindowFailures, m.copyRebootDeadlines,
+		d.copySetAside, m.redactRecords, m.redactRuns, m.renameSnapshotRuns, m.dropExcusedWorkloads, m.moveWindowFailures, m.copyRebootDeadlines, m.moveGoals,
 	} {
 		if err := step(ctx); err != nil {
 			return fmt.Errorf("migrate the store: %w", err)

@@ -76,7 +76,7 @@ func (m *migration) moveWindowFailure(ctx context.Context, window value, run int
 
 // copyRebootDeadlines gives a rebooting host its deadline. Earlier releases stored that only in the goal.
 func (m *migration) copyRebootDeadlines(ctx context.Context) error {
-	values, _, err := m.db.list(ctx, goalKind)
+	values, _, err := m.db.list(ctx, goalSlotKind)
 	if err != nil {
 		return err
 	}

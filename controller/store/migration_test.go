@@ -196,3 +196,35 @@ func TestMigrationKeepsAConcurrentWrite(t *testing.T) {
 	expect.NoError(t, "convert", m.convert(t.Context(), outdated, convertJSON(redactGuest)))
 	expect.Contains(t, textOf(t, s, "guests/app"), `"vmid":2`, "a verify command has failed")
 }
+
+func TestGoalsGetTheirOwnRecordsAndOwnOnlyTheirTemporaryStops(t *testing.T) {
+	const text = `{apiVersion: homelab/v1, name: home, defaults: {sshKeys: [id.pub]}, guests: {moving: {}, parked: {}}}`
+	const moving = `{"name":"moving","resting":true,"interim":true,"move":{"id":"m"}}`
+	for name, tc := range map[string]struct{ goal, owner string }{
+		"an open goal":  {`{"id":"G","what":"apply","since":"2026-11-22T12:00:00Z","state":"running"}`, "G"},
+		"no goal":       {"", ""},
+		"a new cluster": {`{"id":"G","operation":{"kind":"forget-cluster"}}`, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			old := map[string]string{
+				"spec": jsonOf(t, Spec{File: "homelab.yaml", Text: []byte(text)}), "guests/moving": moving, "guests/parked": `{"name":"parked","resting":true}`,
+				"goal/other": `{"id":"H"}`,
+			}
+			if tc.goal != "" {
+				old["goal"] = tc.goal
+			}
+			s := migrated(t, old)
+
+			expect.Equal(t, "the slot", textOf(t, s, "goal"), "")
+			expect.Equal(t, "the record", textOf(t, s, "requests/G"), tc.goal)
+			specs, err := s.Specs.All(t.Context())
+			expect.NoError(t, "read the Specs", err)
+			expect.Equal(t, "the goal of another Spec", specs.Goals["other"][0].ID, "H")
+
+			guests, err := s.Guests.All(t.Context())
+			expect.NoError(t, "read the guests", err)
+			expect.Equal(t, "owner of the moving guest", guests["moving"].Outage.Owner, tc.owner)
+			expect.Equal(t, "owner of a person's stop", guests["parked"].Outage.Owner, "")
+		})
+	}
+}

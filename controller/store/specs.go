@@ -45,7 +45,8 @@ type Specs struct {
 	Applied []Spec
 	// SetAside is by name.
 	SetAside map[string]SetAsideSpec
-	Goals    map[SpecID]*goal.Goal
+	// Goals are the unfinished ones, the oldest stage first.
+	Goals map[SpecID][]*goal.Goal
 	// FailedGoals are in the order of their failures.
 	FailedGoals map[SpecID][]goal.Goal
 	Default     Default
@@ -69,7 +70,7 @@ func (t SpecTable) All(ctx context.Context) (Specs, error) {
 		t.db.getOp("spec"), t.db.getOp("spec/", clientv3.WithPrefix()), t.db.getOp(setAsidePrefix, clientv3.WithPrefix()),
 		t.db.getOp(defaultSpecKey, clientv3.WithPrefix()), t.db.getOp(goalKind, clientv3.WithPrefix()), t.db.getOp(failedGoalsKind, clientv3.WithPrefix()))
 
-	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID]*goal.Goal{}, FailedGoals: map[SpecID][]goal.Goal{}}
+	all := Specs{ReadAt: rev, SetAside: map[string]SetAsideSpec{}, Goals: map[SpecID][]*goal.Goal{}, FailedGoals: map[SpecID][]goal.Goal{}}
 	for _, v := range values {
 		all.Revision += fmt.Sprint(v.key, v.rev, " ")
 		switch name, aside := strings.CutPrefix(v.key, setAsidePrefix); {
@@ -80,7 +81,7 @@ func (t SpecTable) All(ctx context.Context) (Specs, error) {
 		case strings.HasPrefix(v.key, failedGoalsKind):
 			all.FailedGoals[idOf(v.key)], err = decode[[]goal.Goal](v)
 		case isGoalKey(v.key):
-			all.Goals[idOf(v.key)], err = decode[*goal.Goal](v)
+			err = all.addGoal(v)
 		case aside:
 			all.SetAside[name], err = decode[SetAsideSpec](v)
 		default:
@@ -93,6 +94,14 @@ func (t SpecTable) All(ctx context.Context) (Specs, error) {
 		}
 	}
 	return all, err
+}
+
+func (all *Specs) addGoal(v value) error {
+	g, err := decode[goal.Goal](v)
+	id := specOfGoalKey(v.key)
+	all.Goals[id] = append(all.Goals[id], &g)
+	slices.SortStableFunc(all.Goals[id], func(a, b *goal.Goal) int { return a.Since.Compare(b.Since) })
+	return err
 }
 
 func (t SpecTable) decodeSpec(ctx context.Context, v value, rev int64) (Spec, error) {
@@ -137,10 +146,10 @@ func (t SpecTable) put(ctx context.Context, lock *Lock, spec Spec, more ...clien
 // Delete removes a Spec with all its own records. Those of its guests stay.
 func (t SpecTable) Delete(ctx context.Context, lock *Lock, id SpecID) error {
 	ops := []clientv3.Op{t.db.delete(setAsidePrefix + string(id))}
-	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, goalKind, failedGoalsKind, windowKind, workloadsKind, volumesKind, checkKind} {
+	for _, kind := range []string{"spec", "cluster", "snapshots", unmanagedKind, failedGoalsKind, windowKind, workloadsKind, volumesKind, checkKind} {
 		ops = append(ops, t.db.delete(id.key(kind)))
 	}
-	for _, kind := range []string{specParts, "images"} {
+	for _, kind := range []string{specParts, "images", goalKind} {
 		ops = append(ops, t.db.delete(id.prefix(kind), clientv3.WithPrefix()))
 	}
 	return t.db.commitLocked(ctx, lock, "forget spec", ops...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"path"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -142,8 +143,10 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 	}
 
 	for _, v := range views {
-		if g := v.spec.Goal; runs.run != 0 && g != nil && g.State == goal.Running && g.IsMaintenance() {
-			facts.Maintained = g.Operation.Host
+		for _, g := range v.spec.Goals {
+			if runs.run != 0 && g.State == goal.Running && g.IsMaintenance() {
+				facts.Maintained = g.Operation.Host
+			}
 		}
 		if v.spec.Complete != nil {
 			facts.Specs = append(facts.Specs, w.factsOf(set, v, runs))
@@ -182,8 +185,9 @@ func (w *Watcher) factsOf(set *specs.Set, v view, runs activity) status.Spec {
 	}
 
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)
-	if restores := runs.unlockedRun != 0 && v.spec.Goal != nil && v.spec.Goal.RestoresVMs; runs.run == 0 && !restores {
-		s.State.Goal = w.reconciler.GoalStatus(v.spec)
+	isInterrupted := func(g *goal.Goal) bool { return runs.run == 0 && (runs.unlockedRun == 0 || !g.RestoresVMs) }
+	if i := slices.IndexFunc(v.spec.Goals, isInterrupted); i >= 0 {
+		s.State.Goal = w.reconciler.GoalStatus(v.spec.Goals[i])
 	}
 	return s
 }

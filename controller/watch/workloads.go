@@ -44,7 +44,7 @@ func (w *Watcher) addWorkloads(ctx context.Context, v *view, probeGuests bool) (
 		return nil
 	}
 	v.state.Pods = resp.GetFindings()
-	if v.spec.Goal != nil {
+	if len(v.spec.Goals) > 0 {
 		return nil
 	}
 

@@ -136,6 +136,11 @@ func (o *opener) reportMigration(before, after keyValues) {
 			expect.Contains(o.t, string(before[key]), command) // any other event must stay as it is
 		}
 
+		if bytes.Equal(before["goal"], after[key]) {
+			o.printf("moved goal to %s", key)
+			continue
+		}
+
 		var compact bytes.Buffer // protojson varies its spaces
 		check(o.t, json.Compact(&compact, after[key]))
 		o.printf("migrated %s %s", key, &compact)
@@ -152,7 +157,7 @@ func (o *opener) reportRecords(s *store.Store) map[string]records.Guest {
 		check(o.t, err)
 		o.printf("Spec %s: guests %v, complete %t, set aside %t, first server %q", one.Name, slices.Sorted(slices.Values(one.Guests())),
 			one.Complete != nil, one.SetAside, record.GetFirstGuest())
-		if g := one.Goal; g != nil {
+		for _, g := range one.Goals {
 			o.printf("goal of %s: %q by %s, %d more phases, confirmed %t", one.Name, g.What, g.By, len(g.Stages), g.Confirmed != nil)
 		}
 	}

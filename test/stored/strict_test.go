@@ -49,7 +49,7 @@ var decoders = map[string]func([]byte) error{
 	"failed-goals":         strictJSON[[]goal.Goal],
 	"format":               strictJSON[int64],
 	"generations":          strictJSON[int32],
-	"goal":                 strictJSON[goal.Goal],
+	"requests":             strictJSON[goal.Goal],
 	"guests":               strictJSON[records.Guest],
 	"history":              strictJSON[assess.History],
 	"hosts":                strictJSON[store.Host],

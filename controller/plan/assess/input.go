@@ -58,6 +58,8 @@ type Desired struct {
 	// that do not answer.
 	LastVMIDs map[string][]int32
 	Paused    string // why all changes are paused; empty if they are not
+	// OpenRequests are the IDs of the Spec's unfinished goals.
+	OpenRequests []string
 	// Claims are those of the other active runs.
 	Claims []records.GuestClaim
 	// Drained are the hosts that a person drained, by name.

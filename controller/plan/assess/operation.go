@@ -113,6 +113,8 @@ type Operation struct {
 	Finishes bool `json:"finishes,omitempty"`
 	// All makes OpDestroy keep nothing: no system disk, template, image or snippet.
 	All bool `json:"all,omitempty"`
+	// Owner makes OpReturn bring back what that request has taken out of service. With Everyone, it does so for all ended requests.
+	Owner string `json:"-"`
 	// OldHardware has, for OpReturn, the settings with which a guest had run before its start has failed.
 	OldHardware map[string]*homelabv1.Hardware `json:"-"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.

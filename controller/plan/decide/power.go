@@ -133,8 +133,8 @@ func startGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 // stopGuest stops a guest. It only warns of what that means for the cluster.
 func stopGuest(p *planner, g *assess.Guest) blocker.Reason {
-	leftOffByRun := g.Record.Lifecycle().Stop.IsRecorded() && !g.Record.IsStoppedOnRequest() // the step records the person's wish
-	if g.Situation == assess.Stopped && !leftOffByRun {
+	leftOffByRun := g.Record.Lifecycle().Stop.IsRecorded() && !g.Record.IsStoppedOnRequest()
+	if g.Situation == assess.Stopped && !leftOffByRun && g.Record.Outage.Owner == "" { // otherwise the step records the person's wish
 		return blocker.Reason{}
 	}
 	if !g.Want.IsStandby() && g.SpecEntry != nil {
@@ -161,7 +161,7 @@ func stopAll(p *planner) {
 	for _, g := range p.guests {
 		reason := g.Blocked
 		switch {
-		case g.Situation == assess.Stopped, g.Situation == assess.Absent, g.Situation == assess.HalfBuilt:
+		case g.Situation == assess.Stopped && g.Record.Outage.Owner == "", g.Situation == assess.Absent, g.Situation == assess.HalfBuilt:
 			continue
 		case !g.HostInService(), g.Host.Drained && g.Host.Obs == nil:
 			continue

@@ -9,10 +9,16 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // returnToService brings back the guests that a run has stopped, or whose k3s it has stopped.
 func returnToService(p *planner, op assess.Operation) {
+	if op.Owner != "" || op.Everyone && len(op.Guests) == 0 {
+		returnOwedGuests(p, op)
+		return
+	}
+
 	var guests []*assess.Guest
 	for _, name := range op.NamedGuests() {
 		switch g := p.Guest(name); {
@@ -28,6 +34,43 @@ func returnToService(p *planner, op assess.Operation) {
 		}
 	}
 	returnGuests(p, guests)
+}
+
+// returnOwedGuests undoes the stops and cordons of requests that have ended. It does not wait for a guest that it has not started.
+func returnOwedGuests(p *planner, op assess.Operation) {
+	owed := xslices.Filter(p.Guests, func(g *assess.Guest) bool {
+		hasEnded := op.Everyone && p.HasDeadOwner(g) || op.Owner != "" && g.Record.Outage.Owner == op.Owner
+		return hasEnded && p.OwesReturn(g)
+	})
+
+	var down []*assess.Guest
+	for _, g := range owed {
+		isK3sStopped := !g.Record.Outage.StoppedAt.IsZero() && g.K3sDeadAndUntried()
+		switch {
+		case p.HasRetiredOriginal(g):
+			if reason := takeBackCopy(p, g); reason.Blocks() {
+				p.block(g, Start, reason)
+			}
+		case g.Blocked.Blocks() || g.VM == nil:
+			p.block(g, Start, cmp.Or(g.Blocked, explainNoVM()))
+		case g.Situation != assess.Stopped && !isK3sStopped:
+		case hasLeftCluster(p, g):
+			p.block(g, Start, blocker.Refused("the node is no longer in the cluster"))
+		default:
+			down = append(down, g)
+		}
+	}
+	returnGuests(p, down)
+
+	for _, g := range owed {
+		switch {
+		case p.isBlocked(g), p.has(g, Reclaim):
+		case p.endsWithJoin(g), fact.IsYes(p.Node(g).GetReady()) && !p.actsOn(g):
+			uncordonLeftover(p, g, Uncordon)
+		case g.Record.Cordoned && (p.Node(g) == nil || p.HasOwnCordon(g)):
+			p.block(g, Uncordon, blocker.Skipped("the node stays cordoned until it is Ready"))
+		}
+	}
 }
 
 // revertSettings gives a VM that has not started its old hardware back. old may be nil.

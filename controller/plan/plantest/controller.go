@@ -69,7 +69,7 @@ func (w *World) observeAndRecord(last *spec.Spec) assess.Observed {
 // BeginRun begins the run of a plan. RunStep then runs its steps.
 func (w *World) BeginRun(p *homelabv1.Plan) {
 	w.dropUnusedRestore()
-	w.run = plan.RunOf(assess.Desired{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Observed(), p)
+	w.run = plan.RunOf(assess.Desired{Fleet: Fleet, Spec: w.Spec, Operation: w.op}, w.Observed(), p, "")
 	w.started = map[string]bool{}
 	w.pauses = (w.op.Is(assess.OpStop) && w.op.Everyone) || slices.ContainsFunc(p.GetNotes(), func(n *homelabv1.Note) bool {
 		return n.GetKind() == homelabv1.NoteKind_NOTE_KIND_WARNING && strings.Contains(n.GetText(), "Kubernetes API is unavailable")
