@@ -57,6 +57,7 @@ func ClearFailures(guest string) Write {
 func MarkRestored(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Stale = true
+		rec.Outage = Outage{}
 		rec.TrackedSinceCreation = rec.TrackedSinceCreation && !rec.IsBeforeFirstBoot()
 	})
 }
