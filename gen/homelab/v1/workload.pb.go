@@ -1477,6 +1477,97 @@ func (x *AddOnFault) GetGrace() *durationpb.Duration {
 	return nil
 }
 
+// HelmChart is a chart that k3s installs, as it is in the cluster.
+type HelmChart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace of the object.
+	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The name of the object, and of its release.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Whether it names one exact version.
+	Pinned bool `protobuf:"varint,3,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// Whether k3s uninstalls it after a failure.
+	Uninstalls bool `protobuf:"varint,4,opt,name=uninstalls,proto3" json:"uninstalls,omitempty"`
+	// Whether its release has a PersistentVolumeClaim, which an uninstall deletes.
+	HasClaims bool `protobuf:"varint,5,opt,name=has_claims,json=hasClaims,proto3" json:"has_claims,omitempty"`
+	// The version that is deployed; empty if that is unknown, or if the chart is pinned.
+	InstalledVersion string `protobuf:"bytes,6,opt,name=installed_version,json=installedVersion,proto3" json:"installed_version,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *HelmChart) Reset() {
+	*x = HelmChart{}
+	mi := &file_homelab_v1_workload_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HelmChart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HelmChart) ProtoMessage() {}
+
+func (x *HelmChart) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_workload_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HelmChart.ProtoReflect.Descriptor instead.
+func (*HelmChart) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_workload_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *HelmChart) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *HelmChart) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *HelmChart) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *HelmChart) GetUninstalls() bool {
+	if x != nil {
+		return x.Uninstalls
+	}
+	return false
+}
+
+func (x *HelmChart) GetHasClaims() bool {
+	if x != nil {
+		return x.HasClaims
+	}
+	return false
+}
+
+func (x *HelmChart) GetInstalledVersion() string {
+	if x != nil {
+		return x.InstalledVersion
+	}
+	return ""
+}
+
 var File_homelab_v1_workload_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_workload_proto_rawDesc = "" +
@@ -1587,7 +1678,17 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12/\n" +
-	"\x05grace\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05grace*}\n" +
+	"\x05grace\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05grace\"\xc1\x01\n" +
+	"\tHelmChart\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06pinned\x18\x03 \x01(\bR\x06pinned\x12\x1e\n" +
+	"\n" +
+	"uninstalls\x18\x04 \x01(\bR\n" +
+	"uninstalls\x12\x1d\n" +
+	"\n" +
+	"has_claims\x18\x05 \x01(\bR\thasClaims\x12+\n" +
+	"\x11installed_version\x18\x06 \x01(\tR\x10installedVersion*}\n" +
 	"\bRecovery\x12\x18\n" +
 	"\x14RECOVERY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rRECOVERY_BACK\x10\x01\x12\x15\n" +
@@ -1621,7 +1722,7 @@ func file_homelab_v1_workload_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_workload_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_homelab_v1_workload_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_homelab_v1_workload_proto_goTypes = []any{
 	(Recovery)(0),               // 0: homelab.v1.Recovery
 	(DownCause)(0),              // 1: homelab.v1.DownCause
@@ -1641,7 +1742,8 @@ var file_homelab_v1_workload_proto_goTypes = []any{
 	(*StuckPods)(nil),           // 15: homelab.v1.StuckPods
 	(*Application)(nil),         // 16: homelab.v1.Application
 	(*AddOnFault)(nil),          // 17: homelab.v1.AddOnFault
-	(*durationpb.Duration)(nil), // 18: google.protobuf.Duration
+	(*HelmChart)(nil),           // 18: homelab.v1.HelmChart
+	(*durationpb.Duration)(nil), // 19: google.protobuf.Duration
 }
 var file_homelab_v1_workload_proto_depIdxs = []int32{
 	3,  // 0: homelab.v1.WorkloadState.workload:type_name -> homelab.v1.Workload
@@ -1657,7 +1759,7 @@ var file_homelab_v1_workload_proto_depIdxs = []int32{
 	10, // 10: homelab.v1.Impact.host_paths:type_name -> homelab.v1.HostPathData
 	15, // 11: homelab.v1.PodFindings.stuck:type_name -> homelab.v1.StuckPods
 	2,  // 12: homelab.v1.AddOnFault.kind:type_name -> homelab.v1.AddOnFaultKind
-	18, // 13: homelab.v1.AddOnFault.grace:type_name -> google.protobuf.Duration
+	19, // 13: homelab.v1.AddOnFault.grace:type_name -> google.protobuf.Duration
 	14, // [14:14] is the sub-list for method output_type
 	14, // [14:14] is the sub-list for method input_type
 	14, // [14:14] is the sub-list for extension type_name
@@ -1676,7 +1778,7 @@ func file_homelab_v1_workload_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_workload_proto_rawDesc), len(file_homelab_v1_workload_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3862,7 +3862,9 @@ type CheckClusterRequest struct {
 	// Whether to list the hostPaths with data and the replicated workloads, which reads all pods.
 	HostPaths bool `protobuf:"varint,4,opt,name=host_paths,json=hostPaths,proto3" json:"host_paths,omitempty"`
 	// Whether to list the applications, which are the Deployments and StatefulSets other than the components.
-	Applications  bool `protobuf:"varint,1101,opt,name=applications,proto3" json:"applications,omitempty"`
+	Applications bool `protobuf:"varint,1101,opt,name=applications,proto3" json:"applications,omitempty"`
+	// Whether to list the HelmCharts that come from a repository.
+	Charts        bool `protobuf:"varint,5,opt,name=charts,proto3" json:"charts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3932,6 +3934,13 @@ func (x *CheckClusterRequest) GetApplications() bool {
 	return false
 }
 
+func (x *CheckClusterRequest) GetCharts() bool {
+	if x != nil {
+		return x.Charts
+	}
+	return false
+}
+
 // CheckClusterResponse has what was asked for.
 type CheckClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3944,7 +3953,9 @@ type CheckClusterResponse struct {
 	// The workloads (namespace/name) of operators that have several pods with claims.
 	Replicated []string `protobuf:"bytes,4,rep,name=replicated,proto3" json:"replicated,omitempty"`
 	// The applications, by name.
-	Applications  []*v1.Application `protobuf:"bytes,1101,rep,name=applications,proto3" json:"applications,omitempty"`
+	Applications []*v1.Application `protobuf:"bytes,1101,rep,name=applications,proto3" json:"applications,omitempty"`
+	// The HelmCharts that come from a repository.
+	Charts        []*v1.HelmChart `protobuf:"bytes,5,rep,name=charts,proto3" json:"charts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4010,6 +4021,13 @@ func (x *CheckClusterResponse) GetReplicated() []string {
 func (x *CheckClusterResponse) GetApplications() []*v1.Application {
 	if x != nil {
 		return x.Applications
+	}
+	return nil
+}
+
+func (x *CheckClusterResponse) GetCharts() []*v1.HelmChart {
+	if x != nil {
+		return x.Charts
 	}
 	return nil
 }
@@ -4788,7 +4806,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"neighbours\x18\x03 \x01(\v2\x1a.homelab.v1.HostInspectionR\n" +
 	"neighbours\x12%\n" +
-	"\x0earchived_vmids\x18\x04 \x03(\x05R\rarchivedVmids\"\xfb\x01\n" +
+	"\x0earchived_vmids\x18\x04 \x03(\x05R\rarchivedVmids\"\x93\x02\n" +
 	"\x13CheckClusterRequest\x12/\n" +
 	"\athrough\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12\x1e\n" +
 	"\n" +
@@ -4797,7 +4815,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x16manifest_errors_within\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x14manifestErrorsWithin\x12\x1d\n" +
 	"\n" +
 	"host_paths\x18\x04 \x01(\bR\thostPaths\x12#\n" +
-	"\fapplications\x18\xcd\b \x01(\bR\fapplications\"\x8a\x02\n" +
+	"\fapplications\x18\xcd\b \x01(\bR\fapplications\x12\x16\n" +
+	"\x06charts\x18\x05 \x01(\bR\x06charts\"\xb9\x02\n" +
 	"\x14CheckClusterResponse\x12.\n" +
 	"\x06faults\x18\x01 \x03(\v2\x16.homelab.v1.AddOnFaultR\x06faults\x12+\n" +
 	"\x11pending_manifests\x18\x02 \x03(\tR\x10pendingManifests\x127\n" +
@@ -4806,7 +4825,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"replicated\x18\x04 \x03(\tR\n" +
 	"replicated\x12<\n" +
-	"\fapplications\x18\xcd\b \x03(\v2\x17.homelab.v1.ApplicationR\fapplications\"\x15\n" +
+	"\fapplications\x18\xcd\b \x03(\v2\x17.homelab.v1.ApplicationR\fapplications\x12-\n" +
+	"\x06charts\x18\x05 \x03(\v2\x15.homelab.v1.HelmChartR\x06charts\"\x15\n" +
 	"\x13DescribeHostRequest\"B\n" +
 	"\x14DescribeHostResponse\x12*\n" +
 	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts\"\x83\x01\n" +
@@ -4992,15 +5012,16 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*v1.AddOnFault)(nil),           // 101: homelab.v1.AddOnFault
 	(*v1.HostPathData)(nil),         // 102: homelab.v1.HostPathData
 	(*v1.Application)(nil),          // 103: homelab.v1.Application
-	(*v1.Evidence)(nil),             // 104: homelab.v1.Evidence
-	(*v1.FileRestore)(nil),          // 105: homelab.v1.FileRestore
-	(*v1.ClaimUser)(nil),            // 106: homelab.v1.ClaimUser
-	(*v1.VolumeContent)(nil),        // 107: homelab.v1.VolumeContent
-	(*v1.Packages)(nil),             // 108: homelab.v1.Packages
-	(*SearchFileListsRequest)(nil),  // 109: homelab.agent.v1.SearchFileListsRequest
-	(*PruneFileListsRequest)(nil),   // 110: homelab.agent.v1.PruneFileListsRequest
-	(*SearchFileListsResponse)(nil), // 111: homelab.agent.v1.SearchFileListsResponse
-	(*PruneFileListsResponse)(nil),  // 112: homelab.agent.v1.PruneFileListsResponse
+	(*v1.HelmChart)(nil),            // 104: homelab.v1.HelmChart
+	(*v1.Evidence)(nil),             // 105: homelab.v1.Evidence
+	(*v1.FileRestore)(nil),          // 106: homelab.v1.FileRestore
+	(*v1.ClaimUser)(nil),            // 107: homelab.v1.ClaimUser
+	(*v1.VolumeContent)(nil),        // 108: homelab.v1.VolumeContent
+	(*v1.Packages)(nil),             // 109: homelab.v1.Packages
+	(*SearchFileListsRequest)(nil),  // 110: homelab.agent.v1.SearchFileListsRequest
+	(*PruneFileListsRequest)(nil),   // 111: homelab.agent.v1.PruneFileListsRequest
+	(*SearchFileListsResponse)(nil), // 112: homelab.agent.v1.SearchFileListsResponse
+	(*PruneFileListsResponse)(nil),  // 113: homelab.agent.v1.PruneFileListsResponse
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	69,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
@@ -5081,83 +5102,84 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	101, // 75: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
 	102, // 76: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
 	103, // 77: homelab.agent.v1.CheckClusterResponse.applications:type_name -> homelab.v1.Application
-	104, // 78: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	69,  // 79: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
-	105, // 80: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
-	106, // 81: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
-	69,  // 82: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
-	105, // 83: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
-	87,  // 84: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
-	107, // 85: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
-	108, // 86: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	90,  // 87: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	2,   // 88: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
-	8,   // 89: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
-	6,   // 90: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
-	14,  // 91: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
-	16,  // 92: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
-	19,  // 93: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
-	4,   // 94: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
-	50,  // 95: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
-	54,  // 96: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
-	56,  // 97: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
-	52,  // 98: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	109, // 99: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
-	110, // 100: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
-	64,  // 101: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
-	58,  // 102: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
-	60,  // 103: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
-	62,  // 104: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
-	37,  // 105: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
-	21,  // 106: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	27,  // 107: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	33,  // 108: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	35,  // 109: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	29,  // 110: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	39,  // 111: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	41,  // 112: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	43,  // 113: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	23,  // 114: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	25,  // 115: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	45,  // 116: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	48,  // 117: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	31,  // 118: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,   // 119: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13,  // 120: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,   // 121: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15,  // 122: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17,  // 123: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	20,  // 124: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,   // 125: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	51,  // 126: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	55,  // 127: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	57,  // 128: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
-	53,  // 129: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	111, // 130: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
-	112, // 131: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
-	65,  // 132: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
-	59,  // 133: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
-	61,  // 134: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
-	63,  // 135: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
-	38,  // 136: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
-	22,  // 137: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	28,  // 138: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	34,  // 139: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	36,  // 140: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	30,  // 141: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	40,  // 142: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	42,  // 143: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	44,  // 144: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	24,  // 145: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	26,  // 146: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	46,  // 147: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	49,  // 148: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	32,  // 149: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	119, // [119:150] is the sub-list for method output_type
-	88,  // [88:119] is the sub-list for method input_type
-	88,  // [88:88] is the sub-list for extension type_name
-	88,  // [88:88] is the sub-list for extension extendee
-	0,   // [0:88] is the sub-list for field type_name
+	104, // 78: homelab.agent.v1.CheckClusterResponse.charts:type_name -> homelab.v1.HelmChart
+	105, // 79: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	69,  // 80: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
+	106, // 81: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
+	107, // 82: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
+	69,  // 83: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
+	106, // 84: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
+	87,  // 85: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
+	108, // 86: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
+	109, // 87: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	90,  // 88: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	2,   // 89: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
+	8,   // 90: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
+	6,   // 91: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
+	14,  // 92: homelab.agent.v1.AgentService.Exec:input_type -> homelab.agent.v1.ExecRequest
+	16,  // 93: homelab.agent.v1.AgentService.Credentials:input_type -> homelab.agent.v1.CredentialsRequest
+	19,  // 94: homelab.agent.v1.AgentService.MayLeave:input_type -> homelab.agent.v1.MayLeaveRequest
+	4,   // 95: homelab.agent.v1.AgentService.Inspect:input_type -> homelab.agent.v1.InspectRequest
+	50,  // 96: homelab.agent.v1.AgentService.ReadWorkloads:input_type -> homelab.agent.v1.ReadWorkloadsRequest
+	54,  // 97: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
+	56,  // 98: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
+	52,  // 99: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
+	110, // 100: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
+	111, // 101: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	64,  // 102: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
+	58,  // 103: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
+	60,  // 104: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
+	62,  // 105: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
+	37,  // 106: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
+	21,  // 107: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	27,  // 108: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	33,  // 109: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	35,  // 110: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	29,  // 111: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	39,  // 112: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	41,  // 113: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	43,  // 114: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	23,  // 115: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	25,  // 116: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	45,  // 117: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	48,  // 118: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	31,  // 119: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,   // 120: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13,  // 121: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,   // 122: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15,  // 123: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17,  // 124: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	20,  // 125: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,   // 126: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	51,  // 127: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	55,  // 128: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	57,  // 129: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	53,  // 130: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	112, // 131: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	113, // 132: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	65,  // 133: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
+	59,  // 134: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
+	61,  // 135: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
+	63,  // 136: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
+	38,  // 137: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
+	22,  // 138: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	28,  // 139: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	34,  // 140: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	36,  // 141: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	30,  // 142: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	40,  // 143: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	42,  // 144: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	44,  // 145: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	24,  // 146: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	26,  // 147: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	46,  // 148: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	49,  // 149: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	32,  // 150: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	120, // [120:151] is the sub-list for method output_type
+	89,  // [89:120] is the sub-list for method input_type
+	89,  // [89:89] is the sub-list for extension type_name
+	89,  // [89:89] is the sub-list for extension extendee
+	0,   // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_agent_proto_init() }
