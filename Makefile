@@ -163,7 +163,7 @@ test-long: $(GOTESTSUM)
 # Test each disruptive command and each handler of the agent, with a fault injected at each step and call in turn.
 sweep: export SWEEP = all
 sweep: $(GOTESTSUM)
-	@$(call unit_tests,sweep,go list ./agent ./controller,-count 1 -run '^TestSweep')
+	@$(call unit_tests,sweep,go list ./agent ./controller ./test/years,-count 1 -run '^TestSweep')
 
 test-deps:
 	test/deps.sh

@@ -137,7 +137,8 @@ func healthWord(h controllerv1.Health) string {
 }
 
 var healthColours = map[string]string{
-	"healthy": terminal.Green, "booting": terminal.Yellow, "unhealthy": terminal.Red, "stopped": terminal.Yellow, "standby": terminal.Dim, "unknown": terminal.Yellow,
+	"healthy": terminal.Green, "booting": terminal.Yellow, "unhealthy": terminal.Red, "stopped": terminal.Yellow, "moving": terminal.Yellow,
+	"standby": terminal.Dim, "unknown": terminal.Yellow,
 }
 
 // reasonText returns why a guest is not healthy. For a guest that hlctl stopped, it adds the command that starts

@@ -51,7 +51,7 @@ func (e *execution) reconnect(ctx context.Context, goalID string, out *runOutput
 
 		out.run = record.GetRun()
 		until = e.env.Now().Add(controllerReturnTimeout)
-		if record.GetNextRun() == 0 && record.GetState() != interruptedRun {
+		if !record.GetSummary().GetContinues() && record.GetState() != interruptedRun {
 			return show.ApplyExitError(out.summaryForExitCode())
 		}
 	}

@@ -37,7 +37,7 @@ type runOutput struct {
 	rebooting bool
 	state     *show.RunState
 	view      show.View
-	// isMaintenance is true for an update or a reboot. If it has several phases, maintenance shows them to people as one run.
+	// isMaintenance is true for an update or a reboot. maintenance shows its phases, or those of a move, to people as one run.
 	isMaintenance bool
 	maintenance   *show.Maintenance
 }
@@ -75,7 +75,9 @@ func (o *runOutput) followPlan(p *homelabv1.Plan) {
 	if !o.isOperation {
 		o.state.Snapshot = o.options.snapshot
 	}
-	if beginsParts := o.isMaintenance && o.shown == p && p.GetNext() != nil; beginsParts && o.printer.Format == "table" {
+	beginsUpdate := o.isMaintenance && o.shown == p && p.GetNext() != nil
+	beginsMove := o.maintenance == nil && action.MovesGuests(p)
+	if (beginsUpdate || beginsMove) && o.printer.Format == "table" {
 		o.maintenance = o.printer.NewMaintenance(p)
 	}
 	o.openView()
@@ -230,10 +232,6 @@ func (o *runOutput) startNextPhase() {
 		o.keepResult()
 	case o.movesGuests:
 		o.previewed = true
-		if o.summary.GetFailed() > 0 {
-			showPhaseHeading(o.printer.Terminal, "\nThe move has failed. Starting the guest again")
-			o.keepResult()
-		}
 	case len(action.RestoredGuests(ended)) > 0:
 		showPhaseHeading(o.printer.Terminal, "\nAfter the restore: the remaining changes")
 		o.previewed = false

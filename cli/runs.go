@@ -7,8 +7,10 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
@@ -17,10 +19,11 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/outline"
+	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// runDoc is one run in JSON.
+// runDoc is a request, or one of its runs, in JSON.
 type runDoc struct {
 	Run     int64            `json:"run"`
 	By      string           `json:"by"`
@@ -31,6 +34,35 @@ type runDoc struct {
 	Summary *show.SummaryDoc `json:"summary"`
 	// Progress is what an active run has reported last.
 	Progress string `json:"progress,omitempty"`
+	// Phases are the runs of a request that has several.
+	Phases []runDoc `json:"phases,omitempty"`
+}
+
+// joinPhases returns a record that stands for a whole request.
+func joinPhases(p phases.Phases, now time.Time) *controllerv1.RunRecord {
+	if len(p) == 1 {
+		return p[0]
+	}
+
+	whole := proto.CloneOf(p[0])
+	whole.State = p.State(now)
+	whole.Summary = p.Summary()
+	whole.Progress = p.Last().GetProgress()
+	whole.Ended = p.Last().GetEnded()
+	if whole.GetState() == "running" {
+		whole.Ended = nil
+	}
+	return whole
+}
+
+func requestJSON(p phases.Phases, now time.Time) runDoc {
+	doc := runJSON(joinPhases(p, now))
+	if len(p) > 1 {
+		for _, r := range p {
+			doc.Phases = append(doc.Phases, runJSON(r))
+		}
+	}
+	return doc
 }
 
 func runJSON(r *controllerv1.RunRecord) runDoc {
@@ -53,16 +85,20 @@ func runsCommand(env *command.Env) *cobra.Command {
 is running, done, partial, failed or interrupted.`,
 		Example: "  hlctl runs\n  hlctl runs show 17\n  hlctl runs follow",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListRuns, &controllerv1.ListRunsRequest{Limit: limit})
+			resp, err := command.Ask(cmd.Context(), env, client.Controller.ListRuns, &controllerv1.ListRunsRequest{Limit: phases.AllRuns})
 			if err != nil {
 				return err
 			}
 
-			docs := []runDoc{}
-			for _, r := range resp.GetRuns() {
-				docs = append(docs, runJSON(r))
+			requests := phases.Group(resp.GetRuns())
+			if limit > 0 {
+				requests = requests[:min(int(limit), len(requests))]
 			}
-			return env.Print(docs, func() { showRuns(env.Terminal, resp.GetRuns()) })
+			docs := []runDoc{}
+			for _, p := range requests {
+				docs = append(docs, requestJSON(p, env.Now()))
+			}
+			return env.Print(docs, func() { showRuns(env.Terminal, requests) })
 		},
 	}
 	cmd.Flags().Int32Var(&limit, "limit", 20, "the maximum number of runs to show")
@@ -95,15 +131,16 @@ is running, done, partial, failed or interrupted.`,
 	return cmd
 }
 
-func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
-	if len(runs) == 0 {
+func showRuns(term *terminal.Terminal, requests []phases.Phases) {
+	if len(requests) == 0 {
 		term.Println("There are no runs yet.  hlctl apply -f homelab.yaml")
 		return
 	}
 
 	colours := map[string]string{"done": terminal.Green, "partial": terminal.Yellow, "failed": terminal.Red, "interrupted": terminal.Red, "running": terminal.Yellow}
 	var rows [][]terminal.Cell
-	for _, r := range runs {
+	for _, p := range requests {
+		r := joinPhases(p, term.Now())
 		// Next to TOOK, an age without "ago" reads as a duration.
 		started := strings.Replace(terminal.FormatPast(terminal.Time(r.GetStarted()), term.Now()), ")", " ago)", 1)
 		took := ""
@@ -112,10 +149,18 @@ func showRuns(term *terminal.Terminal, runs []*controllerv1.RunRecord) {
 		}
 		rows = append(rows, []terminal.Cell{
 			terminal.Plain(fmt.Sprint(r.GetRun())), {Text: r.GetState(), Colour: colours[r.GetState()]}, terminal.Plain(started),
-			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(human.Join(": ", r.GetWhat(), stepCountsText(r.GetSummary()), r.GetProgress())),
+			terminal.Plain(took), terminal.Plain(r.GetBy()), terminal.Plain(human.Join(": ", r.GetWhat(), phaseCountsText(p), r.GetProgress())),
 		})
 	}
 	term.PrintTable([]string{"RUN", "STATE", "STARTED", "TOOK", "BY", "WHAT, STEPS"}, rows)
+}
+
+// phaseCountsText counts the steps of a request, and its phases if it has several.
+func phaseCountsText(p phases.Phases) string {
+	if len(p) == 1 {
+		return stepCountsText(p.Summary())
+	}
+	return human.Join(" in ", stepCountsText(p.Summary()), fmt.Sprint(len(p), " phases"))
 }
 
 // stepCountsText counts the steps of a run by their result.
@@ -133,7 +178,7 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 	}
 	defer c.Close()
 
-	stream, err := c.FollowRun(ctx, &controllerv1.FollowRunRequest{Run: run, Follow: follow})
+	stream, err := c.FollowRun(ctx, &controllerv1.FollowRunRequest{Run: run, Follow: follow, AllPhases: true})
 	if err != nil {
 		return err
 	}
@@ -141,42 +186,43 @@ func followRun(ctx context.Context, env *command.Env, run int64, follow bool) er
 	js := &show.JSONLines{Out: env.Out, YAML: env.Format == "yaml"}
 	log := &eventLog{term: env.Terminal}
 	line := &show.Timeline{}
+	var all phases.Phases
 	for {
 		resp, err := stream.Recv()
 		switch {
+		case errors.Is(err, io.EOF) && env.Format == "table" && len(all) > 0:
+			if !follow {
+				line.Print(env.Out, env.Columns)
+			}
+			showResult(env.Terminal, all)
+			return nil
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
 			return err
 		}
 
-		switch part := resp.GetPart().(type) {
-		case *controllerv1.FollowRunResponse_Event:
-			if env.Format == "table" {
-				log.printEvent(part.Event)
-				line.RecordEvent(part.Event)
-			} else {
-				js.ShowEvent(part.Event, true)
-			}
-		case *controllerv1.FollowRunResponse_Record:
-			if env.Format == "table" {
-				if !follow {
-					line.Print(env.Out, env.Columns)
-				}
-				showRecord(env.Terminal, part.Record)
-			} else {
-				js.PrintDoc(map[string]runDoc{"run": runJSON(part.Record)})
-			}
+		switch record := resp.GetRecord(); {
+		case record != nil && env.Format == "table":
+			all = append(all, record)
+		case record != nil:
+			js.PrintDoc(map[string]runDoc{"run": runJSON(record)})
+		case env.Format == "table":
+			log.printEvent(resp.GetEvent())
+			line.RecordEvent(resp.GetEvent())
+		default:
+			js.ShowEvent(resp.GetEvent(), true)
 		}
 	}
 }
 
-func showRecord(term *terminal.Terminal, r *controllerv1.RunRecord) {
+func showResult(term *terminal.Terminal, p phases.Phases) {
+	r := joinPhases(p, term.Now())
 	text := fmt.Sprintf("run %d by %s: %s", r.GetRun(), r.GetBy(), r.GetState())
 	if r.GetEnded() != nil && r.GetStarted() != nil {
 		text += " in " + show.ShortDuration(r.GetEnded().AsTime().Sub(r.GetStarted().AsTime()))
 	}
-	if sum := stepCountsText(r.GetSummary()); sum != "" {
+	if sum := phaseCountsText(p); sum != "" {
 		text += " (steps: " + sum + ")"
 	}
 	if r.GetState() == "running" {

@@ -38,7 +38,6 @@ upgrade to a new major release, or runs Ceph.` + maintenanceExitCodes,
 			op.Names = args
 			q := operationRequest(op, o)
 			q.goal = true
-			q.operation.AcceptsPreliminary = true
 			q.noRestart = noRestart
 			q.outlastsController = true
 			return executeRequest(cmd.Context(), env, q, o)
@@ -70,7 +69,6 @@ lacks a DKMS module for its next kernel.` + maintenanceExitCodes,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := operationRequest(&controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_REBOOT, Names: args, Despite: despite}, o)
 			q.goal = true
-			q.operation.AcceptsPreliminary = true
 			q.outlastsController = true
 			return executeRequest(cmd.Context(), env, q, o)
 		},

@@ -102,7 +102,7 @@ func TestRestoreContinuesWithoutItsCallerAndCanBeFollowed(t *testing.T) {
 		t.Fatalf("the caller saw the end: %v", o.summary)
 	}
 
-	stream := must(c.viewer.FollowRun(t.Context(), &controllerv1.FollowRunRequest{Follow: true}))
+	stream := must(c.viewer.FollowRun(t.Context(), &controllerv1.FollowRunRequest{Follow: true, AllPhases: true}))
 	must(stream.Recv())
 	close(followed)
 

@@ -127,6 +127,6 @@ func TestFailedRestoreOfAMoveLeavesNoRecordOfACopy(t *testing.T) {
 	}))
 
 	_, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
-	expect.Contains(t, out, "The move has failed. Starting the guest again.")
+	expect.Contains(t, out, "worker-2 is back in service")
 	expect.Equal(t, "copy", must(f.c.Store.Guests.All(t.Context()))["worker-2"].Move.Copy, records.MoveCopy{})
 }

@@ -151,11 +151,10 @@ func TestReturnEndsTheDrainOfACancelledReboot(t *testing.T) {
 	t.Parallel()
 	r := crashAfter(t, sweptCommand{hosts: 1, quickStart: true, line: "hosts reboot pve1"}, "stop/pve1/worker-1")
 	r.c.pauseNow(t, "new disks")
-	r.c.mustStayIdle(t)
+	r.c.reconciler.Wait()
+	r.mustHaveOutOfService("")
 
 	r.c.resumeNow(t, "")
-	r.c.reconcileOnce(t)
-	r.mustHaveOutOfService("")
 	expect.Equal(t, "reboots", len(r.rebootedHosts()), 0)
 	r.c.mustStayIdle(t)
 }

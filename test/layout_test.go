@@ -148,6 +148,8 @@ func whyImportForbidden(from, to string, test bool) string {
 		return "" // these tests cover the whole code base
 	case from == "test/kubernetes/hl-lab" && at == "lab":
 		return "" // it is the lab, with another guest OS
+	case strings.HasPrefix(from, "test/years") && to == "test/years/oracle":
+		return "" // the oracle is a package so that it cannot see the product's records
 	case at == "gen", test && to == "test/expect":
 		return ""
 	case at == "internal":

@@ -23,9 +23,25 @@ import (
 // connectTimeout is the timeout for opening a shell in a guest before its VM is stopped.
 const connectTimeout = 10 * time.Second
 
-// stop shuts the VM down and verifies that it has stopped. It cuts the power, with a warning, if the guest does not shut down in
-// time, cannot because it is paused, or is known to hang.
+// stop stops the VM. The VM of a move then no longer starts with its host, because its copy may run by that time.
 func (s *power) stop(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
+	result, err := s.stopVM(ctx, req, e)
+	if err != nil || req.GetStep().Onboot == nil {
+		return result, err
+	}
+
+	marker := &driverv1.AdoptRequest{Identity: req.GetWant().GetIdentity(), Onboot: req.GetStep().Onboot}
+	_, changed, err := (&adoption{s.intentKeeper}).writeMark(ctx, marker, e)
+	if err != nil {
+		return nil, err
+	}
+	result.Changed = result.GetChanged() || changed
+	return result, nil
+}
+
+// stopVM shuts the VM down and verifies that it has stopped. It cuts the power, with a warning, if the guest does not shut down in
+// time, cannot because it is paused, or is known to hang.
+func (s *power) stopVM(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
 	vm, seen, err := s.guests.FindAnyVM(ctx, id.GetVmid())
 	switch {

@@ -17,14 +17,16 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// Maintenance shows all phases of an update or a reboot as one run: lines for their events, and one report.
+// Maintenance shows all phases of an update, a reboot or a move as one run: lines for their events, and one report.
 type Maintenance struct {
 	printer Printer
 	whole   *RunState
 	// rebooting is the host whose reboot has begun, until the phase that waits for it has succeeded.
 	rebooting *Progress
 	rebooted  map[*Progress]bool
-	reported  bool
+	// movers are the guests that move, each with its new host once it has arrived. It is nil for an update or a reboot.
+	movers   map[string]string
+	reported bool
 }
 
 // NewMaintenance returns the Maintenance for a confirmed plan.
@@ -36,12 +38,32 @@ func (pr Printer) NewMaintenance(p *homelabv1.Plan) *Maintenance {
 		whole.spec = ""
 	}
 	whole.Shown = shown
-	whole.IsOperation = true
-	return &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}
+	whole.IsOperation = !action.MovesGuests(p)
+	m := &Maintenance{printer: pr, whole: whole, rebooted: map[*Progress]bool{}}
+	if action.MovesGuests(p) {
+		m.movers = map[string]string{}
+		m.addMovers(p)
+	}
+	return m
+}
+
+func (m *Maintenance) addMovers(p *homelabv1.Plan) {
+	for _, guest := range append(p.GetNext().GetMoves(), p.GetNext().GetMoving()) {
+		if guest != "" {
+			m.movers[guest] = ""
+			m.whole.guestProgress(guest, outline.HostsByGuest(p)[guest])
+		}
+	}
 }
 
 // View returns the view of a phase. It prints lines on a terminal too, because a live display leaves no trace of earlier phases.
 func (m *Maintenance) View(phase *RunState) View {
+	for guest := range m.movers { // its line has the host of the present phase
+		if g := phase.guests[guest]; g != nil {
+			m.whole.guestProgress(guest, g.host).host = g.host
+		}
+	}
+
 	lines := m.printer.newLines(phase)
 	lines.whole = m.whole
 	return lines
@@ -58,7 +80,14 @@ func (m *Maintenance) AddPhase(phase *RunState, sum *homelabv1.Summary) {
 	whole := m.whole
 	for _, key := range phase.order {
 		g := phase.guests[key]
+		if g.image != "" || (m.movers != nil && g.Guest == "" && g.failed == "") { // a move changes the backup jobs of both hosts
+			continue
+		}
+
 		machine := whole.guestProgress(g.Guest, g.host)
+		if _, moves := m.movers[g.Guest]; moves && slices.Contains(g.Done, homelabv1.Action_ACTION_ADOPT) && slices.ContainsFunc(g.Steps, action.IsOfMove) {
+			m.movers[g.Guest] = g.host
+		}
 		machine.Done = append(machine.Done, xslices.Without(g.Done, outline.IsDownload)...)
 		if slices.Contains(g.Done, homelabv1.Action_ACTION_REBOOT) || outline.FirstStepWith(g.working, homelabv1.Action_ACTION_REBOOT) != nil {
 			m.rebooting = machine
@@ -99,6 +128,12 @@ func (m *Maintenance) Report(sum, remarks *homelabv1.Summary, took time.Duration
 	total.Overrides = remarks.GetOverrides()
 	total.Replicated = remarks.GetReplicated()
 	total.Unchanged = int32(outline.CountNotes(m.whole.Shown).Unchanged + m.dropUntouched())
+	if m.movers != nil {
+		total.Unchanged = int32(len(xslices.Without(m.whole.Shown.GetNotes(), func(n *homelabv1.Note) bool {
+			return n.GetKind() != homelabv1.NoteKind_NOTE_KIND_UNCHANGED || m.whole.guests[n.GetGuest()] != nil
+		})))
+		m.whole.unchanged = nil
+	}
 	if len(m.whole.order) > 0 {
 		m.printer.Println()
 	}
@@ -123,6 +158,11 @@ func (m *Maintenance) ReportSoFar(remarks *homelabv1.Summary) {
 
 func (m *Maintenance) formatResults() {
 	for _, g := range m.whole.guests {
+		if m.movers != nil {
+			m.formatMoveResult(g)
+			continue
+		}
+
 		var results []string
 		if slices.ContainsFunc(g.Done, outline.IsInstall) {
 			results = append(results, installing.PastTense)
@@ -141,11 +181,26 @@ func (m *Maintenance) formatResults() {
 	}
 }
 
+// formatMoveResult leaves the result of a guest that does not move to its steps.
+func (m *Maintenance) formatMoveResult(g *Progress) {
+	switch host, moves := m.movers[g.Guest]; {
+	case !moves:
+	case host != "":
+		g.result = "moved to " + host
+	default:
+		g.result = "not moved"
+		if g.note == "" {
+			g.note = "skipped"
+			g.noteText = "the command has ended first"
+		}
+	}
+}
+
 // noteUnfinished marks the machines that were not finished when the command stopped, so that they do not count as done.
 func (m *Maintenance) noteUnfinished() {
 	for _, g := range m.whole.guests {
 		switch {
-		case g.failed != "" || g.note != "":
+		case g.failed != "" || g.note != "", m.movers != nil:
 		case g.isUntouched():
 			g.note = "skipped"
 			g.noteText = "the command stopped before reaching this machine"

@@ -116,7 +116,7 @@ func (s *Service) isStorageOrVMID(name string) bool {
 
 // maintenanceOf sorts the names of an operation into guests and hosts. A name that both have means both.
 func maintenanceOf(op *controllerv1.Operation, all []*spec.Spec) (plan.MaintenanceRequest, error) {
-	ask := plan.MaintenanceRequest{Reboots: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT, AcceptsPreliminary: op.GetAcceptsPreliminary()}
+	ask := plan.MaintenanceRequest{Reboots: op.GetKind() == controllerv1.OperationKind_OPERATION_KIND_REBOOT}
 	ask.Everyone = len(op.GetNames()) == 0
 
 	var guests, hosts []string

@@ -14,6 +14,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -85,8 +86,7 @@ func (s *Service) chooseRun(ctx context.Context, follow bool) (int64, error) {
 	return latest[0].GetRun(), nil
 }
 
-// FollowRun streams the events of a run, and then its record. If it follows the latest run, it continues with the
-// later phases of that run's goal.
+// FollowRun streams the events of a run, and then its record. With AllPhases, it does so for each phase of that run's request.
 func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controllerv1.ControllerService_FollowRunServer) (err error) {
 	ctx := stream.Context()
 	run := req.GetRun()
@@ -100,21 +100,42 @@ func (s *Service) FollowRun(req *controllerv1.FollowRunRequest, stream controlle
 	defer end()
 	defer context.AfterFunc(s.Life, end)() // a follower must not delay the shutdown
 
-	for {
-		record, err := s.sendRun(ctx, run, req.GetFollow(), stream)
-		if err != nil && s.Life.Err() != nil {
-			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", engine.ErrShutdown)
-		}
-
-		run = record.GetNextRun()
-		followsGoal := req.GetRun() == 0 && req.GetFollow()
-		if err != nil || run == 0 || !followsGoal {
-			return err
-		}
-		if begun, err := s.awaitRun(ctx, run); !begun {
+	runs := []int64{run}
+	if req.GetAllPhases() {
+		if runs, err = s.listPhases(ctx, run); err != nil {
 			return err
 		}
 	}
+
+	for ; len(runs) > 0; runs = runs[1:] {
+		record, err := s.sendRun(ctx, runs[0], req.GetFollow(), stream)
+		if err != nil && s.Life.Err() != nil {
+			return errdefs.Errorf(errdefs.ErrUnavailable, "%w", engine.ErrShutdown)
+		}
+		if err != nil {
+			return err
+		}
+
+		if next := record.GetNextRun(); len(runs) == 1 && next != 0 && req.GetAllPhases() && req.GetFollow() {
+			if begun, err := s.awaitRun(ctx, next); !begun {
+				return err
+			}
+			runs = append(runs, next)
+		}
+	}
+	return nil
+}
+
+// listPhases returns the runs so far of the request that has a run.
+func (s *Service) listPhases(ctx context.Context, run int64) (numbers []int64, err error) {
+	all, err := s.Fleet.Store.Runs.Latest(ctx, phases.AllRuns)
+	for _, r := range phases.Find(all, run) {
+		numbers = append(numbers, r.GetRun())
+	}
+	if len(numbers) == 0 { // the store says why
+		return []int64{run}, err
+	}
+	return numbers, err
 }
 
 // sendRun sends the events of a run, and then its record.
@@ -135,12 +156,9 @@ func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream co
 // nextPhasePoll is how often a follower checks whether the next phase of a goal has begun.
 const nextPhasePoll = 50 * time.Millisecond
 
-// nextPhaseTimeout is how long a follower waits for that. The phase begins at once, unless its controller has stopped.
-const nextPhaseTimeout = 10 * time.Second
-
 // awaitRun waits until the next phase of a goal has a record.
 func (s *Service) awaitRun(ctx context.Context, run int64) (begun bool, err error) {
-	wait.Until(ctx, nextPhasePoll, nextPhaseTimeout, func() bool {
+	wait.Until(ctx, nextPhasePoll, phases.NextTimeout, func() bool {
 		_, err = s.Fleet.Store.Runs.Get(ctx, run)
 		return !errors.Is(err, errdefs.ErrNotFound)
 	})

@@ -124,3 +124,11 @@ func (rs *Results) RecordAttempt(ctx context.Context, s *homelabv1.Step, err err
 	}
 	return rs.guests.write(ctx, records.RecordRepairAttempt(s, rs.run.fleet.Now())...)
 }
+
+// OutageOf returns the present outage of a guest.
+func (rs *Results) OutageOf(guest string) records.Outage { return rs.guests.get(guest).Outage }
+
+// RegainOutage stores the result of records.RegainOutage.
+func (rs *Results) RegainOutage(ctx context.Context, s *homelabv1.Step, before records.Outage, mayHaveRun bool) error {
+	return rs.guests.write(ctx, records.RegainOutage(s, before, mayHaveRun, rs.run.fleet.Now())...)
+}

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/change"
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -18,8 +19,9 @@ func fillSettings(r *run, s *homelabv1.Step, before, rec records.Guest, req *age
 		return err
 	}
 	req.Want.Hardware = change.Target(want, r.VM(s).GetHardware(), before.LastApplied())
-	if op := r.state.Request.Op; op != nil && op.OldHardware[s.GetGuest()] != nil {
-		req.Want.Hardware = change.Reverted(op.OldHardware[s.GetGuest()], req.GetWant().GetHardware())
+	if r.state.Request.Op.Is(assess.OpReturn) {
+		req.Want.Hardware = change.Reverted(cmp.Or(before.SettingsToRestore(), r.VM(s).GetHardware(), want), req.GetWant().GetHardware())
+		req.Want.Hardware.Onboot = req.Want.Hardware.GetOnboot() || before.Move.OnbootOff
 	}
 	if !setting.ContainsAddress(s.GetChanges()) {
 		return nil

@@ -249,12 +249,3 @@ func (r *run) target(host string) fleet.Target {
 	}
 	return fleet.Target{Name: host}
 }
-
-// sendOnce sends a step that is not in the plan, without retries and without events.
-func (r *run) sendOnce(s *homelabv1.Step) (*agentv1.StepResult, error) {
-	req, err := r.dispatch.Request(r.life, s)
-	if err != nil {
-		return nil, err
-	}
-	return r.callAgent(r.life, s, req, func(*homelabv1.Event) {})
-}

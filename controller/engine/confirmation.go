@@ -26,6 +26,10 @@ func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err 
 			pl.req.Number-1, describeSteps(p.GetSteps()), pl.continueFix("to try again"))
 	}
 
+	if pl.req.Options.Op.Returns() && !slices.ContainsFunc(p.GetSteps(), action.Destroys) { // it only undoes what was confirmed
+		return false, nil
+	}
+
 	if pl.req.IsLater() {
 		steps := goal.WithoutRestoredGuests(goal.UnapprovedSteps(p, pl.req.Approval), pl.req.Options.Restored)
 		if pl.restoring != "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 // drainRecords stores which hosts are drained.
@@ -47,7 +48,7 @@ func (dr *drainRecords) recordDrainStart(ctx context.Context, w fleet.State, dra
 		return dr.fleet.Store.Drains.Put(ctx, dr.lock, host, record)
 	}
 
-	if !op.Is(assess.OpUndrain) || op.Maintenance != nil { // the boot or a complete rollback ends that drain
+	if !op.Is(assess.OpUndrain) || op.Maintenance != nil { // the boot or a complete return ends that drain
 		return nil
 	}
 	d, drained := w.Drained[op.Host]
@@ -60,16 +61,41 @@ func (dr *drainRecords) recordDrainStart(ctx context.Context, w fleet.State, dra
 	return dr.fleet.Store.Drains.Put(ctx, dr.lock, op.Host, d)
 }
 
+// giveUpUnusedDrain makes a person's drain temporary if its run ends early, and has stopped and moved no guest. drain may be nil.
+func (dr *drainRecords) giveUpUnusedDrain(w fleet.State, drain *homelabv1.HostDrain) {
+	_, wasDrained := w.Drained[drain.GetHost()]
+	if drain == nil || wasDrained || dr.progress.hasDone("", homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_MIGRATE) {
+		return
+	}
+
+	all, err := dr.fleet.Store.Drains.All(dr.life)
+	if err == nil {
+		record := all[drain.GetHost()]
+		record.Owner = dr.req.ID
+		err = dr.fleet.Store.Drains.Put(dr.life, dr.lock, drain.GetHost(), record)
+	}
+	if err != nil {
+		dr.fleet.Log.Warn("owner of the drain not stored", "host", drain.GetHost(), "error", err)
+	}
+}
+
 // forgetDrainsOfReturnedHosts forgets the drains of hosts that are back, after a run has started their guests. If a guest did not
 // start, the next apply tries again.
 func (dr *drainRecords) forgetDrainsOfReturnedHosts(w fleet.State) {
 	op := dr.req.Options.Op
-	notBack := op.Reboot() != nil && !dr.progress.isFlawless()
+	notBack := (op.Reboot() != nil || op.ReturnsHost()) && !dr.progress.isFlawless()
 	if otherWork := op != nil && op.Kind != assess.OpUndrain; otherWork || notBack {
 		return
 	}
 
 	_, back := assess.DrainedHosts(dr.fleet.Desired(dr.req.Spec, w), fleet.Observed(dr.req.Spec, w), dr.fleet.Now())
+	if op.ReturnsHost() && !slices.Contains(back, op.Host) {
+		back = append(back, op.Host)
+		if w.Drained[op.Host].ForReboot && len(dr.req.Stages) == 0 {
+			dr.progress.warnf("", "%s was not rebooted\n%v", op.Host, remediation.Status.To("to see what is left to do"))
+		}
+	}
+
 	for _, host := range back {
 		if op != nil && op.Host != host {
 			continue

@@ -2,7 +2,7 @@
 // agents in their order, and records the results.
 //
 // A stageRun calls its components in order: stagePlanner makes the plan, run sends its steps, and recorder writes the run's record.
-// Around the steps, maintenanceRecords, workloadGuard and rollback have one subject each. All report to one progress.
+// Around the steps, maintenanceRecords, drainRecords and workloadGuard have one subject each. All report to one progress.
 //
 // Long steps run without the fleet's lock; see unlocked.go. Package reconcile holds that lock, and decides what runs next. Package plan
 // makes all decisions about guests, and package dispatch completes each step for its agent.
@@ -85,11 +85,11 @@ func (s Session) pauseReason(f *fleet.Fleet) string {
 
 // GoalTracker follows the runs of one request, and decides what comes after each.
 type GoalTracker interface {
-	// Begin is called before the first step of p. It returns a remark for the run's log, or "".
-	Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (remark string, err error)
-	// Advance returns the stage that follows a run which was not interrupted, or nil.
+	// Begin is called before the first step of p.
+	Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) error
+	// Advance returns the stage that follows a run which was not interrupted, or nil. After an early end, that stage is a return.
 	Advance(Result) *request.Stage
-	// Cancel returns the stage that follows a run which its caller has cancelled, or nil.
+	// Cancel returns the return that follows a run which its caller has cancelled, or nil.
 	Cancel(request.Stage) *request.Stage
 	// IsStored reports whether the request would go on after a restart.
 	IsStored() bool
@@ -99,7 +99,7 @@ type GoalTracker interface {
 
 // Result is what a run has done with its plan.
 type Result struct {
-	goal.Outcome
+	goal.LastRun
 	Stage request.Stage
 	// State was observed after the steps.
 	State             fleet.State
@@ -109,7 +109,7 @@ type Result struct {
 }
 
 // Run plans a stage, and runs the plan if it is confirmed. It returns the stage that follows, or nil. When ctx ends, no new step
-// of the plan starts. Run returns after the running steps, and after it has started again what they had stopped.
+// of the plan starts. Run returns after the running steps.
 func (e *Engine) Run(ctx context.Context, s Session, stage request.Stage) (*request.Stage, error) {
 	return e.newStageRun(s, &stage).execute(ctx)
 }

@@ -26,14 +26,9 @@ func (sr *stageRun) prepare(ctx context.Context, w fleet.State, p *homelabv1.Pla
 		}
 	}
 
-	remark, err := sr.goal.Begin(ctx, *sr.req, w, p)
-	if err != nil {
+	if err := sr.goal.Begin(ctx, *sr.req, w, p); err != nil {
 		return err
 	}
-	if remark != "" {
-		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_INFO, remark)
-	}
-
 	if err := sr.specs.assignVersion(ctx, w, p); err != nil {
 		return err
 	}

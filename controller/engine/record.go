@@ -21,6 +21,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -62,10 +63,12 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 
 	record := &controllerv1.RunRecord{
 		Run: rc.req.Run, By: rc.req.By, What: what, Started: timestamppb.New(rc.began), State: store.StateRunning,
-		Selftest: rc.req.IsSelftest(), GoalId: rc.req.GoalID, Routine: rc.req.Options.Op.IsRoutine(),
+		Selftest: rc.req.IsSelftest(), GoalId: rc.req.GoalID, Routine: rc.req.Options.Op.IsRoutine(), Returns: rc.req.Options.Op.Returns(),
 	}
 	if op := rc.req.Options.Op; op != nil && op.Maintenance != nil {
 		record.Title = op.Maintenance.Title
+	} else if op.Returns() && rc.req.Number > 1 {
+		record.Title = "Return the guests to service"
 	}
 	if record.GetRun() == 0 {
 		if record.Run, err = f.Store.Runs.Reserve(ctx); err != nil {
@@ -111,13 +114,29 @@ func (rc *recorder) completeRun(ctx context.Context, sum *homelabv1.Summary, int
 		text += fmt.Sprintf("; phase %d follows as run %d", next.Number, rc.record.GetNextRun())
 	}
 
-	result := state
-	if state == store.StateDone {
+	rc.finishRecord(state, remediation.Text{Words: text, Fixes: remediation.FixesIn(interrupted)}, sum)
+	rc.auditRequest(ctx)
+}
+
+// auditRequest gives the request's entry in the audit log the result of all its phases so far.
+func (rc *recorder) auditRequest(ctx context.Context) {
+	all := phases.Phases{rc.record}
+	if rc.req.Number > 1 {
+		runs, _ := rc.fleet.Store.Runs.Latest(context.WithoutCancel(ctx), phases.AllRuns) // the last phase alone is still true
+		if found := phases.Find(runs, rc.record.GetRun()); found != nil {
+			all = found
+		}
+	}
+
+	result := all.Result()
+	if result == store.StateDone {
 		result = store.ResultOK
 	}
-	rpc.SetAuditResult(ctx, result, auditSummary(rc.record.GetRun(), sum))
-
-	rc.finishRecord(state, remediation.Text{Words: text, Fixes: remediation.FixesIn(interrupted)}, sum)
+	text := auditSummary(all[0].GetRun(), all.Summary())
+	if len(all) > 1 {
+		text += fmt.Sprintf(" in %d phases", len(all))
+	}
+	rpc.SetAuditResult(ctx, result, text)
 }
 
 // abortRun completes the record, if there is one, of a run that starts no step. err says why; it is nil if the plan has

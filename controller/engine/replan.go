@@ -10,14 +10,11 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
-	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/remediation"
-	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -71,6 +68,7 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 		}
 
 		w.Claims = xslices.Without(w.Claims, func(c records.GuestClaim) bool { return c.Run == pl.recorder.record.GetRun() })
+		w.Request.Reserved = pl.req.FindReserved(w)
 		if pl.archivesOf != nil {
 			w.UseArchivesOf(*pl.archivesOf)
 		}
@@ -102,7 +100,8 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 		}
 
 		left := wait.until.Sub(pl.fleet.Now())
-		if wait.text == "" || left <= 0 || pl.fleetLock.Held() == nil || pl.pauseReason() != "" {
+		waitsUnlocked := pl.fleetLock.Held() == nil || (pl.req.IsLater() && findMoveObstacle(p) != "")
+		if wait.text == "" || left <= 0 || waitsUnlocked || pl.pauseReason() != "" {
 			p = pl.planner.WithWorkloadData(ctx, pl.req.Request, &w, p)
 			p = pl.planner.WithArchives(ctx, pl.req.Request, &w, p, confirmedListMaxAge)
 			pl.planner.Complete(ctx, pl.req.Request, w, p, pl.req.Number == 1)
@@ -207,21 +206,7 @@ func busyNote(p *homelabv1.Plan) string {
 
 // checkRequest refuses a request that another run has made outdated.
 func (pl *stagePlanner) checkRequest(ctx context.Context, w fleet.State) error {
-	return cmp.Or(pl.checkChoices(w), pl.checkSpecKept(w), pl.checkUnattended(w), pl.checkWindow(ctx, w), pl.checkOwners(w), request.CheckNames(pl.req.Spec, w))
-}
-
-// checkSpecKept refuses a stage if another run has stored its Spec during the long steps of the stage before. It would undo that run.
-func (pl *stagePlanner) checkSpecKept(w fleet.State) error {
-	if pl.req.Before == nil || w.LastSpec == nil {
-		return nil
-	}
-
-	isStored := func(sp *spec.Spec) bool { return sp != nil && plan.SpecDigest(sp) == plan.SpecDigest(w.LastSpec) }
-	if isStored(pl.req.Before.LastSpec) || isStored(pl.req.Spec) {
-		return nil
-	}
-	return errdefs.Errorf(errdefs.ErrRefused, "phase %d was not started, because another apply has changed the Spec meanwhile\n  %v",
-		pl.req.Number, remediation.Apply.To("to see the new plan and continue"))
+	return cmp.Or(pl.checkChoices(w), pl.checkUnattended(w), pl.checkWindow(ctx, w), pl.checkOwners(w), request.CheckNames(pl.req.Spec, w))
 }
 
 // checkChoices refuses automatically assigned values that are based on a Spec which another run has replaced since.
@@ -275,14 +260,17 @@ func (pl *stagePlanner) isRollingRequest() bool {
 
 // unreachableReason says what is unreachable and may cause p to lack steps. It returns "" if the run does not wait for that.
 func (pl *stagePlanner) unreachableReason(p *homelabv1.Plan, w fleet.State) string {
+	op := pl.req.Options.Op
 	changed := pl.req.Digest != "" && pl.req.Digest != p.GetDigest()
 	lostItsSteps := changed && len(p.GetSteps()) == 0 && !pl.req.Unattended
 	mayLackSteps := changed || (pl.req.IsLater() && len(goal.BlockedGuests(p)) > 0)
 	switch stalled := w.WhyUnreachableSince(pl.req.WaitPolicy.Seen); {
-	case w.Paused != "":
+	case w.Paused != "", pl.req.AnswerTimedOut:
 		return ""
 	case stalled != "" && mayLackSteps:
 		return stalled
+	case op.Is(assess.OpReturn) && op.Owner != "" && goal.Obstacle(p) != "":
+		return cmp.Or(pl.fleet.Assess(pl.req.Spec, w).WhyAnyUnreachable(), stalled)
 	case !pl.isRollingRequest() && !lostItsSteps:
 		return ""
 	case len(goal.BlockedGuests(p)) > 0:

@@ -80,6 +80,7 @@ func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
 		return stepOutcome{stopReason: why}
 	}
 
+	outage := r.dispatch.Results.OutageOf(s.GetGuest())
 	start := r.reportStepStart(s)
 	send := r.sendWithRetries
 	if s.GetVmRestore() != nil {
@@ -90,6 +91,9 @@ func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
 	v := stepOutcome{err: r.specs.markRestoreStarted(r.life, s)}
 	if v.err == nil {
 		result, v = r.workloads.executeStep(s, func() (*agentv1.StepResult, stepOutcome) { return send(r.life, s) })
+	}
+	if v.err != nil {
+		r.regainOutage(s, outage)
 	}
 	if why, stopped := errors.AsType[stoppedError](v.err); stopped {
 		return stepOutcome{stopReason: why.Error()}
@@ -129,6 +133,15 @@ func (r *run) runStep(ctx context.Context, s *homelabv1.Step) stepOutcome {
 		r.handleStepFailure(s, v, lasted)
 	}
 	return v
+}
+
+// regainOutage lets a guest return although a step that was to keep it off has begun, if that step has failed before it took anything.
+func (r *run) regainOutage(s *homelabv1.Step, before records.Outage) {
+	mayHaveRun := false
+	r.progress.updateSummary(func(*homelabv1.Summary) { mayHaveRun = r.progress.mayHaveRun[s] })
+	if err := r.dispatch.Results.RegainOutage(r.life, s, before, mayHaveRun); err != nil {
+		r.fleet.Log.Warn("owner of the stop not stored", "step", s.GetId(), "error", err)
+	}
 }
 
 // reportStepStart returns the time of the start.

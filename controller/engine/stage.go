@@ -12,7 +12,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/dispatch"
 	"github.com/homeiac/homelab/controller/fleet"
-	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/publish/gauges"
@@ -56,11 +55,9 @@ type stageRun struct {
 	maintenance *maintenanceRecords
 	window      *updateWindow
 	workloads   *workloadGuard
-	rollback    *rollback
 	run         *run
 
-	down   []outage // what restartStopped could not bring back
-	moving string   // the guest that the plan leaves stopped for its move
+	plan   *homelabv1.Plan // nil until it is confirmed
 	copies *fileCopies
 }
 
@@ -77,7 +74,7 @@ func (sr *stageRun) execute(ctx context.Context) (*request.Stage, error) {
 	}
 
 	if sr.req.Before != nil {
-		if err := sr.awaitLock(ctx); err != nil {
+		if err := sr.retakeLock(ctx, sr.req.Before.LastSpec); err != nil {
 			return nil, sr.recorder.abortRun(ctx, err)
 		}
 	}
@@ -101,6 +98,15 @@ func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 		return nil, sr.recorder.abortRun(ctx, err)
 	}
 
+	if obstacle := findMoveObstacle(p); obstacle != "" && sr.req.IsLater() && sr.pauseReason() == "" {
+		if err := sr.awaitObstacle(ctx, w, obstacle); err != nil {
+			return nil, sr.recorder.abortRun(ctx, err)
+		}
+		return sr.planAndRun(ctx)
+	}
+
+	p.Notes = append(p.Notes, sr.req.Notes...)
+	sr.req.Notes = nil
 	changed, err := sr.planning.checkConfirmation(p)
 	switch {
 	case err != nil:
@@ -136,7 +142,7 @@ func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 	sr.send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}})
 	rpc.AddAuditTargets(ctx, AuditTargets(p)...)
 	sr.recorder.reportPlan(p)
-	sr.moving = p.GetNext().GetMoving()
+	sr.plan = p
 	if !isLocked || slices.ContainsFunc(p.GetSteps(), action.IsLong) {
 		return sr.runUnlocked(ctx, w, p), nil
 	}
@@ -176,7 +182,7 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 	sr.maintenance.forgetDeletedMachines(w)
 	if ctx.Err() != nil {
 		var next *request.Stage
-		if MayRollBack(ctx) {
+		if MayReturn(ctx) {
 			sr.workloads.finishDrains(sr.life, w)
 			next = sr.goal.Cancel(*sr.req)
 		}
@@ -186,11 +192,7 @@ func (sr *stageRun) finishStage(ctx context.Context, w fleet.State, p *homelabv1
 
 	sr.workloads.finishDrains(ctx, w)
 	sr.reportRejectedManifests(ctx, w)
-	if sr.req.Options.Op.RollsBack() {
-		sr.rollback.endDrain(w, len(sr.req.Stages) == 0)
-	} else {
-		sr.drains.forgetDrainsOfReturnedHosts(w)
-	}
+	sr.drains.forgetDrainsOfReturnedHosts(w)
 
 	complete = sr.maintenance.recordRunEnd(w, p, complete)
 	if sr.planning.restoring != "" && w.Cluster.GetCaHash() != "" {
@@ -232,12 +234,12 @@ func (sr *stageRun) result(w fleet.State, p *homelabv1.Plan, complete bool) Resu
 		sr.progress.reportNote("", homelabv1.NoteKind_NOTE_KIND_SKIPPED, "the remaining phases are skipped: "+stopped)
 	}
 	return Result{
-		Outcome: goal.Outcome{Plan: p, Summary: &sr.progress.sum, Complete: complete, Cause: cmp.Or(sr.progress.incompleteReason, stopped), Resumed: sr.req.Stored != nil},
-		Stage:   *sr.req, State: w, Succeeded: sr.progress.succeeded, Failed: sr.progress.failed, Stopped: stopped,
+		Plan: p, Summary: &sr.progress.sum, Complete: complete, Cause: cmp.Or(sr.progress.incompleteReason, stopped), Resumed: sr.req.Stored != nil,
+		Stage: *sr.req, State: w, Succeeded: sr.progress.succeeded, Failed: sr.progress.failed, Stopped: stopped,
 	}
 }
 
-// runSteps runs the steps of p. If not all succeed, it rolls back the steps that were only preparations.
+// runSteps runs the steps of p that need the fleet's lock.
 func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Plan) {
 	guests := make(map[string]bool)
 	for _, s := range p.GetSteps() {
@@ -250,16 +252,12 @@ func (sr *stageRun) runSteps(ctx context.Context, w fleet.State, p *homelabv1.Pl
 	sr.progress.maySkipReboot = maySkipReboot(w, p)
 	sr.run.runSteps(ctx, w, withoutLongSteps(p))
 
-	if sr.progress.rebootSkippedBy != nil && MayRollBack(ctx) {
+	switch {
+	case !MayReturn(ctx):
+	case sr.progress.rebootSkippedBy != nil:
 		sr.skipReboot(w)
-		return
-	}
-	if !MayRollBack(ctx) {
-		return
-	}
-	sr.restartStopped(w, p)
-	if !sr.progress.hasDoneAll(p) {
-		sr.rollback.undoDrains(w, p)
+	case !sr.progress.hasDoneAll(p):
+		sr.drains.giveUpUnusedDrain(w, p.GetDrain())
 	}
 }
 
@@ -349,8 +347,8 @@ func (sr *stageRun) isAPIUnreachable(w fleet.State) bool {
 	})
 }
 
-// MayRollBack reports whether a run may still change something: it goes on, or only its caller has cancelled it.
-func MayRollBack(ctx context.Context) bool {
+// MayReturn reports whether a run may still change something: it goes on, or only its caller has cancelled it.
+func MayReturn(ctx context.Context) bool {
 	return ctx.Err() == nil || errors.Is(stopReason(ctx), dispatch.ErrCancelled)
 }
 
@@ -364,8 +362,12 @@ func stopReason(ctx context.Context) error {
 
 // completeRun completes the record of a run that executed its plan, and sends the summary. interrupted and next may be nil.
 func (sr *stageRun) completeRun(ctx context.Context, w fleet.State, interrupted error, next *request.Stage) {
-	if next == nil && MayRollBack(ctx) {
-		sr.reportOutage(w)
+	isLast := next == nil || (next.Options.Op.Returns() && !sr.req.Options.Op.Returns())
+	if MayReturn(ctx) {
+		sr.reportOutage(w, next)
+	}
+	if next != nil && next.Options.Op.Returns() {
+		next.AnswerTimedOut = sr.run.poller.timedOut.Load()
 	}
 
 	sum := proto.CloneOf(&sr.progress.sum)
@@ -373,16 +375,15 @@ func (sr *stageRun) completeRun(ctx context.Context, w fleet.State, interrupted 
 	sum.SomethingHealthy = slices.ContainsFunc(sr.fleet.Assess(sr.req.Spec, w).Guests, func(g *assess.Guest) bool { return g.Condition.Health == assess.Healthy })
 	needsAPI := sr.fleetLock.Held() != nil && (next == nil || !next.Tentative) // otherwise the next stage brings the API back
 	sum.ApiSilent = needsAPI && sr.isAPIUnreachable(w)
-	sum.Continues = next != nil
-	switch {
-	case next == nil:
-	case next.AsGoal().IsMaintenance():
+	sum.Continues = !isLast
+	if !isLast && next.AsGoal().IsMaintenance() {
 		sum.NextTitle = next.Options.Op.Maintenance.Title
-	case next.Options.DespitePause:
-		sum.NextTitle = "The command is cancelled. Returning its guests to service"
 	}
 	sum.Took = durationpb.New(sr.fleet.Now().Sub(sr.recorder.began))
 
+	if why := sr.pauseReason(); interrupted == nil && why != "" && sum.GetFailed()+sum.GetRefused() == 0 && FinalState(sum) == store.StateFailed {
+		interrupted = errors.New(why) // a cancelled request has not failed
+	}
 	sr.recorder.completeRun(ctx, sum, interrupted, next)
 	if interrupted == nil {
 		sr.specs.forgetSelftest(w)

@@ -10,12 +10,16 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
+	"github.com/homeiac/homelab/controller/plan"
+	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -91,7 +95,7 @@ func (sr *stageRun) runUnlocked(ctx context.Context, w fleet.State, p *homelabv1
 	var interrupted error
 	if ctx.Err() == nil {
 		next = sr.goal.Advance(sr.result(w, p, sr.progress.hasDoneAll(p)))
-	} else if interrupted = sr.interruption(ctx); MayRollBack(ctx) {
+	} else if interrupted = sr.interruption(ctx); MayReturn(ctx) {
 		next = sr.goal.Cancel(*sr.req)
 	}
 	if next != nil && !next.Options.Op.BeginsUnlocked() {
@@ -172,4 +176,49 @@ func withoutLongSteps(p *homelabv1.Plan) []*homelabv1.Step {
 		}
 	}
 	return steps
+}
+
+// retakeLock takes the fleet's lock for a later stage. before is the Spec that was stored when the request released that lock. An apply
+// that has stored another Spec since has not cancelled the request, which therefore continues with that Spec.
+func (sr *stageRun) retakeLock(ctx context.Context, before *spec.Spec) error {
+	if err := sr.awaitLock(ctx); err != nil {
+		return err
+	}
+	stored, err := sr.fleet.ReadRecords(ctx, sr.req.Spec)
+	if err != nil || stored.LastSpec == nil {
+		return err
+	}
+
+	isStored := func(sp *spec.Spec) bool { return sp != nil && plan.SpecDigest(sp) == plan.SpecDigest(stored.LastSpec) }
+	if !isStored(before) && !isStored(sr.req.Spec) {
+		sr.req.UseStoredSpec(stored.LastSpec)
+		sr.req.Notes = append(sr.req.Notes, blocker.Warning("another apply has changed the Spec meanwhile, and this command continues with that Spec").Note("", ""))
+	}
+	return nil
+}
+
+// findMoveObstacle returns the work of Proxmox for which a plan leaves a moving guest stopped, or "".
+func findMoveObstacle(p *homelabv1.Plan) string {
+	if p.GetNext().GetMoving() == "" || len(p.GetSteps()) > 0 {
+		return ""
+	}
+	return busyNote(p)
+}
+
+// awaitObstacle waits without the fleet's lock until a move can go on, or must end. w is the state with the obstacle.
+func (sr *stageRun) awaitObstacle(ctx context.Context, w fleet.State, obstacle string) error {
+	sr.markUnlocked(true)
+	sr.fleetLock.Release()
+	sr.progress.emit(&homelabv1.Event{Kind: homelabv1.EventKind_EVENT_KIND_WAITING, Text: obstacle})
+
+	began := sr.fleet.Now()
+	for obstacle != "" && sr.pauseReason() == "" && sleep.Idle(ctx, sr.timing.EvidencePoll) {
+		if sr.fleet.Now().Sub(began) > goal.ResumeTimeout {
+			return errdefs.Errorf(errdefs.ErrBusy, "the move has waited for %s: %s", human.Span(goal.ResumeTimeout), obstacle)
+		}
+		if now, err := sr.fleet.Observe(ctx, sr.req.Spec, sr.req.Options, false); err == nil {
+			obstacle = findMoveObstacle(sr.planner.Make(sr.req.Spec, now))
+		}
+	}
+	return sr.retakeLock(ctx, w.LastSpec)
 }

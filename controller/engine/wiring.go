@@ -72,8 +72,4 @@ func (sr *stageRun) setUpSteps(ctx context.Context, w fleet.State, p *homelabv1.
 
 	sr.run = r
 	sr.workloads = r.workloads
-	sr.rollback = &rollback{
-		cordons: r.dispatch.Cordons, send: r.sendOnce, leaveDrain: sr.drains.endDrainForSpec, pauseReason: sr.pauseReason,
-		life: sr.life, log: f.Log, op: sr.req.Options.Op, progress: sr.progress,
-	}
 }

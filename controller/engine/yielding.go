@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -51,8 +49,8 @@ func (r *run) runYieldingStep(runCtx context.Context, s *homelabv1.Step) stepOut
 	switch lasted := r.fleet.Now().Sub(start); {
 	case v.err == nil:
 		r.handleStepSuccess(s, nil, lasted)
-	case errors.Is(context.Cause(ctx), errAbandoned):
-		r.progress.reportAbandoned(s, durationpb.New(lasted))
+	case errors.Is(context.Cause(ctx), errAbandoned), action.IsOfMove(s) && runCtx.Err() != nil:
+		r.progress.reportStopped(s, errAbandoned)
 	case gaveWay && own.Routine: // the controller tries again by itself
 		r.progress.reportStopped(s, context.Cause(ctx))
 	default:

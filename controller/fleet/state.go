@@ -45,6 +45,7 @@ type Stored struct {
 	unaccounted  map[string]bool               // see assess.Desired.Unaccounted
 	Request      PlanOptions
 	Claims       []records.GuestClaim // of all active runs
+	RunningGoals []string             // the IDs of the goals that have an active run
 	// Maintenance has the machines of all Specs.
 	Maintenance map[records.Machine]records.Maintenance
 }
@@ -141,9 +142,16 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	if s.Maintenance, err = f.Store.Maintenance.All(ctx); err != nil {
 		return Stored{}, err
 	}
-	if s.Claims, err = f.Store.Runs.Claims(ctx); err != nil {
+
+	active, err := f.Store.Runs.Active(ctx)
+	if err != nil {
 		return Stored{}, err
 	}
+	for _, run := range active {
+		s.Claims = append(s.Claims, run.Claims...)
+		s.RunningGoals = append(s.RunningGoals, run.GoalID)
+	}
+
 	s.replaced, err = f.Store.Replaced.All(ctx)
 	return s, err
 }
@@ -322,14 +330,14 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored, Protected: w.protected,
-		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(),
+		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(), Reserved: w.Request.Reserved,
 	}
 }
 
 // HasOutage reports whether a request has stopped or cordoned any guest for a while.
 func (w State) HasOutage() bool {
 	for _, rec := range w.Guests {
-		if rec.Outage.Owner != "" {
+		if rec.Outage.Owner != "" || rec.Move.OnbootOff {
 			return true
 		}
 	}

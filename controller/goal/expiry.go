@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// resumeTimeout is how long after the start of its stage an interrupted goal still resumes automatically.
-	resumeTimeout = 24 * time.Hour
-	// untouchedResumeTimeout replaces resumeTimeout for a restore that has not touched the cluster yet, because people may have
+	// ResumeTimeout is how long after the start of its stage an interrupted goal still resumes automatically.
+	ResumeTimeout = 24 * time.Hour
+	// untouchedResumeTimeout replaces ResumeTimeout for a restore that has not touched the cluster yet, because people may have
 	// used the cluster since.
 	untouchedResumeTimeout = 15 * time.Minute
 )
@@ -21,7 +21,7 @@ func (g *Goal) WhyExpired(specDigest string, untouched bool, now time.Time) stri
 	switch {
 	case specDigest != g.SpecDigest:
 		return "the Spec has changed in the meantime"
-	case age > resumeTimeout, untouched && age > untouchedResumeTimeout:
+	case age > ResumeTimeout, untouched && age > untouchedResumeTimeout:
 		return "it was confirmed " + human.Span(age) + " ago"
 	}
 	return ""

@@ -37,7 +37,7 @@ type Goal struct {
 	Then      []string `json:"then,omitempty"`
 	// Stages has the stages of an update or a reboot that follow.
 	Stages []Stage `json:"agenda,omitempty"`
-	// RestoresVMs is true while the stage only restores VMs or copies a moving guest, which holds up no repair.
+	// RestoresVMs is true while the stage only restores VMs or belongs to a move, which holds up no repair.
 	RestoresVMs bool `json:"restoresVMs,omitempty"`
 	// Confirmed is all that the goal may still destroy or interrupt.
 	Confirmed *Approval `json:"confirmed,omitempty"`
@@ -45,6 +45,8 @@ type Goal struct {
 	Command *Command `json:"command,omitempty"`
 
 	State State `json:"state,omitempty"`
+	// Obstacle says what an open goal waits for. It is empty while the goal runs, and after a crash until the next check.
+	Obstacle string `json:"obstacle,omitempty"`
 	// Failure is nil unless the goal has failed.
 	Failure *Failure `json:"failure,omitempty"`
 }

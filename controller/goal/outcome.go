@@ -1,25 +1,26 @@
 package goal
 
 import (
+	"cmp"
 	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Outcome is how the last run of a goal has ended, if no person and no shutdown has stopped it.
-type Outcome struct {
+// LastRun is how the last run of a request has ended, if no person and no shutdown has stopped it.
+type LastRun struct {
 	Plan    *homelabv1.Plan
 	Summary *homelabv1.Summary
 	// Complete is true if all steps have succeeded, or were not needed. Otherwise Cause says why the first did not.
 	Complete bool
 	Cause    string
-	// Resumed is true if the goal has come from the store, so that nobody is there to run the command again.
+	// Resumed is as in Outcome.
 	Resumed bool
 }
 
-// JudgeOutcome returns what the outcome of its last run means for a goal. A guest that is only skipped fails no goal.
-func (g *Goal) JudgeOutcome(o Outcome) Event {
+// Judge returns what its last run means for a goal. A guest that is only skipped fails no goal.
+func (g *Goal) Judge(o LastRun) Outcome {
 	blockers := Blockers(o.Plan)
 	skipped := o.Summary.GetSkipped() > 0 && o.Summary.GetRefused() == 0
 	if g.IsMaintenance() {
@@ -30,15 +31,15 @@ func (g *Goal) JudgeOutcome(o Outcome) Event {
 
 	switch {
 	case o.Summary.GetFailed() > 0:
-		return Event{Kind: Fail, Cause: o.Cause}
+		return Outcome{Failure: cmp.Or(o.Cause, "not all steps have run")}
 	case o.Resumed && skipped: // after a power cut, hosts come back one by one
-		return Event{Kind: Block}
+		return Outcome{Obstacle: cmp.Or(Obstacle(o.Plan), o.Cause), Resumed: true}
 	case g.Operation.InWindow(): // the next window does the rest
-		return Event{Kind: Succeed}
+		return Outcome{}
 	case len(blockers) > 0:
-		return Event{Kind: Fail, Cause: human.Join(": ", blockers[0].GetHost(), blockers[0].GetText())}
+		return Outcome{Failure: human.Join(": ", blockers[0].GetHost(), blockers[0].GetText())}
 	case !o.Complete:
-		return Event{Kind: Fail, Cause: o.Cause}
+		return Outcome{Failure: cmp.Or(o.Cause, "not all steps have run")}
 	}
-	return Event{Kind: Succeed}
+	return Outcome{}
 }

@@ -1,68 +1,64 @@
 package goal
 
-import "time"
+import "cmp"
 
-// State is where a goal is in its life. Only Next changes it.
+// State says whether a goal continues. Whether an open goal runs at the moment is known from the active runs.
 type State string
 
 // The states.
 const (
-	// Running is also the stored state of a goal whose controller has died, until another controller checks the goal.
-	Running State = "running"
-	// Waiting resumes automatically when its obstacle is gone. It is the zero value, because earlier releases stored no state.
-	Waiting State = ""
-	// Paused resumes when the fleet's pause ends.
-	Paused State = "paused"
-	// Failed never runs again. It stays stored until a person does the rest, or dismisses it.
-	Failed    State = "failed"
-	Succeeded State = "succeeded"
-	Cancelled State = "cancelled"
+	Open State = ""
+	// Failed never runs again, and owns nothing. It stays stored until a person does the rest, or dismisses it.
+	Failed State = "failed"
+	// Ended has succeeded or was cancelled, and is not stored.
+	Ended State = "ended"
 )
 
-// HasEnded reports whether the goal never runs again.
-func (s State) HasEnded() bool { return s == Failed || s == Succeeded || s == Cancelled }
-
-// EventKind is what happens to a goal.
-type EventKind string
-
-// The events.
-const (
-	Start   EventKind = "start"   // a stage begins
-	Block   EventKind = "block"   // an obstacle that may pass, such as a host that is off
-	Hold    EventKind = "hold"    // an interrupted goal meets a pause
-	Fail    EventKind = "fail"    // a step has failed, a stage was refused, or the approval has expired
-	Succeed EventKind = "succeed" // the last stage is done
-	Stop    EventKind = "stop"    // Ctrl-C, a pause, or a command that cancels the goal
-	Dismiss EventKind = "dismiss" // a person has dealt with the failure
-)
-
-// Event is something that has happened to a goal. Cause and Run are set for Fail.
-type Event struct {
-	Kind  EventKind
-	Cause string
-	Run   int64
+// UnmarshalText reads a stored state. Earlier releases stored an open goal as running, waiting or paused.
+func (s *State) UnmarshalText(text []byte) error {
+	*s = Open
+	if State(text) == Failed {
+		*s = Failed
+	}
+	return nil
 }
 
-var transitions = map[State]map[EventKind]State{
-	Running: {Block: Waiting, Hold: Paused, Fail: Failed, Succeed: Succeeded, Stop: Cancelled},
-	Waiting: {Start: Running, Hold: Paused, Stop: Cancelled},
-	Paused:  {Start: Running, Block: Waiting, Stop: Cancelled},
-	Failed:  {Dismiss: Cancelled},
+// Outcome is why a request does not run. The zero value is a success.
+type Outcome struct {
+	// Cancelled is true after Ctrl-C, a pause, or a command about the same guest or cluster.
+	Cancelled bool
+	// Expired says why the confirmation is no longer valid, and Failure why a step has failed or a stage was refused.
+	Expired, Failure string
+	// Crashed is true if the controller has stopped, or has lost the fleet's lock.
+	Crashed bool
+	// Obstacle says what the request cannot get past now, such as a host that is off.
+	Obstacle string
+	// Owns is true if that obstacle concerns a guest which the request has stopped, and CanReturn if that guest could be started.
+	Owns, CanReturn bool
+	// Resumed is true if the request has come from the store, so that nobody is there to run the command again.
+	Resumed bool
 }
 
-// Next returns the goal after an event. An event that does not fit its state changes nothing, because several controllers and
-// people may act at once.
-func Next(g Goal, e Event, now time.Time) Goal {
-	to, fits := transitions[g.State][e.Kind]
-	if !fits {
-		return g
+// After decides whether a request continues.
+func After(o Outcome) State {
+	isBlocked := o.Obstacle != ""
+	switch {
+	case o.Cancelled:
+		return Ended
+	case o.Expired != "", o.Failure != "":
+		return Failed
+	case o.Crashed:
+		return Open
+	case isBlocked && o.CanReturn: // a running guest is worth more than the rest of the request
+		return Failed
+	case isBlocked && (o.Owns || o.Resumed):
+		return Open
 	}
-	g.State = to
-	if to == Failed {
-		g.Failure = &Failure{At: now.UTC(), Cause: e.Cause, Run: e.Run}
-	}
-	if to.HasEnded() {
-		g.Confirmed = nil
-	}
-	return g
+	return Ended
 }
+
+// Cause returns why a request has failed.
+func (o Outcome) Cause() string { return cmp.Or(o.Expired, o.Failure, o.Obstacle) }
+
+// IsSuccess reports whether the request has done all that it could.
+func (o Outcome) IsSuccess() bool { return !o.Cancelled && After(o) == Ended }

@@ -7,32 +7,24 @@ import (
 
 var noon = time.Date(2026, 5, 4, 12, 0, 0, 0, time.UTC)
 
-func TestNextForEveryStateAndEvent(t *testing.T) {
-	events := [...]EventKind{Start, Block, Hold, Fail, Succeed, Stop, Dismiss}
-	for from, after := range map[State][len(events)]State{
-		Running:   {Running, Waiting, Paused, Failed, Succeeded, Cancelled, Running},
-		Waiting:   {Running, Waiting, Paused, Waiting, Waiting, Cancelled, Waiting},
-		Paused:    {Running, Waiting, Paused, Paused, Paused, Cancelled, Paused},
-		Failed:    {Failed, Failed, Failed, Failed, Failed, Failed, Cancelled},
-		Succeeded: {Succeeded, Succeeded, Succeeded, Succeeded, Succeeded, Succeeded, Succeeded},
-		Cancelled: {Cancelled, Cancelled, Cancelled, Cancelled, Cancelled, Cancelled, Cancelled},
+func TestAfterDecidesWhetherARequestContinues(t *testing.T) {
+	for name, c := range map[string]struct {
+		outcome Outcome
+		want    State
+	}{
+		"a success":                            {Outcome{}, Ended},
+		"a failed step":                        {Outcome{Failure: "start web"}, Failed},
+		"a crash":                              {Outcome{Crashed: true}, Open},
+		"a cancellation before a crash":        {Outcome{Cancelled: true, Crashed: true}, Ended},
+		"a cancellation before a failure":      {Outcome{Cancelled: true, Failure: "start web"}, Ended},
+		"an expiry before a crash":             {Outcome{Expired: "the Spec has changed", Crashed: true}, Failed},
+		"an obstacle while a person watches":   {Outcome{Obstacle: "pve2 is off"}, Ended},
+		"an obstacle after a restart":          {Outcome{Obstacle: "pve2 is off", Resumed: true}, Open},
+		"an obstacle for a stopped guest":      {Outcome{Obstacle: "pve1 is off", Owns: true}, Open},
+		"an obstacle for a guest that can run": {Outcome{Obstacle: "pve2 is off", Owns: true, CanReturn: true, Resumed: true}, Failed},
 	} {
-		for i, kind := range events {
-			if got := Next(Goal{State: from}, Event{Kind: kind}, noon).State; got != after[i] {
-				t.Errorf("%q after %s is %q, want %q", from, kind, got, after[i])
-			}
+		if got := After(c.outcome); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
-	}
-}
-
-func TestFailureIsKeptAndEndsTheApproval(t *testing.T) {
-	g := Goal{State: Running, Confirmed: &Approval{Recreates: []string{"web"}}}
-	g = Next(g, Event{Kind: Fail, Cause: "first", Run: 7}, noon)
-	g = Next(g, Event{Kind: Fail, Cause: "second", Run: 8}, noon.Add(time.Hour))
-	if want := (Failure{At: noon, Cause: "first", Run: 7}); *g.Failure != want {
-		t.Errorf("Failure = %+v, want %+v", *g.Failure, want)
-	}
-	if g.Confirmed != nil {
-		t.Error("it is still approved")
 	}
 }

@@ -31,7 +31,6 @@ import (
 // Make returns the plan. It changes none of its arguments. The steps are in an order in which they can run.
 func Make(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 	p := planWithoutDigest(want, seen, now)
-	p.Preliminary = want.Operation.IsPreliminary()
 	if want.SpecDigest == "" {
 		want.SpecDigest = SpecDigest(want.Spec)
 	}

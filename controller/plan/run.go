@@ -10,6 +10,7 @@ import (
 func RunOf(want assess.Desired, seen assess.Observed, p *homelabv1.Plan, requestID string) *records.Run {
 	op := want.Operation
 	purpose := records.Purpose{Operation: op != nil, Destroys: op.Is(assess.OpDestroy), Removes: op.Is(assess.OpRemove), Reboots: op.Reboot() != nil}
+	purpose.Returns = op.Is(assess.OpReturn)
 	if op.Is(assess.OpDelete) {
 		purpose.Deleted = op.NamedGuests()
 	}

@@ -26,8 +26,6 @@ type MaintenanceRequest struct {
 	NoRestart bool
 	// Despite names the machines whose failed updates no longer block the other machines.
 	Despite []string
-	// AcceptsPreliminary is true if the caller repeats its request after a preliminary plan.
-	AcceptsPreliminary bool
 }
 
 // Stage is one run of a goal: an operation for one Spec.
@@ -44,9 +42,6 @@ type Stage struct {
 // Each stage is planned when it is reached, and finds by itself what an interrupted attempt has done.
 func Stages(ask MaintenanceRequest, specs []*assess.State) []Stage {
 	a := &stageBuilder{MaintenanceRequest: ask, specs: specs, inspected: specs[0].Desired.Inspection, rebooting: map[string]bool{}}
-	if first := a.preliminaryStages(); ask.AcceptsPreliminary && len(first) > 0 {
-		return first
-	}
 
 	var hosts []Stage
 	var idle []string

@@ -39,7 +39,7 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 	})
 	defer responses.Close()
 
-	// A rollback runs under uncancellable, which the caller cannot cancel.
+	// The return of the guests runs under uncancellable, which the caller cannot cancel.
 	uncancellable, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -60,36 +60,31 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		}
 	}
 
-	tracker := &goalTracker{id: req.ID, fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage, rebootTimeout: r.engine.Timing.HostReboot, rollsBack: req.Options.Op.RollsBack()}
+	tracker := &goalTracker{id: req.ID, fleet: r.fleet, life: r.life, lock: lock, nextStage: r.nextStage}
+	if !first.Unattended {
+		tracker.first = first.AsGoal()
+	}
 	if first.Resumed {
 		if err := tracker.claimInterruptedGoal(ctx, req); err != nil {
 			return err
 		}
 	}
 
-	session := engine.Session{Life: r.life, Uncancellable: uncancellable, Lock: lock, Goal: tracker, Send: responses.Put}
-	runFrom := func(next *request.Stage) (last request.Stage, err error) {
-		for next != nil && err == nil {
-			if tracker.rollsBack {
-				ctx = uncancellable
-			}
-			last = *next
-			next, err = r.engine.Run(ctx, session, last)
+	output := &requestOutput{put: responses.Put}
+	defer output.flush()
+	session := engine.Session{Life: r.life, Uncancellable: uncancellable, Lock: lock, Goal: tracker, Send: output.send}
+
+	var err error
+	next := &first
+	for next != nil && !tracker.hasEnded {
+		stage := *next
+		if next, err = r.engine.Run(ctx, session, stage); err != nil {
+			next = tracker.end(stage, tracker.judgeError(ctx, err))
 		}
-		return last, err
 	}
 
-	last, err := runFrom(&first)
-	if err != nil && last.IsLater() && engine.MayRollBack(ctx) {
-		if ctx.Err() == nil {
-			session.Send = func(*controllerv1.ApplyResponse) {} // a summary would hide the error from the caller
-		}
-		_, rollbackErr := runFrom(tracker.rollBack(last, tracker.lastEvent(ctx, err)))
-		if rollbackErr != nil {
-			r.fleet.Log.Warn("guests not started again", "error", rollbackErr)
-		}
-	}
-	tracker.recordOutcome(ctx, first, err)
+	output.isReturning = true
+	r.runReturn(uncancellable, session, next)
 	if !req.Unattended {
 		r.requestPruning()
 	}

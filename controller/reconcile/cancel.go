@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/homeiac/homelab/controller/engine"
-	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -61,8 +60,7 @@ func (r *Reconciler) StopGoal(ctx context.Context, id string) (bool, error) {
 	}
 	for _, one := range set.All {
 		if one.Goal(id) != nil {
-			_, stopped, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, id, goal.Event{Kind: goal.Stop}, r.fleet.Now())
-			return stopped, err
+			return r.fleet.Store.Goals.Cancel(ctx, one.ID, id)
 		}
 	}
 	return false, nil

@@ -3,7 +3,6 @@ package reconcile
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
@@ -15,31 +14,30 @@ import (
 const maxFailedGoals = 4
 
 // storeFailedGoal adds the goal to the failed goals of its Spec, and replaces those whose work it includes.
-func (t *goalTracker) storeFailedGoal(event goal.Event) error {
-	if cancelled, err := t.IsCancelled(); cancelled || err != nil {
-		return err
+func (t *goalTracker) storeFailedGoal(cause string) error {
+	failed := *t.stored
+	failed.State = goal.Failed
+	failed.Confirmed = nil
+	failed.Failure = &goal.Failure{At: t.fleet.Now().UTC(), Cause: human.FirstLine(cause)} // further lines may be a guest's output
+	if runs, _ := t.fleet.Store.Runs.LatestOfGoal(t.life, failed.ID); len(runs) > 0 {
+		failed.Failure.Run = runs[0].GetRun()
 	}
-	event.Cause = human.FirstLine(event.Cause) // further lines may be a guest's output
-	if runs, _ := t.fleet.Store.Runs.LatestOfGoal(t.life, t.stored.ID); len(runs) > 0 {
-		event.Run = runs[0].GetRun()
-	}
-	failed := goal.Next(*t.stored, event, t.fleet.Now())
+
 	return t.fleet.Store.Goals.ChangeFailed(t.life, t.at, func(all []goal.Goal) []goal.Goal {
-		all = dismissMatching(all, t.fleet.Now(), func(g goal.Goal) bool { return g.IsSupersededBy(&failed, true) })
+		all = slices.DeleteFunc(all, func(g goal.Goal) bool { return g.IsSupersededBy(&failed, true) })
 		all = append(all, failed)
 		return all[max(0, len(all)-maxFailedGoals):]
 	})
 }
 
 // dismissSupersededGoals removes the failed goals whose work a person's request has done.
-func (t *goalTracker) dismissSupersededGoals(done *goal.Goal) error {
-	for _, one := range t.last.State.Specs.All {
-		settled := func(g goal.Goal) bool { return g.IsSupersededBy(done, slices.Contains(t.visited, one.ID)) }
+func (t *goalTracker) dismissSupersededGoals(set *specs.Set) {
+	for _, one := range set.All {
+		settled := func(g goal.Goal) bool { return g.IsSupersededBy(t.first, slices.Contains(t.visited, one.ID)) }
 		if err := dismissGoalsOfSpec(t.life, t.fleet, one, settled); err != nil {
-			return err
+			t.fleet.Log.Warn("failed goals not dismissed", "error", err)
 		}
 	}
-	return nil
 }
 
 // DismissFailedGoals forgets all failed goals, and returns their descriptions. What they have left on machines stays a problem.
@@ -67,17 +65,5 @@ func dismissGoalsOfSpec(ctx context.Context, f *fleet.Fleet, one *specs.Spec, ma
 	if !slices.ContainsFunc(one.FailedGoals, match) {
 		return nil
 	}
-	return f.Store.Goals.ChangeFailed(ctx, one.ID, func(all []goal.Goal) []goal.Goal { return dismissMatching(all, f.Now(), match) })
-}
-
-func dismissMatching(all []goal.Goal, now time.Time, match func(goal.Goal) bool) (failed []goal.Goal) {
-	for _, g := range all {
-		if match(g) {
-			g = goal.Next(g, goal.Event{Kind: goal.Dismiss}, now)
-		}
-		if g.State == goal.Failed {
-			failed = append(failed, g)
-		}
-	}
-	return failed
+	return f.Store.Goals.ChangeFailed(ctx, one.ID, func(all []goal.Goal) []goal.Goal { return slices.DeleteFunc(all, match) })
 }

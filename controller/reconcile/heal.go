@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/internal/spec"
 )
 
@@ -56,8 +57,9 @@ func (r *Reconciler) runRepair(ctx context.Context, t *task, by string, retry ti
 		return
 	}
 
+	w.Request.Reserved = request.Request{Unattended: true}.FindReserved(w)
 	p := r.planner.Make(sp, w)
-	settles := w.Request.Heal && w.Pods.GetCanSettle()
+	settles := (w.Request.Heal && w.Pods.GetCanSettle()) || w.Request.Op.ReturnsHost()
 	if (len(p.GetSteps()) == 0 && !settles) || len(p.GetByName()) > 0 || !r.isLockFree(ctx) {
 		return
 	}

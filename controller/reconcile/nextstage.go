@@ -17,7 +17,7 @@ func (r *Reconciler) nextStage(res engine.Result) *request.Stage {
 	if res.Stopped != "" {
 		return nil
 	}
-	otherSpecsFollow := res.Stage.Options.Op.RollsBack() || res.Stage.Is(assess.OpTest, assess.OpBackUp)
+	otherSpecsFollow := res.Stage.Options.Op.ReturnsHost() || res.Stage.Is(assess.OpTest, assess.OpBackUp)
 	if !res.Complete && !otherSpecsFollow {
 		return r.nextRepairStage(res)
 	}

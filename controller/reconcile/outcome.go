@@ -3,63 +3,48 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// recordOutcome stores the outcome of the request. first is its first stage, and runErr the error of its last run. If the
-// controller shuts down, or has lost the lock, the record stays for the next controller.
-func (t *goalTracker) recordOutcome(ctx context.Context, first request.Stage, runErr error) {
-	cause := context.Cause(ctx)
-	if errors.Is(cause, engine.ErrShutdown) || errors.Is(cause, store.ErrLockLost) || t.life.Err() != nil {
-		return
+// judgeRun returns the outcome of a request whose last run has ended.
+func (t *goalTracker) judgeRun(res engine.Result) goal.Outcome {
+	cancelled, _ := t.IsCancelled()
+	if res.Stopped != "" && (cancelled || t.isPaused()) {
+		return goal.Outcome{Cancelled: true}
 	}
 
-	event := t.lastEvent(ctx, runErr)
-	if t.rollsBack && event.Kind != goal.Block {
-		event = goal.Event{Kind: goal.Stop} // the failure that led to the rollback is stored already
-	}
-
-	err := t.storeEnd(event)
-	if err == nil && event.Kind == goal.Succeed {
-		err = t.releaseGuests()
-	}
-	if err == nil && event.Kind == goal.Succeed && !first.Unattended {
-		err = t.dismissSupersededGoals(first.AsGoal())
-	}
-	if err != nil {
-		t.fleet.Log.Warn("end of the goal not stored", "error", err)
-	}
-}
-
-// releaseGuests ends the outages of a request that has done all its work.
-func (t *goalTracker) releaseGuests() error {
-	for _, name := range guestsOwnedBy(t.id, t.last.State.Guests) {
-		if _, _, err := t.fleet.Store.Guests.Write(t.life, t.lock.Held(), records.EndOutage(name, t.id)); err != nil {
-			return err
+	o := res.Stage.AsGoal().Judge(res.LastRun)
+	for _, name := range records.FindOwned(t.id, res.State.Guests) {
+		rec := res.State.Guests[name]
+		i := slices.IndexFunc(res.Plan.GetNotes(), func(n *homelabv1.Note) bool { return n.GetGuest() == name })
+		if rec.IsStoppedForMove() && goal.BlockedGuests(res.Plan)[name] && t.IsStored() {
+			o.Obstacle = name + ": " + res.Plan.GetNotes()[i].GetText()
+			o.Owns = true
+			o.CanReturn = fleet.IsReachable(res.State.Hosts[rec.Host])
 		}
 	}
-	return nil
+	return o
 }
 
-func (t *goalTracker) lastEvent(ctx context.Context, runErr error) goal.Event {
-	res := t.last
+// judgeError returns the outcome of a request whose last stage has not run. ctx is that of the stage.
+func (t *goalTracker) judgeError(ctx context.Context, err error) goal.Outcome {
+	cause := context.Cause(ctx)
 	switch {
-	case res != nil && res.Stopped != "" && t.isPaused():
-		return goal.Event{Kind: goal.Stop}
-	case res != nil:
-		return res.Stage.AsGoal().JudgeOutcome(res.Outcome)
-	case ctx.Err() != nil, runErr == nil, !t.IsStored():
-		return goal.Event{Kind: goal.Stop}
-	case t.stored.Operation.InWindow(): // no step has failed, so the next window may try
-		return goal.Event{Kind: goal.Stop}
+	case errors.Is(cause, engine.ErrShutdown), errors.Is(cause, store.ErrLockLost), t.life.Err() != nil:
+		return goal.Outcome{Crashed: true}
+	case ctx.Err() != nil, t.IsStored() && t.stored.Operation.InWindow(): // no step has failed, so the next window may try
+		return goal.Outcome{Cancelled: true}
 	}
-	return goal.Event{Kind: goal.Fail, Cause: remediation.TextOf(runErr).WithoutFixes()}
+	return goal.Outcome{Failure: remediation.TextOf(err).WithoutFixes()}
 }
 
 // isPaused is false if the pause cannot be read. That stops a run too, but nobody has asked for it.
@@ -68,23 +53,68 @@ func (t *goalTracker) isPaused() bool {
 	return reason != ""
 }
 
-func (t *goalTracker) storeEnd(event goal.Event) error {
-	if cancelled, err := t.IsCancelled(); cancelled || err != nil || !t.IsStored() {
+// end stores the outcome of a request whose last stage is given. It returns the stage that brings back the request's guests, or nil.
+func (t *goalTracker) end(last request.Stage, o goal.Outcome) *request.Stage {
+	t.hasEnded = true
+	if o.Crashed { // the record stays for the next controller
+		return nil
+	}
+
+	if err := t.storeEnd(last, o); err != nil {
+		t.fleet.Log.Warn("end of the goal not stored", "error", err)
+	}
+	t.stored = nil
+	if goal.After(o) == goal.Open || last.Options.Op.Returns() {
+		return nil
+	}
+
+	var next *request.Stage
+	var err error
+	if o.IsSuccess() {
+		err = t.releaseGuests()
+	} else {
+		next, err = t.planReturn(last, o)
+	}
+	if err != nil { // the next check returns the guests
+		t.fleet.Log.Warn("records not read at the end of a request", "error", err)
+	}
+	return next
+}
+
+func (t *goalTracker) storeEnd(last request.Stage, o goal.Outcome) error {
+	cancelled, err := t.IsCancelled()
+	if cancelled || err != nil || !t.IsStored() {
 		return err
 	}
 
 	g := *t.stored
-	switch event.Kind {
-	case goal.Block:
-		g = *t.last.Stage.AsGoal()
+	if goal.After(o) == goal.Open {
+		g = *last.AsGoal()
 		g.Since = t.stored.Since
 		g.SpecDigest = t.stored.SpecDigest
-		g.Confirmed = goal.RemainingApproval(g.Confirmed, t.last.Succeeded)
-	case goal.Fail:
-		if err := t.storeFailedGoal(event); err != nil {
+		g.RestoresVMs = t.stored.RestoresVMs
+		g.Obstacle = o.Obstacle
+	}
+	g.State = goal.After(o)
+	if g.State == goal.Failed {
+		if err := t.storeFailedGoal(o.Cause()); err != nil {
 			return err
 		}
-	default:
 	}
-	return t.fleet.Store.Goals.Replace(t.life, t.lock.Held(), t.at, t.at, goal.Next(g, event, t.fleet.Now()))
+	return t.fleet.Store.Goals.Replace(t.life, t.lock.Held(), t.at, t.at, g)
+}
+
+// releaseGuests ends the outages of a request that has done all its work.
+func (t *goalTracker) releaseGuests() error {
+	if t.lock.Held() == nil { // only long steps have run
+		return nil
+	}
+
+	all, err := t.fleet.Store.Guests.All(t.life)
+	for name, rec := range all {
+		if rec.Outage.Owner == t.id && err == nil {
+			_, _, err = t.fleet.Store.Guests.Write(t.life, t.lock.Held(), records.EndOutage(name, t.id))
+		}
+	}
+	return err
 }

@@ -3,22 +3,17 @@ package reconcile
 import (
 	"context"
 
-	"github.com/homeiac/homelab/controller/goal"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 )
 
 // StopForPause cancels the goals that run or wait, and returns them. A run notices that before its next step, even if the pause is
-// over by then. An interrupted restore or rename that could resume is only paused, because it may have left the cluster down.
+// over by then. An interrupted restore or rename that could resume is only held, because it may have left the cluster down.
 func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.GoalStatus, err error) {
 	set, err := r.fleet.Specs(ctx)
 	if err != nil {
 		return nil, err
 	}
-	drained, err := r.fleet.Store.Drains.All(ctx)
-	if err != nil {
-		return nil, err
-	}
-	guests, err := r.fleet.Store.Guests.All(ctx)
+	out, err := readOutages(ctx, r.fleet.Store)
 	if err != nil {
 		return nil, err
 	}
@@ -26,28 +21,27 @@ func (r *Reconciler) StopForPause(ctx context.Context) (ended []*controllerv1.Go
 	for _, one := range set.All {
 		for _, g := range one.Goals {
 			isIdle := r.isIdle(ctx, g.ID)
-			hasOutage := len(guestsOwnedBy(g.ID, guests)) > 0
-			event := goal.Event{Kind: goal.Stop}
-			if g.State != goal.Waiting && !g.IsMaintenance() && isIdle && !hasOutage {
-				event.Kind = goal.Hold
+			returns := findReturns(set, one.Complete, g.ID, out)
+			if isHeld := g.Obstacle == "" && !g.IsMaintenance() && isIdle && len(returns) == 0; isHeld {
+				continue
 			}
-			after, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, one.ID, g.ID, event, r.fleet.Now())
+			wasStored, err := r.fleet.Store.Goals.Cancel(ctx, one.ID, g.ID)
 			if err != nil {
 				return nil, err
 			}
-			if after.State != goal.Cancelled {
+			if !wasStored {
 				continue
 			}
 
-			if isIdle && hasOutage { // otherwise the goal's own run brings the guests back
-				r.returnAfterPause(one.Complete, g.ID)
+			if isIdle && len(returns) > 0 { // otherwise the goal's own run brings the guests back
+				r.returnAfterPause(returns, g.ID)
 			}
 
-			fix := after.Fix(drained)
+			fix := g.Fix(out.drains)
 			if set.HasSeveral() {
 				fix = fix.ForSpec(one.Name)
 			}
-			ended = append(ended, statusOf(&after, fix))
+			ended = append(ended, statusOf(g, fix))
 		}
 	}
 	return ended, nil

@@ -39,7 +39,7 @@ type Reconciler struct {
 	startedAt time.Time
 	cancels   cancelRegistry
 	tasks     sync.Map // the *specTasks of each store.SpecID
-	goals     sync.Map // the *goalTask of each interrupted goal, by its ID
+	goals     sync.Map // the *task of each interrupted goal, by its ID
 }
 
 // New returns the Reconciler of a fleet.

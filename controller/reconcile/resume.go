@@ -3,7 +3,6 @@ package reconcile
 import (
 	"context"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/homeiac/homelab/controller/fleet"
@@ -15,37 +14,28 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // ByGoal is the requester, in the audit log, of a run that continues an interrupted goal.
 const ByGoal = "goal"
 
-// goalTask is the state of an interrupted goal on this controller.
-type goalTask struct {
-	task
-	obstacle atomic.Pointer[string] // why the goal cannot resume yet
-}
-
-func (r *Reconciler) taskOfGoal(id string) *goalTask {
-	t, _ := r.goals.LoadOrStore(id, &goalTask{})
-	return t.(*goalTask) //nolint:forcetypeassert // the map holds nothing else
+func (r *Reconciler) taskOfGoal(id string) *task {
+	t, _ := r.goals.LoadOrStore(id, &task{})
+	return t.(*task) //nolint:forcetypeassert // the map holds nothing else
 }
 
 // resumeGoal resumes an interrupted goal in the background, as soon as the goal can make progress. Like any later stage,
 // it stops before it destroys or interrupts anything that was not confirmed.
 func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec, w fleet.State) (hasStarted bool) {
 	t := r.taskOfGoal(g.ID)
-	if t.running.Load() || !r.isIdle(ctx, g.ID) {
-		return false
-	}
-	if w.Paused != "" {
-		r.postponeGoal(ctx, w.SpecID(), g, goal.Hold, w.Paused)
+	if t.running.Load() || w.Paused != "" || !r.isIdle(ctx, g.ID) {
 		return false
 	}
 
 	next := request.StageOf(g, sp, w.Specs.Set)
 	next.Options = resumeOptions(next.Options, g, w)
-	if g.IsMaintenance() && !r.readyToResume(ctx, &t.task, &next.Request, w) {
+	if g.IsMaintenance() && !r.readyToResume(ctx, t, &next.Request, w) {
 		return false
 	}
 
@@ -67,17 +57,17 @@ func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec
 		cluster := assess.ClusterOf(r.fleet.Desired(sp, w), fleet.Observed(sp, w))
 		untouched = fact.IsYes(cluster.API)
 	}
-	if why := g.WhyExpired(plan.SpecDigest(sp), untouched, r.fleet.Now()); why != "" {
-		r.abandonGoal(ctx, next, why)
+	o := goal.Outcome{Crashed: true, Resumed: true, Expired: g.WhyExpired(plan.SpecDigest(sp), untouched, r.fleet.Now())}
+	if goal.After(o) != goal.Open {
+		r.abandonGoal(ctx, next, o.Expired)
 		return false
 	}
 	if why := goal.Obstacle(p); why != "" && len(p.GetSteps()) == 0 && !p.GetForgetsCluster() {
-		r.postponeGoal(ctx, w.SpecID(), g, goal.Block, why)
+		r.postponeGoal(ctx, w.SpecID(), g, why)
 		return false
 	}
 
-	t.obstacle.Store(nil)
-	r.start(&t.task, func() time.Duration {
+	r.start(t, func() time.Duration {
 		detached, release, err := r.Detach(ctx, g.ID)
 		if err != nil {
 			return 0 // it was stopped, or its last run here has not returned yet
@@ -91,10 +81,12 @@ func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec
 }
 
 // postponeGoal records why an interrupted goal cannot resume yet.
-func (r *Reconciler) postponeGoal(ctx context.Context, id store.SpecID, g *goal.Goal, kind goal.EventKind, why string) {
-	r.taskOfGoal(g.ID).obstacle.Store(&why)
-	if _, _, err := r.fleet.Store.Goals.ApplyEvent(ctx, id, g.ID, goal.Event{Kind: kind}, r.fleet.Now()); err != nil {
-		r.fleet.Log.Warn("state of the goal not stored", "error", err)
+func (r *Reconciler) postponeGoal(ctx context.Context, id store.SpecID, g *goal.Goal, why string) {
+	if why = human.FirstLine(why); why == g.Obstacle {
+		return
+	}
+	if err := r.fleet.Store.Goals.SetObstacle(ctx, id, g.ID, why); err != nil {
+		r.fleet.Log.Warn("obstacle of the goal not stored", "error", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/goal"
 	"github.com/homeiac/homelab/controller/plan"
@@ -13,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/specs"
+	"github.com/homeiac/homelab/controller/store"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -48,28 +50,120 @@ func (r *Reconciler) returnGuests(ctx context.Context, sp *spec.Spec, w fleet.St
 	}
 }
 
-// findAbandonedDrain returns a host that was drained for a reboot which was never sent, by a request that has ended. It returns "" if there is none.
+// findAbandonedDrain returns a host whose drain has a dead owner, and can be ended now. It returns "" if there is none.
 func findAbandonedDrain(w fleet.State) string {
 	for _, host := range slices.Sorted(maps.Keys(w.Drained)) {
 		d := w.Drained[host]
 		isOpen := slices.ContainsFunc(w.Specs.All, func(one *specs.Spec) bool { return one.Goal(d.Owner) != nil })
-		mayHaveRebooted := w.Maintenance[records.HostMachine(host)].State == records.Rebooting || w.Hosts[host].Observation.GetBootId() != d.BootID
+		seen := w.Hosts[host]
+		isRebooting := w.Maintenance[records.HostMachine(host)].State == records.Rebooting && seen.Observation.GetBootId() == d.BootID
 		isGivenUp := slices.ContainsFunc(d.Guests, func(name string) bool {
 			return w.Guests[name].Stale || len(w.Guests[name].Attempts) >= assess.MaxAttempts
 		})
-		if d.Owner != "" && !d.Failed && !d.Ended && !isOpen && !mayHaveRebooted && !isGivenUp {
+		if d.Owner != "" && !isOpen && fleet.IsReachable(seen) && !isRebooting && !isGivenUp && w.LastSpec.Hosts[host] != nil {
 			return host
 		}
 	}
 	return ""
 }
 
+// outages are the records from which follows what a request has out of service.
+type outages struct {
+	guests   map[string]records.Guest
+	drains   map[string]records.Drain
+	machines map[records.Machine]records.Maintenance
+}
+
+func readOutages(ctx context.Context, st *store.Store) (out outages, err error) {
+	if out.guests, err = st.Guests.All(ctx); err != nil {
+		return out, err
+	}
+	if out.drains, err = st.Drains.All(ctx); err != nil {
+		return out, err
+	}
+	out.machines, err = st.Maintenance.All(ctx)
+	return out, err
+}
+
+// findReturns returns the stages that bring back what a request for a Spec has out of service. The guests of a host that may be rebooting
+// come back at a later check.
+func findReturns(set *specs.Set, sp *spec.Spec, owner string, out outages) (stages []plan.Stage) {
+	for host, d := range out.drains {
+		if d.Owner != owner || out.machines[records.HostMachine(host)].State == records.Rebooting {
+			continue
+		}
+		for _, one := range set.All {
+			hasGuests := one.Complete != nil && slices.ContainsFunc(d.Guests, func(name string) bool { return one.Complete.Guests[name] != nil })
+			if hasGuests && one.Name != sp.Name {
+				stages = append(stages, plan.Stage{Spec: one.Complete, Op: plan.ReturnOfHost(host)})
+			}
+		}
+		return append(stages, plan.Stage{Spec: sp, Op: plan.ReturnOfHost(host)})
+	}
+
+	if len(records.FindOwned(owner, out.guests)) == 0 {
+		return nil
+	}
+	return []plan.Stage{{Spec: sp, Op: &assess.Operation{Kind: assess.OpReturn, Owner: owner}}}
+}
+
+// asReturn returns the request that runs the stages of findReturns.
+func asReturn(req request.Request, stages []plan.Stage, despitePause bool) request.Request {
+	req.UseStoredSpec(stages[0].Spec)
+	req.Options = fleet.PlanOptions{Op: stages[0].Op, DespitePause: despitePause}
+	req.Stages = stages[1:]
+	req.Then = nil
+	req.Digest = ""
+	req.Continues = true
+	req.AllPhases = true
+	return req
+}
+
+// planReturn returns the stage that follows the early end of a request, or nil. It is the only stage that runs during a pause.
+func (t *goalTracker) planReturn(last request.Stage, o goal.Outcome) (*request.Stage, error) {
+	out, err := readOutages(t.life, t.fleet.Store)
+	if err != nil {
+		return nil, err
+	}
+	set, err := t.fleet.Specs(t.life)
+	if err != nil {
+		return nil, err
+	}
+
+	for host, d := range out.drains {
+		if d.Owner == t.id && d.ForReboot && goal.After(o) == goal.Failed {
+			d.Failed = true
+			err = t.fleet.Store.Drains.Put(t.life, t.lock.Held(), host, d)
+		}
+	}
+	stages := findReturns(set, last.Spec, t.id, out)
+	if len(stages) == 0 {
+		return nil, err
+	}
+
+	next := &request.Stage{Request: asReturn(last.Request, stages, t.isPaused()), Number: last.Number + 1}
+	if t.lock.Held() == nil {
+		next.Before = &fleet.Stored{LastSpec: last.Spec}
+	}
+	return next, err
+}
+
+// runReturn runs the stages that follow the end of a request. next may be nil.
+func (r *Reconciler) runReturn(ctx context.Context, session engine.Session, next *request.Stage) {
+	var err error
+	for next != nil && err == nil {
+		next, err = r.engine.Run(ctx, session, *next)
+	}
+	if err != nil { // the next check tries again
+		r.fleet.Log.Warn("guests not started again", "error", err)
+	}
+}
+
 // returnAfterPause brings back, in the background, what an interrupted goal had stopped before a pause cancelled the goal.
-func (r *Reconciler) returnAfterPause(sp *spec.Spec, goalID string) {
-	options := fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpReturn, Owner: goalID}, DespitePause: true}
-	r.start(&r.taskOfGoal(goalID).task, func() time.Duration {
-		stage := request.Stage{Spec: sp, Options: options, Yes: true, AllPhases: true, By: ByReturn, What: ByReturn, Unattended: true, Number: 1}
-		_ = r.runAudited(context.WithoutCancel(r.life), ByReturn, nil, stage) // its record and its notification report the result
+func (r *Reconciler) returnAfterPause(stages []plan.Stage, goalID string) {
+	req := asReturn(request.Request{Yes: true, By: ByReturn, What: ByReturn, Unattended: true}, stages, true)
+	r.start(r.taskOfGoal(goalID), func() time.Duration {
+		_ = r.runAudited(context.WithoutCancel(r.life), ByReturn, nil, request.Stage{Request: req, Number: 1}) // its record reports the result
 		return 0
 	})
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
@@ -25,6 +26,10 @@ func (r *Reconciler) SnapshotIfDue(ctx context.Context, sp *spec.Spec, w fleet.S
 	}
 	last, err := r.fleet.Store.Snapshots.Get(ctx, w.SpecID())
 	if err != nil || !r.isSnapshotDue(sp, w, last.Of(w.Cluster)) || !r.isLockFree(ctx) {
+		return
+	}
+
+	if st := r.fleet.Assess(sp, w); slices.ContainsFunc(st.Servers, st.IsInOpenMove) { // the attempt would count as a failure
 		return
 	}
 

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/goal"
@@ -10,12 +12,10 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// GoalStatus returns the status of an interrupted goal.
-func (r *Reconciler) GoalStatus(g *goal.Goal) *controllerv1.GoalStatus {
+// GoalStatus returns the status of an interrupted goal. paused is why all changes are paused, or "".
+func GoalStatus(g *goal.Goal, paused string) *controllerv1.GoalStatus {
 	s := statusOf(g)
-	if wait := r.taskOfGoal(g.ID).obstacle.Load(); wait != nil {
-		s.Waits = *wait
-	}
+	s.Waits = cmp.Or(paused, g.Obstacle)
 	return s
 }
 

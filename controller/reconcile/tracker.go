@@ -5,7 +5,6 @@ import (
 	"errors"
 	"reflect"
 	"slices"
-	"time"
 
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
@@ -17,47 +16,49 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
-	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // goalTracker follows a request, and keeps its record if it is a goal.
 type goalTracker struct {
-	id            string // of the request
-	fleet         *fleet.Fleet
-	life          context.Context
-	nextStage     func(engine.Result) *request.Stage
-	lock          *fleetLock
-	rebootTimeout time.Duration // Timing.HostReboot
+	id        string // of the request
+	fleet     *fleet.Fleet
+	life      context.Context
+	nextStage func(engine.Result) *request.Stage
+	lock      *fleetLock
 
 	stored  *goal.Goal     // nil if the request has no record
 	at      store.SpecID   // the Spec that has the record
 	visited []store.SpecID // the Specs of all stages so far
-	last    *engine.Result // nil until the last stage has run
-	// rollsBack is true once the goal has failed or was cancelled, and only starts the guests that it had stopped.
-	rollsBack bool
+	// first is what a person has asked for; nil for an unattended request.
+	first *goal.Goal
+	// hasEnded is true once the request only returns its guests.
+	hasEnded bool
 }
 
 // Begin stores a goal with its approval. A person's command first cancels the unfinished goals that it is about.
-func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (string, error) {
-	own := w.Specs.Own
-	t.visited = append(t.visited, own.ID)
+func (t *goalTracker) Begin(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) error {
+	t.visited = append(t.visited, w.SpecID())
 	if err := t.takeOverMove(ctx, w.Guests[p.GetNext().GetMoving()]); err != nil {
-		return "", err
+		return err
 	}
 
 	switch {
 	case stage.IsLater() && t.IsStored() && slices.ContainsFunc(p.GetSteps(), action.IsLong):
-		return "", t.storeStage(ctx, stage, p)
-	case stage.IsLater(), stage.Unattended && stage.GoalID == "":
-		return "", nil
+		return t.storeStage(ctx, stage, p)
+	case stage.IsLater():
+		return nil
 	}
 
-	remark, err := t.cancelGoals(ctx, stage, w, p)
-	if err == nil && stage.GoalID != "" && (len(p.GetSteps()) > 0 || p.GetNext() != nil) {
-		stage.Approval = stage.Approved(p)
-		err = t.storeStage(ctx, stage, p)
+	for _, g := range stage.FindCancelled(w) {
+		if _, err := t.fleet.Store.Goals.Cancel(ctx, w.SpecID(), g.ID); err != nil {
+			return err
+		}
 	}
-	return remark, err
+	if stage.GoalID == "" || (len(p.GetSteps()) == 0 && p.GetNext() == nil) {
+		return nil
+	}
+	stage.Approval = stage.Approved(p)
+	return t.storeStage(ctx, stage, p)
 }
 
 // takeOverMove makes the request the owner of a guest whose move another request has begun.
@@ -67,45 +68,6 @@ func (t *goalTracker) takeOverMove(ctx context.Context, rec records.Guest) error
 	}
 	_, _, err := t.fleet.Store.Guests.Write(ctx, t.lock.Held(), records.TakeOverStop(rec.Name, t.id, t.fleet.Now()))
 	return err
-}
-
-// cancelGoals cancels the unfinished goals of the Spec that a person's command is about, or whose work it includes. It returns a remark that
-// names them.
-func (t *goalTracker) cancelGoals(ctx context.Context, stage request.Stage, w fleet.State, p *homelabv1.Plan) (remark string, err error) {
-	hasLongStep := slices.ContainsFunc(w.Claims, func(c records.GuestClaim) bool {
-		return c.Action == homelabv1.Action_ACTION_RESTORE_VM || (c.IsLong() && w.Guests[c.Guest].IsStoppedForMove())
-	})
-
-	later := stage.AsGoal()
-	var cancelled []string
-	for _, g := range w.Specs.Own.Goals {
-		changesSpec := stage.StoresSpec(p) && plan.SpecDigest(stage.Spec) != g.SpecDigest
-		isIncluded := (changesSpec || g.IsSupersededBy(later, true)) && (!g.RestoresVMs || !hasLongStep)
-		if !isIncluded && !g.IsCancelledBy(later, guestsOwnedBy(g.ID, w.Guests)) {
-			continue
-		}
-
-		ended := goal.Next(*g, goal.Event{Kind: goal.Stop}, t.fleet.Now())
-		if err := t.fleet.Store.Goals.Put(ctx, t.lock.Held(), w.SpecID(), ended); err != nil {
-			return "", err
-		}
-		cancelled = append(cancelled, g.What)
-	}
-
-	if len(cancelled) == 0 {
-		return "", nil
-	}
-	return "this run cancels the unfinished " + human.Enumerate(cancelled), nil
-}
-
-// guestsOwnedBy returns the guests that a request has taken out of service.
-func guestsOwnedBy(id string, all map[string]records.Guest) (names []string) {
-	for name, rec := range all {
-		if rec.Outage.Owner == id {
-			names = append(names, name)
-		}
-	}
-	return names
 }
 
 // IsStored reports whether the goal has got a record.
@@ -123,21 +85,26 @@ func (t *goalTracker) IsCancelled() (bool, error) {
 // Advance stores and returns the stage that follows a run.
 func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 	next := t.nextStage(res)
-	if next == nil {
-		t.last = &res
-		if res.Stopped != "" {
-			return t.rollBackStopped(res.Stage)
+	switch {
+	case t.hasEnded:
+	case next == nil:
+		o := t.judgeRun(res)
+		if o.IsSuccess() && t.first != nil {
+			t.dismissSupersededGoals(res.State.Specs.Set)
 		}
-		return t.rollBack(res.Stage, res.Stage.AsGoal().JudgeOutcome(res.Outcome))
-	}
-
-	if !t.IsStored() {
-		return next
-	}
-	if err := t.storeStage(t.life, *next, nil); err != nil {
-		t.fleet.Log.Warn("goal not stored", "error", err)
+		res.Stage.Approval = goal.RemainingApproval(res.Stage.Approval, res.Succeeded)
+		return t.end(res.Stage, o)
+	case t.IsStored():
+		if err := t.storeStage(t.life, *next, nil); err != nil {
+			t.fleet.Log.Warn("goal not stored", "error", err)
+		}
 	}
 	return next
+}
+
+// Cancel returns the stage that follows a run which its caller has cancelled.
+func (t *goalTracker) Cancel(last request.Stage) *request.Stage {
+	return t.end(last, goal.Outcome{Cancelled: true})
 }
 
 // storeStage stores a stage, unless its Spec is not the stored one, or it is too large. Such a goal runs all the same, and a person must
@@ -148,10 +115,10 @@ func (t *goalTracker) storeStage(ctx context.Context, stage request.Stage, p *ho
 		return err
 	}
 
-	g := goal.Next(*stage.AsGoal(), goal.Event{Kind: goal.Start}, t.fleet.Now())
+	g := *stage.AsGoal()
 	g.Since = t.fleet.Now().UTC()
 	g.SpecDigest = plan.SpecDigest(stage.Spec)
-	g.RestoresVMs = len(action.RestoredGuests(p)) > 0 || (action.MovesGuests(p) && slices.ContainsFunc(p.GetSteps(), action.IsLong))
+	g.RestoresVMs = len(action.RestoredGuests(p)) > 0 || p.GetNext().GetMoving() != "" || stage.Earlier.GetNext().GetMoving() != ""
 	one := set.ByName(stage.Spec.Name)
 	if one == nil || one.Complete == nil || plan.SpecDigest(one.Complete) != g.SpecDigest {
 		return nil
@@ -182,7 +149,8 @@ func (t *goalTracker) claimInterruptedGoal(ctx context.Context, req request.Requ
 	if one == nil || !reflect.DeepEqual(one.Goal(req.GoalID), req.Stored) {
 		return errdefs.Errorf(errdefs.ErrBusy, "nothing was done: another run has cancelled this command")
 	}
-	t.stored = new(goal.Next(*req.Stored, goal.Event{Kind: goal.Start}, t.fleet.Now()))
+	t.stored = new(*req.Stored)
+	t.stored.Obstacle = ""
 	t.at = one.ID
 	return t.fleet.Store.Goals.Replace(ctx, t.lock.Held(), t.at, t.at, *t.stored)
 }

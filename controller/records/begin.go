@@ -89,7 +89,8 @@ func (r *Run) recordIntent(s *homelabv1.Step, rec Guest, b StepInput) []Write {
 			rec.Move.ID = ""
 			if action.IsOfMove(s) {
 				rec.Move.ID = b.UUID
-				rec.Move.Onboot = r.VM(s).GetOnboot()
+				rec.Move.Onboot = r.VM(s).GetOnboot() || rec.Move.OnbootOff
+				rec.Move.OnbootOff = rec.Move.Onboot
 			}
 		})}
 	case recreated && !rec.Recreating && info.Disruptive:

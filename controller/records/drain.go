@@ -14,7 +14,7 @@ type Drain struct {
 	// ForReboot is true if an update or a reboot began the drain, and false if a person did. Failed is true once that command has failed.
 	ForReboot bool `json:"forReboot,omitempty"`
 	Failed    bool `json:"failed,omitempty"`
-	// Owner is the ID of that update or reboot. Once it has ended without the reboot, the controller ends the drain.
+	// Owner is the ID of that update or reboot, or of a person's drain that has stopped nothing. Once it has ended, the controller ends the drain.
 	Owner string `json:"owner,omitempty"`
 	// Ended is true if a user ended the drain, or the host was seen after its next boot.
 	Ended bool `json:"ended,omitempty"`

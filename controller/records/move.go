@@ -14,6 +14,8 @@ type Move struct {
 	ID string `json:"id,omitempty"`
 	// Onboot is the setting that the VM had at that stop.
 	Onboot bool `json:"onboot,omitempty"`
+	// OnbootOff is true while the move keeps the original VM from starting with its host, which could bring it up beside its copy.
+	OnbootOff bool `json:"onbootOff,omitempty"`
 	// Copy is recorded before its restore begins, and until it is retired or has become the guest.
 	Copy MoveCopy `json:"copy,omitzero"`
 }
@@ -25,6 +27,8 @@ type MoveCopy struct {
 	UUID string `json:"uuid"`
 	// Tag is that of the archive.
 	Tag string `json:"tag"`
+	// MoveID is the ID of the stop during which that archive was made.
+	MoveID string `json:"moveID,omitempty"`
 }
 
 // VMIn returns the copy in the observation of its host, or nil.
@@ -35,12 +39,17 @@ func (c MoveCopy) VMIn(o *homelabv1.Observation) *homelabv1.VirtualMachine {
 // IsStoppedForMove reports whether a move has stopped the guest, and the guest was not seen running since.
 func (r Guest) IsStoppedForMove() bool { return r.StoppedByHomelab && r.Move.ID != "" }
 
+// HasCopyOfThisStop reports whether the copy of the guest's move was made after the original was last seen running.
+func (r Guest) HasCopyOfThisStop() bool {
+	return r.IsStoppedForMove() && r.Move.Copy.MoveID == r.Move.ID
+}
+
 // RecordVMRestore returns what must be stored before the restore of a VM. A lost VM may take the place where a move has left no copy.
 func RecordVMRestore(s *homelabv1.Step) Write {
 	return Update(s.GetGuest(), func(rec *Guest) {
 		switch c := rec.Move.Copy; {
 		case action.IsOfMove(s):
-			rec.Move.Copy = MoveCopy{Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(), Tag: s.GetMoveTag()}
+			rec.Move.Copy = MoveCopy{Host: s.GetHost(), VMID: s.GetVmid(), UUID: s.GetUuid(), Tag: s.GetMoveTag(), MoveID: rec.Move.ID}
 		case c.Host == s.GetHost() && c.VMID == s.GetVmid():
 			rec.Move.Copy = MoveCopy{}
 		}

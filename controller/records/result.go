@@ -60,6 +60,7 @@ func (r *Run) RecordStepSuccess(s *homelabv1.Step, known Lookup, res Result) []W
 		return managed(func(rec *Guest) {
 			rec.Cordoned = false
 			rec.CordonManaged = false
+			rec.Outage.Drains = false
 			rec.BackAt = res.Now
 		})
 	case homelabv1.Action_ACTION_LABEL:
@@ -176,6 +177,10 @@ func (r *Run) recordVMChange(rec *Guest, s *homelabv1.Step, started bool) {
 		rec.Host = s.GetTarget()
 	case homelabv1.Action_ACTION_CREATE, homelabv1.Action_ACTION_CHANGE:
 		r.recordAppliedSettings(rec, s)
+		if r.purpose.Returns { // the old settings count as the Spec's again, so that a later apply still removes them
+			rec.Applied = change.Union(rec.LastApplied(), cmp.Or(rec.Outage.LastApplied, rec.LastApplied()))
+			rec.Move.OnbootOff = false
+		}
 	case homelabv1.Action_ACTION_MOVE:
 		rec.RecordMounts(s.GetMoves())
 	case homelabv1.Action_ACTION_MOUNT:
@@ -276,7 +281,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, isNode boo
 		ready = !isNode
 	case homelabv1.Action_ACTION_START:
 		r.StoppedByHomelab = false
-		r.Outage.StoppedAt = time.Time{}
+		r.Outage = Outage{Owner: r.Outage.Owner, Drains: r.Outage.Drains}
 		r.StartFailure = ""
 	case homelabv1.Action_ACTION_VERIFY:
 		r.Unverified = false

@@ -43,6 +43,7 @@ type Purpose struct {
 	Destroys  bool     // it destroys all guests
 	Removes   bool     // it takes a node out of the cluster
 	Reboots   bool     // it stops guests for their host's reboot
+	Returns   bool     // it brings back what an ended request has taken out of service
 	// Owner is the ID of the request. It is empty if no stop of the run may be undone by a start alone.
 	Owner string
 }

@@ -41,6 +41,7 @@ func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, flee
 	if err := CheckNames(req.Spec, w); ctx.Err() == nil && err != nil {
 		return nil, w, err
 	}
+	w.Request.Reserved = req.FindReserved(w)
 	pl.SearchFileLists(ctx, req, w)
 	p := pl.WithWorkloadData(ctx, req, &w, pl.Make(req.Spec, w))
 	p = pl.WithArchives(ctx, req, &w, p, 0)
@@ -127,6 +128,7 @@ func (pl *Planner) Complete(ctx context.Context, req Request, w fleet.State, p *
 		change.Refused = pl.refusesSpec(req, w, p)
 	}
 	warnOfMisread(req.Spec, p)
+	req.warnOfCancellations(w, p)
 	pl.addWindowNote(req, w, p)
 
 	if len(w.Others) == 0 {

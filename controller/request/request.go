@@ -35,7 +35,7 @@ type Request struct {
 	// File and Text are the name and the content of the Spec's file. Text is empty for a stored Spec.
 	File string
 	Text []byte
-	// Notes say which values of Text a viewer's plan does not compare.
+	// Notes are added to the plan. They say, for example, which values of Text a viewer's plan does not compare.
 	Notes []*homelabv1.Note
 	// Options hold the operation, if there is one, and the names whose destruction is confirmed.
 	Options fleet.PlanOptions
@@ -74,6 +74,15 @@ type Request struct {
 // BecomesDefault reports whether the request's Spec is the default once it is stored.
 func (req Request) BecomesDefault() bool {
 	return len(req.Text) > 0 && !req.KeepsDefault && !req.IsSelftest()
+}
+
+// UseStoredSpec makes the request continue with the stored Spec in place of its own.
+func (req *Request) UseStoredSpec(sp *spec.Spec) {
+	req.Spec = sp
+	req.Written = nil
+	req.Text = nil
+	req.Defaulting = nil
+	req.Tentative = false
 }
 
 // IsSelftest reports whether the request is about the Spec of hlctl selftest.

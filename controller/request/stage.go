@@ -26,6 +26,8 @@ type Stage struct {
 	Run int64
 	// Before is the state in which the stage before was planned, if that stage has released the fleet's lock.
 	Before *fleet.Stored
+	// AnswerTimedOut is true for a return, if the stage before has already waited in vain for something unreachable.
+	AnswerTimedOut bool
 	// Earlier is the plan of the stage before, if that stage was part of a move.
 	Earlier *homelabv1.Plan
 }

@@ -261,7 +261,7 @@ func (s *Spec) MayHeal() bool {
 		return false
 	}
 	return !slices.ContainsFunc(s.Goals, func(g *goal.Goal) bool {
-		return !g.RestoresVMs && (!g.IsMaintenance() || g.State != goal.Waiting)
+		return !g.RestoresVMs && (!g.IsMaintenance() || g.Obstacle == "")
 	})
 }
 

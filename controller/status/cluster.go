@@ -122,7 +122,7 @@ func addSnapshots(s *controllerv1.ClusterStatus, st *assess.State, last Snapshot
 	}
 	s.LastSnapshot = Timestamp(last.At)
 	s.LastSnapshotOn = xslices.Without(last.Hosts, func(host string) bool { return st.Desired.Removed[host] })
-	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() {
+	if (!last.Overdue && last.Failed == "") || st.Cluster.UsesSQLite() || slices.ContainsFunc(st.Servers, st.IsInOpenMove) {
 		return
 	}
 

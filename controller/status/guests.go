@@ -59,6 +59,10 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 			s.ToRestore = remediation.ToProtos([]remediation.Fix{fix})
 		}
 
+		if st.IsInOpenMove(g) {
+			s.MovingTo = g.SpecEntry.Host
+		}
+
 		s.Volumes = st.CoverageOf(g.Name)
 		s.SetAside = g.Probe.GetSetAside()
 		s.DataDisks = st.DataDisksOf(g)

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/homeiac/homelab/controller/plan"
@@ -18,10 +19,11 @@ type NewestSnapshot struct {
 	Unusable string
 }
 
-// rehearseRestore asks the planner whether the newest snapshot could be restored. It returns nil while there is no cluster.
+// rehearseRestore asks the planner whether the newest snapshot could be restored. It returns nil while there is no cluster, and
+// during a move, whose copy would be an obstacle only until it is complete.
 func rehearseRestore(s Spec) *controllerv1.RestoreRehearsal {
 	st := s.Assessed
-	if !st.ClusterExists || st.UnfinishedRestore() != "" {
+	if !st.ClusterExists || st.UnfinishedRestore() != "" || slices.ContainsFunc(st.Guests, st.IsInOpenMove) {
 		return nil
 	}
 	if reason := checkRehearsal(s); reason.Blocks() {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -46,33 +45,39 @@ func (t GoalTable) Replace(ctx context.Context, lock *Lock, from, to SpecID, g g
 	return t.db.commitLocked(ctx, lock, "write goal", clientv3.OpTxn([]clientv3.Cmp{exists}, ops, nil))
 }
 
-// ApplyEvent lets an event happen to a goal, if that is still stored. It needs no lock, and returns the goal if its state has changed.
-func (t GoalTable) ApplyEvent(ctx context.Context, id SpecID, goalID string, e goal.Event, now time.Time) (after goal.Goal, changed bool, err error) {
+// Cancel removes a goal, and reports whether it was stored. It needs no lock.
+func (t GoalTable) Cancel(ctx context.Context, id SpecID, goalID string) (wasStored bool, err error) {
+	return t.change(ctx, id, goalID, func(g *goal.Goal) { g.State = goal.Ended })
+}
+
+// SetObstacle records what a goal waits for, if that goal is still stored. It needs no lock.
+func (t GoalTable) SetObstacle(ctx context.Context, id SpecID, goalID, obstacle string) error {
+	_, err := t.change(ctx, id, goalID, func(g *goal.Goal) { g.Obstacle = obstacle })
+	return err
+}
+
+func (t GoalTable) change(ctx context.Context, id SpecID, goalID string, change func(*goal.Goal)) (wasStored bool, err error) {
 	for range changeAttempts {
 		old, err := t.db.get(ctx, goalKey(id, goalID))
 		if err != nil {
-			return after, false, err
+			return false, err
 		}
-		before, err := decode[goal.Goal](old)
-		if err != nil {
-			return after, false, err
-		}
-
-		after = goal.Next(before, e, now)
-		if before.ID != goalID || after.State == before.State {
-			return before, false, nil
+		g, err := decode[goal.Goal](old)
+		if err != nil || g.ID != goalID {
+			return false, err
 		}
 
-		op, err := t.writeOp(id, after)
+		change(&g)
+		op, err := t.writeOp(id, g)
 		if err != nil {
-			return after, false, err
+			return false, err
 		}
-		changed, err = t.db.commitIfUnchanged(ctx, "write goal", old, op)
+		changed, err := t.db.commitIfUnchanged(ctx, "write goal", old, op)
 		if changed || err != nil {
-			return after, changed, err
+			return changed, err
 		}
 	}
-	return after, false, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing the goal")
+	return false, errdefs.Errorf(errdefs.ErrBusy, "store: somebody else keeps changing the goal")
 }
 
 // ChangeFailed stores what change makes of a Spec's failed goals. It needs no lock, and may call change several times.
@@ -91,7 +96,7 @@ func (t GoalTable) Has(ctx context.Context, id SpecID, goalID string) (bool, err
 }
 
 func (t GoalTable) writeOp(id SpecID, g goal.Goal) (clientv3.Op, error) {
-	if g.State.HasEnded() {
+	if g.State != goal.Open {
 		return t.db.delete(goalKey(id, g.ID)), nil
 	}
 	data, err := json.Marshal(g)

@@ -26,6 +26,9 @@ func (m *migration) moveGoals(ctx context.Context) error {
 		if err := m.assignStops(ctx, idOf(v.key), g); err != nil {
 			return err
 		}
+		if err := m.assignDrain(ctx, g); err != nil {
+			return err
+		}
 
 		moved, err := m.db.commitIfUnchanged(ctx, "move "+v.key, v, m.db.put(goalKey(idOf(v.key), g.ID), v.data), m.db.delete(v.key))
 		if err != nil {
@@ -57,4 +60,16 @@ func (m *migration) assignStops(ctx context.Context, id SpecID, g goal.Goal) err
 		}
 	}
 	return nil
+}
+
+// assignDrain makes an update or a reboot the owner of the drain that it has begun.
+func (m *migration) assignDrain(ctx context.Context, g goal.Goal) error {
+	if !g.IsMaintenance() || g.Operation.Host == "" {
+		return nil
+	}
+	return m.convertKey(ctx, "drains/"+g.Operation.Host, convertJSON(func(d *records.Drain) {
+		if d.ForReboot && d.Owner == "" {
+			d.Owner = g.ID
+		}
+	}))
 }

@@ -144,7 +144,7 @@ func (w *Watcher) buildStatus(ctx context.Context, set *specs.Set, views []view,
 
 	for _, v := range views {
 		for _, g := range v.spec.Goals {
-			if runs.run != 0 && g.State == goal.Running && g.IsMaintenance() {
+			if runs.run != 0 && g.Obstacle == "" && g.IsMaintenance() {
 				facts.Maintained = g.Operation.Host
 			}
 		}
@@ -187,7 +187,7 @@ func (w *Watcher) factsOf(set *specs.Set, v view, runs activity) status.Spec {
 	s.State.FailedGoal = reconcile.FailedGoalStatus(v.spec, v.state.Drained)
 	isInterrupted := func(g *goal.Goal) bool { return runs.run == 0 && (runs.unlockedRun == 0 || !g.RestoresVMs) }
 	if i := slices.IndexFunc(v.spec.Goals, isInterrupted); i >= 0 {
-		s.State.Goal = w.reconciler.GoalStatus(v.spec.Goals[i])
+		s.State.Goal = reconcile.GoalStatus(v.spec.Goals[i], v.state.Paused)
 	}
 	return s
 }

@@ -117,7 +117,7 @@ func TestRestoreSurvivesKills(t *testing.T) {
 func restoreWithoutHlctl(l *lab) {
 	l.killIn("the start", func(e eventDoc) bool { return e.Kind == "run-started" }, l.aimAt("", "hlctl"), restoreBefore...)
 	l.mustSay(l.hlctl("runs", "follow"), 0, ": done in ")
-	l.mustSay(l.hlctl("runs"), 0, "restore before, part 2")
+	l.mustSay(l.hlctl("runs"), 0, "restore before")
 }
 
 // restoreWithoutController also crashes a node if the controller dies while the old data is being moved away.

@@ -9,14 +9,14 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// ConnectedCopies returns the restored or cloned copies of a guest that are on the network beside its VM, now or after the next
+// ConnectedCopies returns the restored, cloned or retired copies of a guest that are on the network beside its VM, now or after the next
 // boot of their host.
 func (st *State) ConnectedCopies(g *Guest) (all []inventory.Place) {
 	if g.VM == nil { // the copy may be all that is left of the guest
 		return nil
 	}
 
-	for _, at := range st.Fleet.Copies[g.Name] {
+	for _, at := range append(st.findRetiredTwins(g), st.Fleet.Copies[g.Name]...) {
 		vm := at.VM
 		claimed, _ := mark.Parse(vm.GetMark())
 		runs := fact.IsYes(vm.GetProcess()) || (vm.GetOnboot() && !vm.GetTemplate())

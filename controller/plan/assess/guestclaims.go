@@ -39,7 +39,7 @@ func (st *State) CheckMayClaim(g *Guest, do homelabv1.Action) blocker.Reason {
 	return st.checkClaims(records.GuestClaim{Guest: g.Name, Action: do}.IsExcludedBy)
 }
 
-// checkNotBeingRestored returns why nothing at all is done to a guest: a run restores its VM, or moves the guest.
+// checkNotBeingRestored returns why nothing at all is done to a guest: a run restores its VM or moves the guest, or another request owns it.
 func checkNotBeingRestored(st *State, g *Guest) blocker.Reason {
 	h := g.Host
 	isMoving := g.Target != nil && g.Record.IsStoppedForMove() && st.Desired.Operation == nil // a person may still start the guest
@@ -52,9 +52,13 @@ func checkNotBeingRestored(st *State, g *Guest) blocker.Reason {
 			return explainLongStep(h, s)
 		}
 	}
-	return st.checkClaims(func(c records.GuestClaim) bool {
+	claimed := st.checkClaims(func(c records.GuestClaim) bool {
 		return c.Guest == g.Name && (c.Action == homelabv1.Action_ACTION_RESTORE_VM || (isMoving && c.IsLong()))
 	})
+	if owner := st.Desired.Reserved[g.Name]; owner != "" && !claimed.Blocks() {
+		return blocker.Skipped("the guest is out of service for the unfinished " + owner).With(remediation.Status.To("to see what that command waits for"))
+	}
+	return claimed
 }
 
 func (st *State) checkClaims(blocks func(records.GuestClaim) bool) blocker.Reason {

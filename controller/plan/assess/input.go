@@ -60,6 +60,8 @@ type Desired struct {
 	Paused    string // why all changes are paused; empty if they are not
 	// OpenRequests are the IDs of the Spec's unfinished goals.
 	OpenRequests []string
+	// Reserved describes, by guest, the other open request that has taken the guest out of service.
+	Reserved map[string]string
 	// Claims are those of the other active runs.
 	Claims []records.GuestClaim
 	// Drained are the hosts that a person drained, by name.

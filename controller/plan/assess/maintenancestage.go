@@ -25,8 +25,6 @@ type MaintenanceStage struct {
 	WindowCloses time.Time `json:"windowCloses,omitzero"`
 	// Kernels are those that the stage may remove. The confirmed plan has named them.
 	Kernels map[records.Machine][]string `json:"kernels,omitempty"`
-	// Preliminary is true if the stage only starts the guests that an interrupted command has left stopped. The caller then asks again.
-	Preliminary bool `json:"preliminary,omitempty"`
 	// Reboot is nil unless the stage's host reboots.
 	Reboot *Reboot `json:"reboot,omitempty"`
 }
@@ -133,15 +131,13 @@ func WhyAnotherKernel(pk *homelabv1.Packages) string {
 	return ""
 }
 
-// RollsBack reports whether the operation starts the guests that were stopped for a reboot that did not happen.
-func (op *Operation) RollsBack() bool {
+// ReturnsHost reports whether the operation ends a drain whose owner has ended.
+func (op *Operation) ReturnsHost() bool {
 	return op.Is(OpUndrain) && op.Maintenance != nil && op.Reboot() == nil
 }
 
-// IsPreliminary reports whether the operation comes before an update or a reboot is planned. op may be nil.
-func (op *Operation) IsPreliminary() bool {
-	return op != nil && op.Maintenance != nil && op.Maintenance.Preliminary
-}
+// Returns reports whether the operation brings back what an ended request has taken out of service.
+func (op *Operation) Returns() bool { return op.Is(OpReturn) || op.ReturnsHost() }
 
 // IsRestarting reports whether a guest that has worked is stopped for a restart, or is still starting.
 func (g *Guest) IsRestarting() bool {

@@ -2,7 +2,6 @@ package assess
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -14,7 +13,8 @@ import (
 )
 
 // During a move through the backup storage, a guest has two VMs with the same uuid. The original is the guest until its marker says
-// retired, and the copy from then on. That marker is one write, so no crash leaves both or neither.
+// retired, and the copy from then on. That marker is one write, so no crash leaves both or neither. The removal of the old host also retires
+// the original, if the copy is complete and has all its data.
 
 // findMoveCopies returns the copies whose originals are not known to be retired.
 func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*homelabv1.VirtualMachine]bool {
@@ -24,7 +24,11 @@ func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*home
 		if c.Host == "" || c.Host == r.Host || mark.IsRetired(r.VMIn(hosts[r.Host].Observation).GetMark()) {
 			continue
 		}
-		if vm := c.VMIn(hosts[c.Host].Observation); vm != nil && !mark.IsRetired(vm.GetMark()) {
+
+		vm := c.VMIn(hosts[c.Host].Observation)
+		isComplete := vm.GetLock() == "" && vm.GetLastStop().GetType() == parse.RestoreTask
+		replacesOriginal := want.Removed[r.Host] && r.HasCopyOfThisStop() && isComplete
+		if vm != nil && !mark.IsRetired(vm.GetMark()) && !replacesOriginal {
 			copies[vm] = true
 		}
 	}
@@ -99,7 +103,7 @@ func (st *State) isMoveCopyOn(g *Guest, h *inventory.Host) bool {
 
 // CheckTwinsStopped returns a refusal while a copy or a retired VM of a guest runs. Such a VM has the guest's addresses.
 func (st *State) CheckTwinsStopped(g *Guest) blocker.Reason {
-	twins := slices.Clone(st.Fleet.Ours[mark.RetiredName(g.Name)])
+	twins := st.findRetiredTwins(g)
 	if restored := st.CopyOf(g); restored != nil && restored.VM != g.VM {
 		twins = append(twins, inventory.Place{Host: restored.Host.Name, VM: restored.VM})
 	}
@@ -111,4 +115,32 @@ func (st *State) CheckTwinsStopped(g *Guest) blocker.Reason {
 		}
 	}
 	return blocker.Reason{}
+}
+
+// findRetiredTwins returns the retired VMs that have a guest's addresses. After a rename, only their uuid says whose they were.
+func (st *State) findRetiredTwins(g *Guest) (twins []inventory.Place) {
+	for _, old := range st.retiredVMs() {
+		if old.Guest == g.Name || old.Guest == g.Want.Was || old.VM.GetUuid() == g.Record.UUID {
+			twins = append(twins, inventory.Place{Host: old.Host, VM: old.VM})
+		}
+	}
+	return twins
+}
+
+// isUnwantedCopy reports whether a step on a host only restores the copy of a cancelled move. That keeps nothing but an apply from the original.
+func (st *State) isUnwantedCopy(host string, s *homelabv1.StepInFlight) bool {
+	rec := st.Desired.Guests[s.GetGuest()]
+	isApply := st.Desired.Operation == nil && !st.Desired.HealOnly
+	return s.GetLong() && host == rec.Move.Copy.Host && host != rec.Host && !isApply
+}
+
+// checkOriginalSeen returns why a move waits for its old host. Only a person can say that this host is gone for good.
+func checkOriginalSeen(st *State, g *Guest) blocker.Reason {
+	from := st.Fleet.Hosts[g.Record.Host]
+	if !g.Record.IsStoppedForMove() || from == nil || from == g.Host || from.Obs != nil || from.Removed || st.HasRetiredOriginal(g) {
+		return blocker.Reason{}
+	}
+	return blocker.Skipped("the move waits for "+from.Name+": "+from.UnreachableReason(st.Now)).With(
+		remediation.Manual("check that "+from.Name+" is powered on and reachable"),
+		remediation.RemoveHost.To("or, if that host is permanently gone", from.Name, "--no-ssh").Then(remediation.Apply))
 }

@@ -31,7 +31,7 @@ const (
 	OpSnippets OperationKind = "snippets"
 	// OpPruneArchives deletes the surplus archives of the Spec's backup job. Only the controller asks for it.
 	OpPruneArchives OperationKind = "prune-archives"
-	// OpReturn starts the guests, or their k3s, that a run has left stopped. Only the controller asks for it.
+	// OpReturn brings back the guests that an ended request has left stopped or cordoned. Only the controller asks for it.
 	OpReturn OperationKind = "return"
 	// OpTakeBack starts the guests of a Spec that the controller does not know, so that the apply which follows can read the
 	// Spec's open values from them. Only the controller asks for it.
@@ -115,8 +115,6 @@ type Operation struct {
 	All bool `json:"all,omitempty"`
 	// Owner makes OpReturn bring back what that request has taken out of service. With Everyone, it does so for all ended requests.
 	Owner string `json:"-"`
-	// OldHardware has, for OpReturn, the settings with which a guest had run before its start has failed.
-	OldHardware map[string]*homelabv1.Hardware `json:"-"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.
 	Everyone bool `json:"everyone,omitempty"`
 	// HeldArchives has, for OpPruneArchives, the volume ids that homelab protects for a restore or a test.

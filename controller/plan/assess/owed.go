@@ -37,3 +37,8 @@ func (g *Guest) isOffSinceOutage() bool {
 	hasRun := wasStarted && start.Start.After(stoppedAt) && g.Record.StartFailure == ""
 	return !stoppedAt.IsZero() && !hasRun
 }
+
+// IsInOpenMove reports whether a guest is stopped for a move whose request continues.
+func (st *State) IsInOpenMove(g *Guest) bool {
+	return g.SpecEntry != nil && g.Record.IsStoppedForMove() && slices.Contains(st.Desired.OpenRequests, g.Record.Outage.Owner)
+}

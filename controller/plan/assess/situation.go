@@ -67,7 +67,7 @@ func situationOf(st *State, g *Guest) (Situation, blocker.Reason) {
 		return Unseen, blocker.Skipped(h.UnreachableReason(st.Now))
 	}
 
-	if reason := explainOtherNodeFolder(st, g); reason.Blocks() {
+	if reason := cmp.Or(explainOtherNodeFolder(st, g), checkOriginalSeen(st, g)); reason.Blocks() {
 		return Unseen, reason
 	}
 

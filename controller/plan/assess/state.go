@@ -78,6 +78,7 @@ type State struct {
 	othersAt       map[netip.Addr]string              // the addresses of other Specs
 	blockedUpdates func() []BlockedUpdate
 	coverage       func() judgedVolumes
+	retiredVMs     func() []PlaceholderVM
 	storageSites   map[storageOfHost]storageSite // for locateStorage
 	services       map[*inventory.Host][]Service // for ServicesOf
 
@@ -97,6 +98,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	})
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
 	st.coverage = sync.OnceValue(func() judgedVolumes { return judgeVolumes(st) })
+	st.retiredVMs = sync.OnceValue(st.RetiredVMs)
 	st.storageSites = map[storageOfHost]storageSite{}
 	st.services = map[*inventory.Host][]Service{}
 

@@ -40,7 +40,7 @@ func pendingWorkOf(st *State) PendingWork {
 		for _, s := range h.Obs.GetSteps() {
 			if s.GetGuest() == "" {
 				w.Transfers[s.GetStep()] = true
-			} else if w.running[s.GetGuest()] == "" {
+			} else if w.running[s.GetGuest()] == "" && !st.isUnwantedCopy(h.Name, s) {
 				w.running[s.GetGuest()] = fmt.Sprintf("step %s is still running on %s", s.GetStep(), h.Name)
 			}
 		}

@@ -44,3 +44,10 @@ func Reverted(old, target *homelabv1.Hardware) *homelabv1.Hardware {
 	}
 	return h
 }
+
+// EnableOnboot returns the change that makes a VM start with its host.
+func EnableOnboot(have *homelabv1.Hardware) []*homelabv1.Change {
+	want := &homelabv1.Hardware{Onboot: true}
+	proto.Merge(want, have)
+	return Revert(want, have)
+}

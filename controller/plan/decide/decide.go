@@ -123,9 +123,6 @@ func All(st *assess.State) Result {
 	addHealthChecks(p)
 	keepBackupJobs(p)
 
-	if st.Desired.Operation.IsPreliminary() {
-		p.noteFleet(blocker.Info("an earlier command was interrupted; the remaining work is planned once these guests are back"))
-	}
 	noteNodeSettings(p)
 	warnOfDeletes(p)
 	snapshotBeforeDeletes(p)

@@ -28,7 +28,13 @@ func continueArchiveMove(p *planner) bool {
 		case p.HasRetiredOriginal(g):
 			reason = takeBackCopy(p, g)
 		case g.IsMoving() && !g.Blocked.Blocks():
-			reason = advanceMove(p, g).WithPrefix("the move to " + g.Target.Name + " is given up: ")
+			reason = advanceMove(p, g)
+			if passesByItself(reason) { // such as the nightly job's lock
+				p.note(g, reason)
+				p.result.Moving = g.Name
+				return true
+			}
+			reason = reason.WithPrefix("the move to " + g.Target.Name + " is given up: ")
 		default:
 			continue
 		}
@@ -46,6 +52,11 @@ func continueArchiveMove(p *planner) bool {
 		return true
 	}
 	return false
+}
+
+// passesByItself reports whether a reason is Proxmox's work on a VM. A stale lock has a fix.
+func passesByItself(reason blocker.Reason) bool {
+	return reason.Kind == homelabv1.NoteKind_NOTE_KIND_BUSY && len(reason.Note("", "").GetWaysOut()) == 0
 }
 
 // advanceMove plans the backup, the restore or the retirement of a stopped guest, or returns why not.

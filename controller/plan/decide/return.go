@@ -9,39 +9,20 @@ import (
 	"github.com/homeiac/homelab/controller/plan/change"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// returnToService brings back the guests that a run has stopped, or whose k3s it has stopped.
+// returnToService undoes the stops and cordons of requests that have ended. It does not wait for a guest that it has not started.
 func returnToService(p *planner, op assess.Operation) {
-	if op.Owner != "" || op.Everyone && len(op.Guests) == 0 {
-		returnOwedGuests(p, op)
-		return
-	}
-
-	var guests []*assess.Guest
-	for _, name := range op.NamedGuests() {
-		switch g := p.Guest(name); {
-		case g == nil || g.Host == nil:
-			p.noteOn(name, "", explainUnknownGuest(p, name))
-		case g.Blocked.Blocks() || g.VM == nil:
-			p.block(g, Start, cmp.Or(g.Blocked, explainNoVM()))
-		case hasLeftCluster(p, g):
-			p.block(g, Start, blocker.Refused("the node is no longer in the cluster"))
-		default:
-			revertSettings(p, g, op.OldHardware[name])
-			guests = append(guests, g)
+	var owed []*assess.Guest
+	for _, g := range p.Guests {
+		hasEnded := op.Everyone && p.HasDeadOwner(g) || op.Owner != "" && g.Record.Outage.Owner == op.Owner
+		if hasEnded || g.Record.Outage.Owner == "" {
+			restoreSettings(p, g)
+		}
+		if hasEnded && p.OwesReturn(g) {
+			owed = append(owed, g)
 		}
 	}
-	returnGuests(p, guests)
-}
-
-// returnOwedGuests undoes the stops and cordons of requests that have ended. It does not wait for a guest that it has not started.
-func returnOwedGuests(p *planner, op assess.Operation) {
-	owed := xslices.Filter(p.Guests, func(g *assess.Guest) bool {
-		hasEnded := op.Everyone && p.HasDeadOwner(g) || op.Owner != "" && g.Record.Outage.Owner == op.Owner
-		return hasEnded && p.OwesReturn(g)
-	})
 
 	var down []*assess.Guest
 	for _, g := range owed {
@@ -56,6 +37,8 @@ func returnOwedGuests(p *planner, op assess.Operation) {
 		case g.Situation != assess.Stopped && !isK3sStopped:
 		case hasLeftCluster(p, g):
 			p.block(g, Start, blocker.Refused("the node is no longer in the cluster"))
+		case g.Record.Outage.MayHaveLeft && !p.Cluster.HasQuorum():
+			p.block(g, Start, blocker.Skipped("it is unknown whether the node is still in the cluster"))
 		default:
 			down = append(down, g)
 		}
@@ -65,7 +48,7 @@ func returnOwedGuests(p *planner, op assess.Operation) {
 	for _, g := range owed {
 		switch {
 		case p.isBlocked(g), p.has(g, Reclaim):
-		case p.endsWithJoin(g), fact.IsYes(p.Node(g).GetReady()) && !p.actsOn(g):
+		case p.endsWithJoin(g), fact.IsYes(p.Node(g).GetReady()) && !p.has(g, Start, RestartK3s):
 			uncordonLeftover(p, g, Uncordon)
 		case g.Record.Cordoned && (p.Node(g) == nil || p.HasOwnCordon(g)):
 			p.block(g, Uncordon, blocker.Skipped("the node stays cordoned until it is Ready"))
@@ -73,10 +56,19 @@ func returnOwedGuests(p *planner, op assess.Operation) {
 	}
 }
 
-// revertSettings gives a VM that has not started its old hardware back. old may be nil.
-func revertSettings(p *planner, g *assess.Guest, old *homelabv1.Hardware) {
-	changes := change.Revert(old, g.VM.GetHardware())
-	if len(changes) > 0 && g.Situation == assess.Stopped && !checkChangeable(p, g).Blocks() {
+// restoreSettings gives a VM that has not started its old hardware back, and the original of a move its start at boot. A locked VM gets
+// them from a later return.
+func restoreSettings(p *planner, g *assess.Guest) {
+	var changes []*homelabv1.Change
+	switch {
+	case g.VM == nil, g.Blocked.Blocks(), g.Record.Stale, p.HasRetiredOriginal(g):
+	case g.Record.Move.OnbootOff && !g.VM.GetOnboot():
+		changes = change.EnableOnboot(g.VM.GetHardware())
+	case g.Situation == assess.Stopped && p.OwesReturn(g):
+		changes = change.Revert(g.Record.SettingsToRestore(), g.VM.GetHardware())
+	}
+
+	if len(changes) > 0 && !checkChangeable(p, g).Blocks() {
 		p.add(Decision{Guest: g, Kind: Change, Cause: Interrupted, Changes: changes})
 	}
 }
@@ -94,7 +86,7 @@ func returnGuests(p *planner, guests []*assess.Guest) {
 		switch {
 		case g.Situation == assess.Stopped:
 			if attachRetainedDisks(p, g) {
-				startIfPossible(p, g, Interrupted, "the restart was interrupted")
+				startIfPossible(p, g, Interrupted, "the command that stopped the guest was interrupted")
 			}
 		case g.Situation == assess.StillBooting:
 			if d := awaitBoot(p, g); d != nil {

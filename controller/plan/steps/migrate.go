@@ -83,6 +83,7 @@ func stopForMove(c *chain) {
 	s.Restarts = true
 	s.PausesCluster = c.PausesCluster
 	s.Target = c.guest.Target.Name
+	s.Onboot = new(false)
 }
 
 // markMove completes a step if its decision is a phase of such a move.

@@ -199,7 +199,7 @@ func incidentChangesAfterRun(open map[string]store.Incident, r *controllerv1.Run
 		text := fmt.Sprintf("Run %d by %s failed: %d done, %d failed, %d skipped.\n%v",
 			r.GetRun(), r.GetBy(), sum.GetDone(), sum.GetFailed()+sum.GetRefused(), sum.GetSkipped(), remediation.ShowRun.To("See", fmt.Sprint(r.GetRun())))
 		return []change{{key: failedRunsKey, now: store.Incident{Since: at}, text: text}}
-	case succeeded && is: // without resolveDelay, because the next run may be far off
+	case succeeded && is && !r.GetReturns(): // without resolveDelay, because the next run may be far off
 		text := fmt.Sprintf("Run %d succeeded, %s after the failure", r.GetRun(), human.Span(at.Sub(was.Since)))
 		return []change{{key: failedRunsKey, now: was, ends: true, text: text}}
 	}

@@ -922,7 +922,7 @@ type Step struct {
 	EarlierVmRestore *VmRestore `protobuf:"bytes,1051,opt,name=earlier_vm_restore,json=earlierVmRestore,proto3" json:"earlier_vm_restore,omitempty"`
 	// For the backup and the restore of a move, the tag in the notes of the archive.
 	MoveTag string `protobuf:"bytes,1060,opt,name=move_tag,json=moveTag,proto3" json:"move_tag,omitempty"`
-	// For a retirement, and for the adoption that ends a move: whether the VM starts with its host afterwards.
+	// For the stop of a move, its retirement, and the adoption that ends it: whether the VM starts with its host afterwards.
 	Onboot        *bool `protobuf:"varint,1061,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1866,9 +1866,7 @@ type Plan struct {
 	// What this phase of an update or a reboot is about; empty for other plans, and if it is the only phase.
 	Title string `protobuf:"bytes,220,opt,name=title,proto3" json:"title,omitempty"`
 	// What each of its drains costs, as far as that could be read. Warnings sum it up. The digest does not cover it.
-	Impacts []*Impact `protobuf:"bytes,260,rep,name=impacts,proto3" json:"impacts,omitempty"`
-	// Whether the plan only starts what an interrupted command has left off. Afterwards, the caller repeats its request.
-	Preliminary   bool `protobuf:"varint,760,opt,name=preliminary,proto3" json:"preliminary,omitempty"`
+	Impacts       []*Impact `protobuf:"bytes,260,rep,name=impacts,proto3" json:"impacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1992,13 +1990,6 @@ func (x *Plan) GetImpacts() []*Impact {
 		return x.Impacts
 	}
 	return nil
-}
-
-func (x *Plan) GetPreliminary() bool {
-	if x != nil {
-		return x.Preliminary
-	}
-	return false
 }
 
 // Choice is the automatically assigned value for a key that a short Spec leaves open.
@@ -2505,7 +2496,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x05 \x01(\x03R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x06 \x03(\x03R\tdiskBytes\x12\x1a\n" +
-	"\bstorages\x18\a \x03(\tR\bstorages\"\xa1\x04\n" +
+	"\bstorages\x18\a \x03(\tR\bstorages\"\x93\x04\n" +
 	"\x04Plan\x12&\n" +
 	"\x05steps\x18\x01 \x03(\v2\x10.homelab.v1.StepR\x05steps\x12&\n" +
 	"\x05notes\x18\x02 \x03(\v2\x10.homelab.v1.NoteR\x05notes\x12\x16\n" +
@@ -2520,8 +2511,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04spec\x18\xb4\x01 \x01(\tR\x04spec\x122\n" +
 	"\tdecisions\x18\b \x03(\v2\x14.homelab.v1.DecisionR\tdecisions\x12\x15\n" +
 	"\x05title\x18\xdc\x01 \x01(\tR\x05title\x12-\n" +
-	"\aimpacts\x18\x84\x02 \x03(\v2\x12.homelab.v1.ImpactR\aimpacts\x12!\n" +
-	"\vpreliminary\x18\xf8\x05 \x01(\bR\vpreliminary\"v\n" +
+	"\aimpacts\x18\x84\x02 \x03(\v2\x12.homelab.v1.ImpactR\aimpactsJ\x06\b\xf8\x05\x10\xf9\x05R\vpreliminary\"v\n" +
 	"\x06Choice\x12\x18\n" +
 	"\asection\x18\x01 \x01(\tR\asection\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +

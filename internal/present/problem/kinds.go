@@ -204,7 +204,7 @@ var fleetKinds = []KindInfo{
 	},
 	{
 		Kind: GuestCopy, Check: CheckGuests, Severity: Warning, Delay: shortDelay,
-		Meaning: "A restored or cloned copy of the guest is connected to the network, and starts at boot or runs (critical)",
+		Meaning: "A restored, cloned or retired copy of the guest is connected to the network, and starts at boot or runs (critical)",
 	},
 	{
 		Kind: RepairSuspended, Check: CheckGuests, Topic: TopicGuest, Severity: Critical,

@@ -12,6 +12,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -34,36 +35,28 @@ func (s *site) buildRunsView(r *http.Request, _ *report) (any, error) {
 // newRunRows returns one row for each confirmation.
 func newRunRows(records []*controllerv1.RunRecord, now time.Time) []runRow {
 	var rows []runRow
-	for _, p := range groupPhases(records) {
+	for _, p := range phases.Group(records) {
 		rows = append(rows, newRunRow(p, now))
 	}
 	return rows
 }
 
-func newRunRow(p phases, now time.Time) runRow {
+func newRunRow(p phases.Phases, now time.Time) runRow {
 	first := p[0]
 	row := runRow{
 		Run: first.GetRun(), Href: fmt.Sprint("/runs/", first.GetRun()), By: first.GetBy(), At: formatTime(timeOf(first.GetStarted()), now),
-		State: runState(p.state(now)), What: first.GetWhat(),
+		State: runState(p.State(now)), What: first.GetWhat(),
 	}
 
 	var guests []string
-	sum := &homelabv1.Summary{}
 	for _, r := range p {
 		guests = append(guests, r.GetGuests()...)
-		sum.Done += r.GetSummary().GetDone()
-		sum.Failed += r.GetSummary().GetFailed()
-		sum.Refused += r.GetSummary().GetRefused()
-		sum.Skipped += r.GetSummary().GetSkipped()
-	}
-	if len(p) == 1 {
-		sum.Unchanged = first.GetSummary().GetUnchanged() // what one phase leaves unchanged, another may change
 	}
 	row.Guests = human.Abbreviate(slices.Compact(slices.Sorted(slices.Values(guests))), 3)
-	row.Count = sumText(sum)
+	row.Count = sumText(p.Summary())
 
 	if row.State.Word != stateRunning {
-		row.Took = formatDuration(timeOf(p.last().GetEnded()).Sub(timeOf(first.GetStarted())))
+		row.Took = formatDuration(timeOf(p.Last().GetEnded()).Sub(timeOf(first.GetStarted())))
 	}
 	return row
 }
@@ -131,10 +124,10 @@ func (s *site) buildRunView(r *http.Request, fleet *report) (any, error) {
 
 	known, _ := s.watch.current()
 	logs := known.phases
-	if !known.isFollowing || !logs.records().has(n) {
+	if !known.isFollowing || !logs.records().Has(n) {
 		logs, err = readPhases(r.Context(), s.Client, n, nil)
 	}
-	if err != nil && fleet.stale && known.phases.records().has(n) {
+	if err != nil && fleet.stale && known.phases.records().Has(n) {
 		logs, err = known.phases, nil
 	}
 	if err != nil {
@@ -188,7 +181,7 @@ func newPhaseView(log *runLog, st state, open string, now time.Time) phaseView {
 	rec := log.record
 	v := phaseView{
 		Run: rec.GetRun(), State: st, Running: rec.GetState() == stateRunning, Waits: log.waits,
-		Over: log.countEnded(), Total: log.countPlanned(), Notes: log.notes,
+		Over: log.countDone(), Total: log.countPlanned(), Notes: log.notes,
 	}
 	v.Of = max(v.Total, 1)
 	if rec.GetState() == stateFailed && !log.hasPlan {

@@ -84,9 +84,9 @@ func (n snapshot) runVersion(run string, at time.Time) string {
 	records := n.phases.records()
 	number, _ := strconv.ParseInt(run, 10, 64) // no run has the number 0
 	switch {
-	case !records.has(number):
+	case !records.Has(number):
 		return n.runsVersion()
-	case records.state(at) != stateRunning:
+	case records.State(at) != stateRunning:
 		return n.runsVersion() + " ended"
 	}
 	return fmt.Sprint(n.runsVersion(), n.run.events, at)

@@ -15,6 +15,8 @@ const Outdated = "pending changes require recreating the VM"
 // Health returns a guest's health in one word. A guest that somebody stopped is "stopped", not "unhealthy".
 func Health(g *controllerv1.GuestStatus) string {
 	switch {
+	case g.GetMovingTo() != "" && g.GetPower() != homelabv1.Power_POWER_UNSPECIFIED:
+		return "moving"
 	case StoppedOnPurpose(g):
 		return "stopped"
 	case g.GetHealth() == controllerv1.Health_HEALTH_UNWELL:

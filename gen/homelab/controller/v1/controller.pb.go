@@ -416,8 +416,6 @@ type Operation struct {
 	Despite []string `protobuf:"bytes,340,rep,name=despite,proto3" json:"despite,omitempty"`
 	// Whether a restart powers the VMs off without a shutdown.
 	Force bool `protobuf:"varint,600,opt,name=force,proto3" json:"force,omitempty"`
-	// Whether the caller of an update or a reboot knows Plan.preliminary.
-	AcceptsPreliminary bool `protobuf:"varint,760,opt,name=accepts_preliminary,json=acceptsPreliminary,proto3" json:"accepts_preliminary,omitempty"`
 	// For OPERATION_KIND_FREE, the VMs to destroy.
 	Vmids []int32 `protobuf:"varint,950,rep,packed,name=vmids,proto3" json:"vmids,omitempty"`
 	// For a restore of files, what to restore.
@@ -573,13 +571,6 @@ func (x *Operation) GetDespite() []string {
 func (x *Operation) GetForce() bool {
 	if x != nil {
 		return x.Force
-	}
-	return false
-}
-
-func (x *Operation) GetAcceptsPreliminary() bool {
-	if x != nil {
-		return x.AcceptsPreliminary
 	}
 	return false
 }
@@ -1393,6 +1384,8 @@ type GuestStatus struct {
 	StoppedOnPurpose bool `protobuf:"varint,24,opt,name=stopped_on_purpose,json=stoppedOnPurpose,proto3" json:"stopped_on_purpose,omitempty"`
 	// Whether the current run works on it.
 	Busy bool `protobuf:"varint,25,opt,name=busy,proto3" json:"busy,omitempty"`
+	// The host to which an open request moves the guest, while the guest is stopped for that.
+	MovingTo string `protobuf:"bytes,60,opt,name=moving_to,json=movingTo,proto3" json:"moving_to,omitempty"`
 	// Whether it has the cluster's data and counts in the quorum, as far as its record and its VM show.
 	Voter bool `protobuf:"varint,26,opt,name=voter,proto3" json:"voter,omitempty"`
 	// Whether a VM that is not ours has its name or VMID, or its own VM is on another host or exists twice.
@@ -1665,6 +1658,13 @@ func (x *GuestStatus) GetBusy() bool {
 		return x.Busy
 	}
 	return false
+}
+
+func (x *GuestStatus) GetMovingTo() string {
+	if x != nil {
+		return x.MovingTo
+	}
+	return ""
 }
 
 func (x *GuestStatus) GetVoter() bool {
@@ -3876,6 +3876,8 @@ type RunRecord struct {
 	Title string `protobuf:"bytes,1200,opt,name=title,proto3" json:"title,omitempty"`
 	// Whether the run has ended before its goal has. It is not stored, and is set only if the run was interrupted or has a next_run.
 	GoalContinues bool `protobuf:"varint,1201,opt,name=goal_continues,json=goalContinues,proto3" json:"goal_continues,omitempty"`
+	// Whether the run only brings back what an ended request has taken out of service.
+	Returns       bool `protobuf:"varint,60,opt,name=returns,proto3" json:"returns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4022,6 +4024,13 @@ func (x *RunRecord) GetGoalContinues() bool {
 	return false
 }
 
+func (x *RunRecord) GetReturns() bool {
+	if x != nil {
+		return x.Returns
+	}
+	return false
+}
+
 // ListRunsRequest asks for the latest runs.
 type ListRunsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4117,10 +4126,12 @@ func (x *ListRunsResponse) GetRuns() []*RunRecord {
 // FollowRunRequest names a run.
 type FollowRunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The run's number; 0 is the latest run. With follow, 0 prefers an active run, and includes the later phases of its goal.
+	// The run's number; 0 is the latest run. With follow, 0 prefers an active run.
 	Run int64 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	// Whether to continue until the run ends.
-	Follow        bool `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,2,opt,name=follow,proto3" json:"follow,omitempty"`
+	// Whether to send all phases of the run's request, from the first.
+	AllPhases     bool `protobuf:"varint,60,opt,name=all_phases,json=allPhases,proto3" json:"all_phases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4165,6 +4176,13 @@ func (x *FollowRunRequest) GetRun() int64 {
 func (x *FollowRunRequest) GetFollow() bool {
 	if x != nil {
 		return x.Follow
+	}
+	return false
+}
+
+func (x *FollowRunRequest) GetAllPhases() bool {
+	if x != nil {
+		return x.AllPhases
 	}
 	return false
 }
@@ -8766,7 +8784,7 @@ var File_homelab_controller_v1_controller_proto protoreflect.FileDescriptor
 
 const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
-	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!homelab/controller/v1/files.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xf6\x04\n" +
+	"&homelab/controller/v1/controller.proto\x12\x15homelab.controller.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a!homelab/controller/v1/files.proto\x1a\x17homelab/v1/backup.proto\x1a\x18homelab/v1/cluster.proto\x1a\x16homelab/v1/event.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x15homelab/v1/host.proto\x1a\x15homelab/v1/plan.proto\x1a\x17homelab/v1/upkeep.proto\x1a\x17homelab/v1/wayout.proto\x1a\x19homelab/v1/workload.proto\"\xe1\x04\n" +
 	"\tOperation\x128\n" +
 	"\x04kind\x18\x01 \x01(\x0e2$.homelab.controller.v1.OperationKindR\x04kind\x12\x14\n" +
 	"\x05guest\x18\x02 \x01(\tR\x05guest\x12\x12\n" +
@@ -8787,11 +8805,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x03all\x18\xdc\x01 \x01(\bR\x03all\x12\x15\n" +
 	"\x05names\x18\xdd\x01 \x03(\tR\x05names\x12\x19\n" +
 	"\adespite\x18\xd4\x02 \x03(\tR\adespite\x12\x15\n" +
-	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x120\n" +
-	"\x13accepts_preliminary\x18\xf8\x05 \x01(\bR\x12acceptsPreliminary\x12\x15\n" +
+	"\x05force\x18\xd8\x04 \x01(\bR\x05force\x12\x15\n" +
 	"\x05vmids\x18\xb6\a \x03(\x05R\x05vmids\x12:\n" +
 	"\x05files\x18\x90\b \x01(\v2#.homelab.controller.v1.FilesRequestR\x05files\x12\x17\n" +
-	"\x06accept\x18\x91\b \x01(\bR\x06accept\"\x82\x02\n" +
+	"\x06accept\x18\x91\b \x01(\bR\x06acceptJ\x06\b\xf8\x05\x10\xf9\x05R\x13accepts_preliminary\"\x82\x02\n" +
 	"\fFilesRequest\x12\x18\n" +
 	"\atargets\x18\x01 \x03(\tR\atargets\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x120\n" +
@@ -8851,7 +8868,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\x9b\x11\n" +
+	"\x04part\"\xb8\x11\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -8880,7 +8897,8 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\x04user\x18\x16 \x01(\tR\x04user\x12\x1b\n" +
 	"\thost_keys\x18\x17 \x03(\tR\bhostKeys\x12,\n" +
 	"\x12stopped_on_purpose\x18\x18 \x01(\bR\x10stoppedOnPurpose\x12\x12\n" +
-	"\x04busy\x18\x19 \x01(\bR\x04busy\x12\x14\n" +
+	"\x04busy\x18\x19 \x01(\bR\x04busy\x12\x1b\n" +
+	"\tmoving_to\x18< \x01(\tR\bmovingTo\x12\x14\n" +
 	"\x05voter\x18\x1a \x01(\bR\x05voter\x12\x1a\n" +
 	"\bconflict\x18\x1b \x01(\bR\bconflict\x12\x18\n" +
 	"\adeleted\x18\x1c \x01(\bR\adeleted\x12\x18\n" +
@@ -9116,7 +9134,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	" \x01(\x05R\btemplate\x12\x18\n" +
 	"\acurrent\x18\v \x01(\bR\acurrent\x12\x16\n" +
 	"\x06active\x18\f \x01(\bR\x06active\x12 \n" +
-	"\vcompression\x18\r \x01(\tR\vcompression\"\xe7\x03\n" +
+	"\vcompression\x18\r \x01(\tR\vcompression\"\x81\x04\n" +
 	"\tRunRecord\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x124\n" +
@@ -9134,14 +9152,17 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\aroutine\x18\x90\b \x01(\bR\aroutine\x12\x1b\n" +
 	"\bprogress\x18\x91\b \x01(\tR\bprogress\x12\x15\n" +
 	"\x05title\x18\xb0\t \x01(\tR\x05title\x12&\n" +
-	"\x0egoal_continues\x18\xb1\t \x01(\bR\rgoalContinues\"'\n" +
+	"\x0egoal_continues\x18\xb1\t \x01(\bR\rgoalContinues\x12\x18\n" +
+	"\areturns\x18< \x01(\bR\areturns\"'\n" +
 	"\x0fListRunsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\x05R\x05limit\"H\n" +
 	"\x10ListRunsResponse\x124\n" +
-	"\x04runs\x18\x01 \x03(\v2 .homelab.controller.v1.RunRecordR\x04runs\"<\n" +
+	"\x04runs\x18\x01 \x03(\v2 .homelab.controller.v1.RunRecordR\x04runs\"[\n" +
 	"\x10FollowRunRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\x03R\x03run\x12\x16\n" +
-	"\x06follow\x18\x02 \x01(\bR\x06follow\"\x82\x01\n" +
+	"\x06follow\x18\x02 \x01(\bR\x06follow\x12\x1d\n" +
+	"\n" +
+	"all_phases\x18< \x01(\bR\tallPhases\"\x82\x01\n" +
 	"\x11FollowRunResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12:\n" +
 	"\x06record\x18\x02 \x01(\v2 .homelab.controller.v1.RunRecordH\x00R\x06recordB\x06\n" +
