@@ -248,6 +248,12 @@ func (s *Service) ListSnapshots(_ context.Context, req *agentv1.ListSnapshotsReq
 	if err != nil {
 		return nil, err
 	}
+	for _, snap := range list {
+		if snap.GetName() == req.GetVerify() {
+			cluster.AddServerSettings(snap)
+		}
+	}
+
 	resp := &agentv1.ListSnapshotsResponse{Snapshots: list}
 	if err := cmp.Or(s.cluster.Snapshots.Verify(req.GetVerify()), s.cluster.Snapshots.VerifyCached(req.GetVerifyCached())); err != nil {
 		resp.Unusable = err.Error()

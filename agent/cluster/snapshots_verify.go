@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/homeiac/homelab/agent/cluster/etcdfile"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -26,6 +27,17 @@ func (k *Snapshots) Verify(name string) error {
 		return err
 	}
 	return nil
+}
+
+// AddServerSettings adds to a snapshot's description the settings that its servers had. Unreadable flags block no restore, so it adds
+// none then.
+func AddServerSettings(snap *homelabv1.Snapshot) {
+	annotations, _ := etcdfile.ReadNodeAnnotation(snap.GetPath(), k3s.NodeArgsAnnotation)
+	for _, annotation := range annotations {
+		if settings, ok := k3s.ImmutableSettingsOf(annotation); ok && !slices.Contains(snap.GetServerSettings(), settings) {
+			snap.ServerSettings = append(snap.ServerSettings, settings)
+		}
+	}
 }
 
 // verification is a result of Verify. files has the names, sizes and times of the files at that moment.

@@ -154,3 +154,19 @@ func settingsOfNode(annotation string) string {
 	public, _ := v.withoutSecrets()
 	return public.YAML()
 }
+
+// NodeArgsAnnotation has the command line with which a Node's k3s last started, including the settings of its files.
+const NodeArgsAnnotation = "k3s.io/node-args"
+
+// ImmutableSettingsOf returns as YAML the settings in that annotation that no cluster can change. ok is false unless the annotation is
+// that of a server.
+func ImmutableSettingsOf(annotation string) (settings string, ok bool) {
+	all := settingsOfNode(annotation)
+	if all == "" || !strings.HasPrefix(annotation, `["`+string(Server)+`"`) {
+		return "", false
+	}
+
+	values := ParseValues(all)
+	maps.DeleteFunc(values, func(key string, _ []string) bool { return WhyImmutable(key) == "" })
+	return values.YAML(), true
+}

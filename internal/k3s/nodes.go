@@ -139,7 +139,7 @@ func (o *nodeObject) toNode() Node {
 		BootID: o.Status.Info.BootID, MachineID: o.Status.Info.MachineID,
 		Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
 		EtcdName: annotations[etcdAnnotation+"node-name"],
-		Settings: settingsOfNode(annotations["k3s.io/node-args"]),
+		Settings: settingsOfNode(annotations[NodeArgsAnnotation]),
 	}
 
 	for _, c := range o.Status.Conditions {

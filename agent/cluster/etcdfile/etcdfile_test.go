@@ -99,3 +99,17 @@ func TestUnreadableDataIsAnError(t *testing.T) {
 	_, _, err = ReadStatuses(damaged)
 	expect.ErrorText(t, "a damaged file", err, "damaged")
 }
+
+func TestNodeAnnotationIsReadFromTheNodesThatExist(t *testing.T) {
+	node := func(name, args string) write {
+		metadata := field(12, field(1, "other")+field(2, "x")) + field(12, field(1, "args")+field(2, args))
+		return write{"minions/" + name, "k8s\x00" + field(2, field(1, metadata))}
+	}
+	file := snapshotOf(t,
+		node("a", "old"), node("a", "new"), node("deleted", "gone"), write{"minions/deleted", ""},
+		write{"minions/json", `{"metadata": {"annotations": {"args": "plain"}}}`}, write{"minions/encrypted", "k8s:enc:aescbc"})
+
+	values, err := ReadNodeAnnotation(file, "args")
+	expect.NoError(t, "ReadNodeAnnotation", err)
+	expect.DeepEqual(t, "values", values, []string{"", "plain", "new"})
+}

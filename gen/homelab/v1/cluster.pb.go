@@ -1148,9 +1148,12 @@ type Snapshot struct {
 	// The names of the PersistentVolumes in it; valid only when lists_volumes is set.
 	Volumes []string `protobuf:"bytes,300,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	// Whether volumes is filled. Unset if an early release took or copied the snapshot.
-	ListsVolumes  bool `protobuf:"varint,301,opt,name=lists_volumes,json=listsVolumes,proto3" json:"lists_volumes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ListsVolumes bool `protobuf:"varint,301,opt,name=lists_volumes,json=listsVolumes,proto3" json:"lists_volumes,omitempty"`
+	// The settings that no cluster can change, as YAML, once for each set of them that a server in the snapshot has. It is filled only
+	// for a snapshot that was just verified, and stays empty if the servers' flags cannot be read.
+	ServerSettings []string `protobuf:"bytes,13,rep,name=server_settings,json=serverSettings,proto3" json:"server_settings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
@@ -1279,6 +1282,13 @@ func (x *Snapshot) GetListsVolumes() bool {
 		return x.ListsVolumes
 	}
 	return false
+}
+
+func (x *Snapshot) GetServerSettings() []string {
+	if x != nil {
+		return x.ServerSettings
+	}
+	return nil
 }
 
 // Restoration is an etcd snapshot with whose data the next cluster starts.
@@ -2068,7 +2078,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\aetcd_id\x18\x03 \x01(\tR\x06etcdId\x12\x1b\n" +
 	"\tetcd_name\x18\x04 \x01(\tR\betcdName\x12\x1c\n" +
 	"\taddresses\x18\x05 \x03(\tR\taddresses\x12\x16\n" +
-	"\x06needed\x18\x06 \x01(\x05R\x06needed\"\xf4\x02\n" +
+	"\x06needed\x18\x06 \x01(\x05R\x06needed\"\x9d\x03\n" +
 	"\bSnapshot\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -2085,7 +2095,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\acluster\x18\v \x01(\tR\acluster\x12\x12\n" +
 	"\x04spec\x18\f \x01(\tR\x04spec\x12\x19\n" +
 	"\avolumes\x18\xac\x02 \x03(\tR\avolumes\x12$\n" +
-	"\rlists_volumes\x18\xad\x02 \x01(\bR\flistsVolumes\"q\n" +
+	"\rlists_volumes\x18\xad\x02 \x01(\bR\flistsVolumes\x12'\n" +
+	"\x0fserver_settings\x18\r \x03(\tR\x0eserverSettings\"q\n" +
 	"\vRestoration\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x120\n" +
 	"\bsnapshot\x18\x04 \x01(\v2\x14.homelab.v1.SnapshotR\bsnapshot\x12\x14\n" +
